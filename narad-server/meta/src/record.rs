@@ -10,9 +10,11 @@ use serde_json::Value;
 
 use crate::{ChildLink, LocalPlace, MetaError, Move, ParentLink, Table, Topic, TopicSettings, reads};
 
-/// The newest layout that this program reads: a topic with local shards. Programs that do not know them would look for
-/// them in the bucket.
-const LAYOUT: u32 = 6;
+/// The newest layout that this program reads: a topic that has or had a compaction policy. Programs that do not know
+/// compaction would overlook its rewritten segments.
+const LAYOUT: u32 = 7;
+/// The layout of a topic with local shards. Programs that do not know them would look for them in the bucket.
+const WITHOUT_COMPACTION: u32 = 6;
 /// The layout of a topic with partitions that move or have moved. Programs that do not know moves would look for them in
 /// their old shards.
 const WITHOUT_NODES: u32 = 5;
@@ -141,8 +143,10 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
 }
 
 fn layout_of(topic: &Topic) -> u32 {
-    if !topic.nodes.is_empty() {
+    if topic.table.contains_key(crate::compaction::COMPACTION) {
         LAYOUT
+    } else if !topic.nodes.is_empty() {
+        WITHOUT_COMPACTION
     } else if !topic.moved.is_empty() || !topic.moves.is_empty() {
         WITHOUT_NODES
     } else if !topic.places.is_empty() {
@@ -240,6 +244,25 @@ mod tests {
     use super::{super::TopicName, *};
 
     #[test]
+    fn cp_47_a_topic_has_the_newest_layout_once_it_has_had_a_policy() {
+        let name = crate::TopicName::new("t").unwrap();
+        let mut topic = Topic::new(name, Incarnation::new(7), TopicSettings::default(), 0);
+        let mut after = |policy: Option<Value>| {
+            topic.table = crate::TableChange::default()
+                .set_compaction(policy.as_ref())
+                .applied_to(&topic.table)
+                .unwrap();
+            let bytes = encode(&topic).unwrap();
+            assert_eq!(decode("t", &bytes).unwrap().compaction(), policy);
+            read::<Layout>(&bytes, WITHOUT_COMPACTION).is_ok()
+        };
+
+        assert!(after(None));
+        assert!(!after(Some("latest".into())));
+        assert!(!after(None));
+    }
+
+    #[test]
     fn a_record_reads_back_and_a_later_layout_is_refused() {
         let mut topic =
             Topic::new(TopicName::new("t").unwrap(), Incarnation::new(7), TopicSettings::default(), 5);
@@ -277,7 +300,7 @@ mod tests {
         let stored = encode(&spread).unwrap();
         assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":7");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":8");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

@@ -11,7 +11,8 @@ use tracing::Instrument;
 use super::{
     Shards, append_at,
     call::{At, Call, CallBack, End, PLANNED},
-    changes, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports, restores,
+    changes, compaction, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports,
+    restores,
     served::Served,
     settle, snapshots, totals, trim, writes,
 };
@@ -151,6 +152,8 @@ calls!(
     changes::AcceptLoss,
     changes::RemoveFiles,
     changes::ForgetDeleted,
+    compaction::CheckCompaction,
+    compaction::Compact,
     holds::Hold,
     holds::StillHolds,
     keys::EncodeProbe,

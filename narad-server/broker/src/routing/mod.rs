@@ -8,6 +8,7 @@ mod answer;
 mod append_at;
 mod call;
 mod changes;
+mod compaction;
 mod coordinators;
 mod default_group;
 mod gather;

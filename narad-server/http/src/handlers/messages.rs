@@ -92,8 +92,9 @@ pub(crate) fn message(
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
-    let expected = append::expected_offset(query)?;
-    Ok(Outgoing { message: Message { key, payload, partition, deliver, headers, trace }, expected })
+    let message = Message { key, payload, partition, deliver, headers, trace };
+    let message = if query.is_true("tombstone")? { message.into_tombstone() } else { message };
+    Ok(Outgoing { message, expected: append::expected_offset(query)? })
 }
 
 /// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.
