@@ -1,4 +1,4 @@
-//! A day after a segment was removed, no file and no object has its messages, even if nothing else happens.
+//! A day after an erase, or the trim of a whole segment, no file and no object has the messages, even if nothing else happens.
 
 use std::{
     path::Path,
@@ -15,7 +15,7 @@ use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk, seed},
 };
-use narad_server::broker::{Broker, PartitionId, default_plugins};
+use narad_server::broker::{Broker, Message, PartitionId, TableChange, TopicEdit, default_plugins};
 use object_store::ObjectStoreExt;
 use serde_json::json;
 use tokio::time::{advance, pause, resume, sleep};
@@ -77,17 +77,26 @@ async fn start(disk: &SimDisk, bucket: Option<&SimBucket>, clock: &ManualClock) 
 }
 
 #[tokio::test]
-async fn cp_49_an_idle_broker_forgets_a_message_whose_segment_was_removed() {
-    for (has_bucket, durability) in [(false, "local"), (true, "local"), (true, "shared")] {
+async fn cp_49_an_idle_broker_forgets_an_erased_or_trimmed_message() {
+    let brokers = [(false, "local"), (true, "local"), (true, "shared")];
+    for (erases, (has_bucket, durability)) in brokers.into_iter().flat_map(|one| [(false, one), (true, one)])
+    {
         let clock = ManualClock::new();
         let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
         let bucket = SimBucket::new(seed(), Faults::default());
         let narad = start(&disk, has_bucket.then_some(&bucket), &clock).await;
         let topic = narad.create("t", json!({"codec": "none", "durability": durability})).await;
-        let batch = vec![message(SECRET), message("other")];
+        let batch = vec![Message { key: "ann".into(), ..message(SECRET) }, message("other")];
         narad.session.producer("t").unwrap().produce_batch(batch).await.unwrap();
 
-        narad.session.trim(&topic, PartitionId(0), 2.into()).await.unwrap();
+        if erases {
+            let mut table = TableChange::default();
+            table.set_compaction(Some(&"tombstones".into()));
+            narad.session.update_table(&topic, table, TopicEdit::default()).await.unwrap();
+            narad.session.erase(&topic, "ann".into()).await.unwrap();
+        } else {
+            narad.session.trim(&topic, PartitionId(0), 2.into()).await.unwrap();
+        }
 
         let has_place =
             async |start| places(&disk, &bucket).await.iter().any(|place| place.starts_with(start));

@@ -34,6 +34,7 @@ mod many_leases;
 mod many_topics;
 mod metadata;
 mod move_aborts;
+mod move_compacted;
 mod move_faults;
 mod move_keys;
 mod move_races;

@@ -14,16 +14,7 @@ pub(super) struct Envelope {
 
 impl Envelope {
     pub(super) fn new(target: &Target) -> Self {
-        let after = target.deliver_after.map(|pause| pause.as_millis().to_string());
-        let fields = [
-            ("key", target.key.as_deref().map(|key| Value::from(key).to_string())),
-            ("partition", target.partition.map(|partition| partition.to_string())),
-            ("headers", (!target.headers.is_empty()).then(|| headers(&target.headers))),
-            ("deliver_after_ms", after),
-            ("deliver_at_ms", target.deliver_at.map(|time| time.to_string())),
-        ];
-        let fields: String =
-            fields.into_iter().filter_map(|(name, value)| Some(format!(r#""{name}":{},"#, value?))).collect();
+        let fields = fields_of(target);
         // Only base64 keeps every line as it is: JSON would lose the white space around it.
         Self { head: format!(r#"{{{fields}"payload_encoding":"base64","payload":""#) }
     }
@@ -34,12 +25,7 @@ impl Envelope {
     }
 
     pub(super) fn body(&self, payloads: &[&Bytes]) -> Bytes {
-        self.body_with("", payloads)
-    }
-
-    /// Like [`body`](Self::body), with other `fields` before the messages. Each must end in a comma.
-    fn body_with(&self, fields: &str, payloads: &[&Bytes]) -> Bytes {
-        let mut body = format!(r#"{{{fields}"messages":["#);
+        let mut body = String::from(r#"{"messages":["#);
         for (index, payload) in payloads.iter().enumerate() {
             body += if index == 0 { "" } else { "," };
             body += &self.head;
@@ -52,7 +38,26 @@ impl Envelope {
 
 /// Returns a batch of one message that must get the offset `expected`.
 pub(crate) fn append_body(target: &Target, expected: u64, payload: &Bytes) -> Bytes {
-    Envelope::new(target).body_with(&format!(r#""expected_offset":{expected},"#), &[payload])
+    let content = if target.is_tombstone {
+        r#""tombstone":true,"payload":null"#.to_owned()
+    } else {
+        format!(r#""payload_encoding":"base64","payload":"{}""#, BASE64_STANDARD.encode(payload))
+    };
+    let fields = fields_of(target);
+    format!(r#"{{"expected_offset":{expected},"messages":[{{{fields}{content}}}]}}"#).into()
+}
+
+/// Returns the fields of a message that `target` sets, each with a comma after it.
+fn fields_of(target: &Target) -> String {
+    let after = target.deliver_after.map(|pause| pause.as_millis().to_string());
+    let fields = [
+        ("key", target.key.as_deref().map(|key| Value::from(key).to_string())),
+        ("partition", target.partition.map(|partition| partition.to_string())),
+        ("headers", (!target.headers.is_empty()).then(|| headers(&target.headers))),
+        ("deliver_after_ms", after),
+        ("deliver_at_ms", target.deliver_at.map(|time| time.to_string())),
+    ];
+    fields.into_iter().filter_map(|(name, value)| Some(format!(r#""{name}":{},"#, value?))).collect()
 }
 
 /// Returns the headers as HTTP would deliver them: names in lower case, values without the spaces around them, and the
