@@ -18,7 +18,7 @@ use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     store::{Store, TopicSpec, mark_directory},
 };
-use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, Topic};
+use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TableChange, Topic};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -167,6 +167,10 @@ fn alone_in(shard: u32, topic: &Topic, record: &TopicRecord) -> Topic {
     (alone.moved, alone.moves, alone.nodes) = Default::default();
     (alone.owner, alone.parent, alone.children, alone.schema_version) = Default::default();
     alone.history = record.history();
+    // A pass would not know the topic's groups, and could remove a tombstone that one of them has not read.
+    if let Ok(table) = TableChange::default().set_compaction(None).applied_to(&topic.table) {
+        alone.table = table;
+    }
     alone
 }
 
