@@ -450,7 +450,7 @@ struct Opened {
 /// Opens the log, and reads its checkpoint, the parked messages and the notes. Blocks.
 fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOptions) -> Result<Opened, Error> {
     let mut log_options = LogOptions::new(options.name, Arc::new(narad_codecs::None));
-    let retention = Arc::new(DoneSegments::new(options.segment_bytes));
+    let retention = Arc::new(DoneSegments::new(options.segment_bytes, options.rolls_by_age));
     log_options.retention = Arc::<DoneSegments>::clone(&retention);
     log_options.segment_bytes = options.segment_bytes;
     log_options.prepare_segments = options.prepare_segments;

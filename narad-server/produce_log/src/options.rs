@@ -13,6 +13,9 @@ pub struct ProduceLogOptions {
     /// The size at which a produce log segment is full, in bytes. Dispatched records are deleted in whole segments.
     /// On a disk with little room, a segment ends at a sixteenth of the free space, but not below 1 MiB.
     pub segment_bytes: u64,
+    /// False if segments do not end after an hour. Not promised.
+    #[doc(hidden)]
+    pub rolls_by_age: bool,
     /// True if segments are filled with zeros ahead of the messages; see `LogOptions::prepare_segments`.
     pub prepare_segments: bool,
     /// True if a lone message on an idle broker, and a request with 64 KiB to 2 MiB of payload for one partition, are
@@ -75,6 +78,7 @@ impl Default for ProduceLogOptions {
         Self {
             name: "ingress",
             segment_bytes: 64 << 20,
+            rolls_by_age: true,
             prepare_segments: true,
             direct: true,
             direct_patience: Duration::from_millis(20),

@@ -197,15 +197,14 @@ impl Shard {
             readers,
             unreported,
         ));
-        if metastore.is_some() {
-            catalog.recognize_unused_topics(last_run).await;
-        }
+        let rolls_by_age = metastore.is_none() || catalog.recognize_unused_topics(last_run).await;
 
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
         let produce_logs = async {
             // A produce log commits as soon as it is open, and a first commit needs the groups.
             groups.load(meta.groups().await?, &**runtime.clock());
-            Ok(ProduceLogs::open(&runtime, &store, &partitions, &settings.storage, sync).await?)
+            Ok(ProduceLogs::open(&runtime, &store, &partitions, &settings.storage, sync, rolls_by_age)
+                .await?)
         };
         let produce_logs = match produce_logs.await {
             Ok(produce_logs) => produce_logs,

@@ -55,6 +55,7 @@ impl ProduceLogs {
         partitions: &Arc<dyn Partitions>,
         settings: &Storage,
         sync: Arc<dyn SyncPolicy>,
+        rolls_by_age: bool,
     ) -> Result<Self, Error> {
         let mut options = ProduceLogOptions::default();
         options.prepare_segments = settings.prepare_segments;
@@ -78,6 +79,7 @@ impl ProduceLogs {
             );
         }
         let mut main_options = options.clone();
+        main_options.rolls_by_age = rolls_by_age;
         if has_bucket {
             (main_options.direct_patience, main_options.note_commits) = (REPLICA_PATIENCE, true);
             main_options.boot = None;

@@ -33,6 +33,7 @@ const NO_LIMIT: u64 = u64::MAX;
 pub(crate) struct DoneSegments {
     /// The size at which a segment is full.
     segment_bytes: u64,
+    rolls_by_age: bool,
     /// The size at which the active segment ends early.
     limit: AtomicU64,
     /// True if the next commit should begin a segment.
@@ -40,13 +41,13 @@ pub(crate) struct DoneSegments {
 }
 
 impl DoneSegments {
-    pub(crate) fn new(segment_bytes: u64) -> Self {
-        Self { segment_bytes, limit: NO_LIMIT.into(), wants_roll: false.into() }
+    pub(crate) fn new(segment_bytes: u64, rolls_by_age: bool) -> Self {
+        Self { segment_bytes, rolls_by_age, limit: NO_LIMIT.into(), wants_roll: false.into() }
     }
 
     /// Returns a policy that also expires the active segment as soon as it is done.
     pub(crate) fn eager() -> Self {
-        Self { limit: 0.into(), ..Self::new(0) }
+        Self { limit: 0.into(), ..Self::new(0, true) }
     }
 
     /// Returns true if the disk had too little room for whole segments, when it was last measured.
@@ -97,14 +98,20 @@ impl RetentionPolicy for DoneSegments {
     }
 
     fn roll_age(&self) -> Option<Duration> {
-        Some(if self.wants_roll.swap(false, Ordering::Relaxed) { Duration::ZERO } else { MAX_AGE })
+        if self.wants_roll.swap(false, Ordering::Relaxed) {
+            return Some(Duration::ZERO);
+        }
+        self.rolls_by_age.then_some(MAX_AGE)
     }
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         let Some(frontier) = view.frontier else { return RetentionDecision::KEEP };
         let (done, limit) = (frontier.saturating_add(1), self.limit.load(Ordering::Relaxed));
         let may_go = |segment: &&SegmentInfo| {
-            segment.end <= done && (segment.sealed || segment.bytes >= limit || is_old(segment, view.now_ms))
+            segment.end <= done
+                && (segment.sealed
+                    || segment.bytes >= limit
+                    || (self.rolls_by_age && is_old(segment, view.now_ms)))
         };
         RetentionDecision::expire(view.segments.iter().take_while(may_go).count(), "done")
     }
@@ -120,7 +127,7 @@ mod tests {
 
     #[test]
     fn the_contract_of_retention_policies_is_kept() {
-        conformance::retention_policy(|| Arc::new(DoneSegments::new(1000)));
+        conformance::retention_policy(|| Arc::new(DoneSegments::new(1000, true)));
     }
 
     #[test]
@@ -132,7 +139,7 @@ mod tests {
         let expired = |frontier: Option<u32>| {
             let view =
                 RetentionView::new(0, &segments, Offset::from(30)).with_frontier(frontier.map(Offset::from));
-            DoneSegments::new(1000).decide(&view).expire
+            DoneSegments::new(1000, true).decide(&view).expire
         };
         assert_eq!([None, Some(8), Some(9), Some(18), Some(19), Some(29)].map(expired), [0, 0, 1, 1, 2, 2]);
     }

@@ -77,17 +77,22 @@ impl LastRun {
 impl Catalog {
     /// Gives topics without a history the one that the data directory proves. Call it before the produce log opens and any
     /// topic is looked up. After a failure, topics without a directory count as missing until the next start.
-    pub(in crate::shard) async fn recognize_unused_topics(&self, last_run: LastRun) {
-        if let Err(error) = self.try_to_recognize_unused_topics(last_run).await {
+    ///
+    /// Returns false if the next start still needs the old messages of the produce log to decide about a topic.
+    pub(in crate::shard) async fn recognize_unused_topics(&self, last_run: LastRun) -> bool {
+        self.try_to_recognize_unused_topics(last_run).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "unused topics of an earlier release could not be recognized; the next start tries again");
-        }
+            false
+        })
     }
 
-    async fn try_to_recognize_unused_topics(&self, mut last_run: LastRun) -> Result<(), BrokerError> {
+    async fn try_to_recognize_unused_topics(&self, mut last_run: LastRun) -> Result<bool, BrokerError> {
         let (mut topics, has_histories) = self.without_history().await?;
         last_run.is_later_release |= has_histories;
         topics.retain(|topic| !last_run.may_have_adopted(topic));
+        let count = topics.len();
         let (absent, mut present) = self.by_directory(topics).await?;
+        let is_final = absent.len() + present.len() == count;
         if last_run.is_later_release {
             // These were adopted, perhaps from a backup that lacks partitions which the produce log names.
             present.clear();
@@ -97,12 +102,12 @@ impl Catalog {
             absent.into_iter().partition(|topic| last_run.had_directory(topic));
         self.start_histories(&lost, |_, _| true).await?;
         if absent.is_empty() && present.is_empty() {
-            return Ok(());
+            return Ok(is_final);
         }
         let (disk, dir) = (Arc::clone(self.runtime().disk()), self.store().produce_log_dir());
         let Some(dispatched) = blocking(move || Dispatched::read(&*disk, &dir)).await?? else {
             // The produce log is lost too. Record the loss now, because the next start finds an empty log.
-            return self.start_histories(&absent, |_, _| true).await;
+            return self.start_histories(&absent, |_, _| true).await.map(|()| true);
         };
         // The directory of one partition can be lost too. The start adds the partitions that the log does not name.
         present.retain(|topic| dispatched.reached(topic.id, None));
@@ -121,7 +126,7 @@ impl Catalog {
                 "this topic of an earlier release has no directory and no sign of a message, so it starts empty; if it had messages, stop the broker and put its directory back"
             );
         }
-        Ok(())
+        Ok(is_final)
     }
 
     /// Returns the topics without a history, and true if there are others.
