@@ -129,7 +129,7 @@ mod tests {
             let payload = format!(r#""{}\"""#, "a".repeat(length));
             let body = Bytes::from(format!(r#"{{"messages":[{{"payload":{payload}}}]}}"#));
 
-            assert_eq!(read(&body).unwrap().messages[0].payload, payload);
+            assert_eq!(read(&body).unwrap()[0].payload, payload);
         }
     }
 
