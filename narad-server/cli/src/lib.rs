@@ -9,6 +9,7 @@ mod bench;
 mod client;
 mod cluster;
 mod command;
+mod compaction;
 mod contexts;
 mod ctx;
 mod cursor;
@@ -38,6 +39,7 @@ mod terminal;
 mod token;
 mod topic;
 mod topic_text;
+mod trim;
 mod user;
 
 pub use cluster::ClusterCommand;

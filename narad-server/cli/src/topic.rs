@@ -7,6 +7,7 @@ use serde_json::{Value, json, value::RawValue};
 
 use crate::{
     client::Client,
+    compaction::{self, CompactionCommand},
     error::{CliError, Outcome},
     groups::{self, GroupCommand},
     links::{self, LinkCommand},
@@ -14,6 +15,7 @@ use crate::{
     quotas::Quotas,
     schema::{self, SchemaArgs, SchemaFile},
     topic_text::{field, info, list, list_directories, show, show_adopted},
+    trim::{self, TrimArgs},
 };
 
 /// The subcommands of `narad topic`.
@@ -29,6 +31,8 @@ pub enum TopicCommand {
     Info(InfoArgs),
     /// Change a topic's settings
     Edit(EditArgs),
+    /// Delete the messages of a partition below an offset
+    Trim(TrimArgs),
     /// Turn a directory below topics/ into a topic, such as restored or quarantined data
     Adopt(AdoptArgs),
     /// Give up messages whose disk or directory is missing, and serve their partitions again
@@ -51,6 +55,8 @@ pub enum TopicCommand {
     Link(LinkCommand),
     #[command(flatten)]
     Group(GroupCommand),
+    #[command(flatten)]
+    Compaction(CompactionCommand),
 }
 
 /// The topic to create. Missing settings get the broker's defaults.
@@ -62,6 +68,9 @@ pub struct AddArgs {
     #[command(flatten)]
     #[serde(flatten)]
     settings: NewSettings,
+    #[command(flatten)]
+    #[serde(flatten)]
+    policy: Policy,
     #[command(flatten)]
     #[serde(skip)]
     schema: SchemaFile,
@@ -102,7 +111,7 @@ pub struct InfoArgs {
 #[derive(Debug, Args, Serialize)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args([
     "partitions", "retention", "codec", "max_in_flight_per_partition", "max_acked_ahead_per_partition", "durability", "dead_letter", "max_deliveries",
-    "max_bytes_per_second", "max_messages_per_second", "max_bytes", "file",
+    "max_bytes_per_second", "max_messages_per_second", "max_bytes", "compaction", "file",
 ]))]
 pub struct EditArgs {
     /// The topic
@@ -111,6 +120,9 @@ pub struct EditArgs {
     #[command(flatten)]
     #[serde(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    #[serde(flatten)]
+    policy: Policy,
     #[command(flatten)]
     #[serde(skip)]
     schema: SchemaFile,
@@ -181,6 +193,16 @@ struct Settings {
     quotas: Quotas,
 }
 
+/// The compaction policy. An adopted directory gets none, so that no message is removed by surprise.
+#[derive(Debug, Args, Serialize)]
+struct Policy {
+    /// Remove messages that later ones replace: `latest` keeps the last of each key, `tombstones` all until a tombstone
+    /// deletes their key, `none` all. Or a JSON object with the policy's name and keys
+    #[arg(long, value_name = "POLICY", value_parser = plugin)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compaction: Option<Value>,
+}
+
 /// How long messages are kept.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 enum Retention {
@@ -224,6 +246,7 @@ pub(super) async fn run(
                 out.remark(reason);
             }
         }
+        TopicCommand::Trim(args) => trim::run(args, client, out).await?,
         TopicCommand::Adopt(AdoptArgs { directory: Some(directory), settings }) => {
             show_adopted(&client.adopt(&directory, &settings).await?, client, out).await?;
         }
@@ -242,6 +265,7 @@ pub(super) async fn run(
         TopicCommand::Schema(args) => schema::show(&args, client, out).await?,
         TopicCommand::Link(command) => links::run(command, client, out).await?,
         TopicCommand::Group(command) => groups::run(command, client, out).await?,
+        TopicCommand::Compaction(command) => compaction::run(command, client, out).await?,
     }
     Ok(Outcome::Complete)
 }

@@ -17,7 +17,7 @@ use crate::{
     log::{
         checkpoint::CheckpointFile,
         commit_notes::CommitNotes,
-        retention::{DoneSegments, sweep_below},
+        retention::{AGE_CHECK, DoneSegments, sweep_below},
     },
 };
 
@@ -45,6 +45,8 @@ impl CheckpointTask {
     pub(crate) async fn run(self: Arc<Self>, mut written: Offset) {
         // When to sync the last write, or to retry a failed one.
         let mut sync_at = self.retention.is_short_of_room().then(Instant::now);
+        // When to sync without a write, so that segments are deleted by age.
+        let mut age_check_at = Instant::now() + AGE_CHECK;
         let mut failing = false;
         loop {
             let (changed, is_last) = (self.lanes.changed(), self.lanes.has_stopped());
@@ -66,6 +68,7 @@ impl CheckpointTask {
             if is_last {
                 return;
             }
+            let has_finished = self.produce_log.oldest_offset() < written;
             let rests_until = Instant::now() + REST;
             let moved = async {
                 changed.await;
@@ -75,8 +78,20 @@ impl CheckpointTask {
                 () = moved => {}
                 () = sleep_until(sync_at.unwrap_or(rests_until)), if sync_at.is_some() => {}
                 () = self.disk_full.notified(), if sync_at.is_none() => sync_at = Some(Instant::now() + self.interval),
+                () = sleep_until(age_check_at), if sync_at.is_none() && has_finished => {
+                    sync_at = Some(age_check_at);
+                    age_check_at = Instant::now() + AGE_CHECK;
+                }
             }
         }
+    }
+
+    /// Makes sure that no start repeats a message below `end` that is in its partition. Waits until the others are
+    /// parked.
+    pub(crate) async fn pass(self: &Arc<Self>, end: Offset) -> Result<(), Error> {
+        let checkpoint = self.lanes.checkpoint_from(end).await;
+        self.lanes.write_releases().await?;
+        self.write(checkpoint, true).await
     }
 
     /// Makes the checkpoint of a closed produce log durable.
@@ -93,6 +108,11 @@ impl CheckpointTask {
     /// Writes the checkpoint. If `sync` is true, or the disk needs the room, also makes it durable and deletes the
     /// segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
+        if self.lanes.parked.has_releases() {
+            // Otherwise a start could repeat a parked message, and not the later ones. On a full disk this fails, and
+            // only the checkpoint makes room.
+            _ = self.lanes.write_releases().await;
+        }
         let task = Arc::clone(self);
         let work = move || {
             let mut file = task.file.lock();
@@ -103,6 +123,7 @@ impl CheckpointTask {
             if task.retention.make_room(&task.produce_log, checkpoint) || sync {
                 task.retention.measure(&**task.runtime.disk(), &task.produce_log);
                 file.sync()?;
+                task.lanes.note_durable(checkpoint);
                 sweep_below(&task.produce_log, checkpoint);
             }
             Ok(())

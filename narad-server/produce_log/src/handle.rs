@@ -126,7 +126,7 @@ impl ProduceLog {
             options,
             health: Arc::default(),
             bundles: Bundles::new(Arc::clone(&lanes)),
-            direct: Direct::new(Arc::clone(&lanes)),
+            direct: Direct::new(Arc::clone(&lanes), Arc::clone(&checkpoints)),
             lanes,
             closed: AtomicBool::new(false),
             checkpoint_task: Mutex::new(Some(tokio::spawn(Arc::clone(&checkpoints).run(checkpoint)))),
@@ -188,11 +188,7 @@ impl ProduceLog {
     /// `Full` if the earlier messages are not in the partition within `produce_wait`. `Failed` if the partition fails
     /// or was deleted, or the messages are not for one partition. None of the messages was kept.
     pub async fn append(&self, messages: Vec<Staged>) -> Result<Offset, ProduceLogError> {
-        // An append takes no room: its partition may hang, and producers of others would wait for that room.
-        if self.inner.closed.load(Ordering::SeqCst) {
-            return Err(ProduceLogError::Closed);
-        }
-        self.inner.direct.append(&messages).await
+        append_at(self, messages, None).await
     }
 
     /// Returns the number of acknowledged messages that are not yet committed to their partitions.
@@ -291,9 +287,36 @@ impl ProduceLog {
     }
 }
 
+/// Like [`ProduceLog::append`], but only if the first message gets the offset `expected`, if there is one.
+///
+/// # Errors
+/// `Failed` with a `Conflict` if it would get another offset. Otherwise as `append`.
+pub async fn append_at(
+    log: &ProduceLog,
+    messages: Vec<Staged>,
+    expected: Option<Offset>,
+) -> Result<Offset, ProduceLogError> {
+    // An append takes no room: its partition may hang, and producers of others would wait for that room.
+    if log.inner.closed.load(Ordering::SeqCst) {
+        return Err(ProduceLogError::Closed);
+    }
+    log.inner.direct.append(&messages, expected).await
+}
+
 /// Like [`ProduceLog::clear_of_working`], for all topics.
 pub async fn clear_of_all_working(log: &ProduceLog) {
     log.inner.lanes.clear_of(None, true).await;
+}
+
+/// Waits until the acknowledged messages of a topic are in their partitions, and no start can repeat them. Other topics
+/// delay this only until their messages are parked.
+///
+/// # Errors
+/// The checkpoint could not be written or synced.
+pub async fn finish_topic(log: &ProduceLog, topic: Incarnation) -> Result<(), Error> {
+    let end = log.inner.produce_log.high_watermark();
+    log.clear_of(topic).await;
+    log.inner.checkpoints.pass(end).await
 }
 
 /// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.
@@ -427,7 +450,7 @@ struct Opened {
 /// Opens the log, and reads its checkpoint, the parked messages and the notes. Blocks.
 fn open_log(runtime: &Runtime, dir: &std::path::Path, options: &ProduceLogOptions) -> Result<Opened, Error> {
     let mut log_options = LogOptions::new(options.name, Arc::new(narad_codecs::None));
-    let retention = Arc::new(DoneSegments::new(options.segment_bytes));
+    let retention = Arc::new(DoneSegments::new(options.segment_bytes, options.rolls_by_age));
     log_options.retention = Arc::<DoneSegments>::clone(&retention);
     log_options.segment_bytes = options.segment_bytes;
     log_options.prepare_segments = options.prepare_segments;

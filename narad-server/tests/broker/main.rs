@@ -19,10 +19,15 @@ mod clean_stop;
 mod clock_steps;
 #[cfg(feature = "codec-aead")]
 mod codec_plugins;
+mod compaction;
+mod compaction_queues;
 mod counts;
 mod durations;
 mod embedded;
+mod expected_offset;
 mod failed_changes;
+#[cfg(feature = "bucket")]
+mod files_forget;
 mod first_password;
 mod first_release;
 mod front_ends;
@@ -47,6 +52,7 @@ mod retention_promises;
 mod simulated;
 mod stock_plugins;
 mod topic_plugins;
+mod trim;
 mod turns;
 mod unread_topics;
 mod wake_http;

@@ -211,7 +211,15 @@ pub enum BrokerError {
     /// The lease has expired, was settled, or never existed.
     #[error("the lease is gone: expired, settled, or of another topic or group")]
     LeaseGone,
-    /// Retention has deleted the record.
+    /// The messages would not have got the expected offset. Nothing was kept. Read what is new, and decide again.
+    #[error("expected_offset: the partition continues at offset {next}, not at {expected}")]
+    WrongOffset {
+        /// The offset that the caller expected.
+        expected: Offset,
+        /// The offset that the first message would have got.
+        next: Offset,
+    },
+    /// Retention or a trim has deleted the record.
     #[error("offset {offset} is no longer kept; the oldest is {oldest}")]
     Expired {
         /// The requested offset.
@@ -219,6 +227,25 @@ pub enum BrokerError {
         /// The oldest offset that is kept.
         oldest: Offset,
     },
+    /// Compaction has removed the record, because a later one has replaced it.
+    #[error("offset {offset} was removed by compaction; go on at {next}")]
+    Removed {
+        /// The requested offset.
+        offset: Offset,
+        /// The next offset that may have a record.
+        next: Offset,
+    },
+
+    /// The call needs a compaction policy, and the topic has none.
+    #[error(
+        "topic {0} has no compaction policy: set one with `narad topic edit {0} --compaction tombstones`"
+    )]
+    NotCompacted(Arc<str>),
+
+    /// The topic is compacted, so it takes no dead letters back.
+    #[error("topic {0} is compacted, and a redrive would bring old values back: move them to another topic")]
+    RedriveToCompacted(Arc<str>),
+
     /// The record exists but cannot be read.
     #[error("offset {offset} cannot be read: {}", without_path(source))]
     Unreadable {
@@ -430,6 +457,9 @@ impl From<ProduceLogError> for BrokerError {
         match error {
             ProduceLogError::Full => Self::Overloaded,
             ProduceLogError::DiskFull(_) => Self::DiskFull,
+            ProduceLogError::Failed(narad_core::Error::Conflict { expected, next }) => {
+                Self::WrongOffset { expected, next }
+            }
             ProduceLogError::Failed(source) => Self::ProduceLog(source),
             ProduceLogError::Closed => Self::ShuttingDown,
         }

@@ -7,6 +7,7 @@ mod audit;
 mod caller;
 mod change;
 mod cluster;
+mod compaction;
 mod consumer;
 mod coordinator;
 mod local_partitions;
@@ -17,11 +18,13 @@ mod requests;
 mod table;
 mod tokens;
 mod topics;
+mod trim;
 mod users;
 
 pub use self::{
     admin::{begin_restore, restore_report},
     caller::Session,
+    compaction::{create_topic, read_run},
     consumer::Consumer,
     coordinator::Coordinator,
     owners::OwnerWatch,

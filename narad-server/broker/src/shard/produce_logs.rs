@@ -13,7 +13,7 @@ use narad_core::{
 };
 use narad_produce_log::{
     FailingPartition, ProduceLog, ProduceLogOptions,
-    internal::{Waiting, clear_of_all_working, count_waiting},
+    internal::{Waiting, clear_of_all_working, count_waiting, finish_topic},
     partitions::Partitions,
 };
 use tokio::time::{Instant, timeout};
@@ -55,6 +55,7 @@ impl ProduceLogs {
         partitions: &Arc<dyn Partitions>,
         settings: &Storage,
         sync: Arc<dyn SyncPolicy>,
+        rolls_by_age: bool,
     ) -> Result<Self, Error> {
         let mut options = ProduceLogOptions::default();
         options.prepare_segments = settings.prepare_segments;
@@ -78,6 +79,7 @@ impl ProduceLogs {
             );
         }
         let mut main_options = options.clone();
+        main_options.rolls_by_age = rolls_by_age;
         if has_bucket {
             (main_options.direct_patience, main_options.note_commits) = (REPLICA_PATIENCE, true);
             main_options.boot = None;
@@ -174,6 +176,14 @@ impl ProduceLogs {
                     return Err(stuck(&log.failing()));
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Waits until the accepted messages of a topic are in their partitions, and no crash can repeat them.
+    pub(super) async fn finish_topic(&self, topic: Incarnation) -> Result<(), BrokerError> {
+        for log in self.all() {
+            timeout(CHECKPOINT_WAIT, finish_topic(log, topic)).await.map_err(|_| stuck(&log.failing()))??;
         }
         Ok(())
     }

@@ -2,10 +2,12 @@
 
 pub(crate) mod access_keys;
 pub(crate) mod activity;
+pub(crate) mod append;
 pub(crate) mod backups;
 pub(crate) mod batch;
 pub(crate) mod children;
 pub(crate) mod cluster;
+pub(crate) mod compaction;
 pub(crate) mod console;
 pub(crate) mod directories;
 pub(crate) mod groups;
@@ -20,4 +22,5 @@ pub(crate) mod schemas;
 pub(crate) mod settle;
 pub(crate) mod tokens;
 pub(crate) mod topics;
+pub(crate) mod trim;
 pub(crate) mod users;

@@ -2,6 +2,8 @@
 //!
 //! Where the disk has little room, segments end early. Otherwise finished messages could fill a small volume, and no
 //! message would ever come that ends their segment.
+//!
+//! Segments also end by age. Otherwise a quiet broker would keep a message for ever that its topic has erased.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -13,12 +15,17 @@ use narad_core::{
     format::Offset,
     log::Log,
     plugin::{RetentionDecision, RetentionPolicy, RetentionView, SegmentInfo},
+    units::duration::millis,
 };
 
 /// A segment takes at most the free space divided by this.
 const SHARE: u64 = 16;
 /// No segment ends early below this size. Each costs some fsyncs.
 pub(crate) const SMALL_SEGMENT: u64 = 1 << 20;
+/// A segment ends when its first record is this old.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+/// How often an idle log that has finished records looks at their age.
+pub(crate) const AGE_CHECK: Duration = Duration::from_secs(600);
 const NO_LIMIT: u64 = u64::MAX;
 
 /// Expires the segments that lie wholly at or below the frontier, the last record that is done.
@@ -26,6 +33,7 @@ const NO_LIMIT: u64 = u64::MAX;
 pub(crate) struct DoneSegments {
     /// The size at which a segment is full.
     segment_bytes: u64,
+    rolls_by_age: bool,
     /// The size at which the active segment ends early.
     limit: AtomicU64,
     /// True if the next commit should begin a segment.
@@ -33,13 +41,13 @@ pub(crate) struct DoneSegments {
 }
 
 impl DoneSegments {
-    pub(crate) fn new(segment_bytes: u64) -> Self {
-        Self { segment_bytes, limit: NO_LIMIT.into(), wants_roll: false.into() }
+    pub(crate) fn new(segment_bytes: u64, rolls_by_age: bool) -> Self {
+        Self { segment_bytes, rolls_by_age, limit: NO_LIMIT.into(), wants_roll: false.into() }
     }
 
     /// Returns a policy that also expires the active segment as soon as it is done.
     pub(crate) fn eager() -> Self {
-        Self { limit: 0.into(), ..Self::new(0) }
+        Self { limit: 0.into(), ..Self::new(0, true) }
     }
 
     /// Returns true if the disk had too little room for whole segments, when it was last measured.
@@ -72,6 +80,11 @@ impl DoneSegments {
     }
 }
 
+/// Returns true if a segment is too old to stay for longer than its records are needed.
+pub(crate) fn is_old(segment: &SegmentInfo, now_ms: i64) -> bool {
+    now_ms.saturating_sub(segment.first_write_ms) > millis(MAX_AGE)
+}
+
 /// Deletes the segments of `log` that have only records below `needed`. Blocks.
 pub(crate) fn sweep_below(log: &Log, needed: Offset) {
     if let Err(error) = log.sweep(needed.get().checked_sub(1).and_then(Offset::new)) {
@@ -85,14 +98,21 @@ impl RetentionPolicy for DoneSegments {
     }
 
     fn roll_age(&self) -> Option<Duration> {
-        self.wants_roll.swap(false, Ordering::Relaxed).then_some(Duration::ZERO)
+        if self.wants_roll.swap(false, Ordering::Relaxed) {
+            return Some(Duration::ZERO);
+        }
+        self.rolls_by_age.then_some(MAX_AGE)
     }
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         let Some(frontier) = view.frontier else { return RetentionDecision::KEEP };
         let (done, limit) = (frontier.saturating_add(1), self.limit.load(Ordering::Relaxed));
-        let may_go =
-            |segment: &&SegmentInfo| segment.end <= done && (segment.sealed || segment.bytes >= limit);
+        let may_go = |segment: &&SegmentInfo| {
+            segment.end <= done
+                && (segment.sealed
+                    || segment.bytes >= limit
+                    || (self.rolls_by_age && is_old(segment, view.now_ms)))
+        };
         RetentionDecision::expire(view.segments.iter().take_while(may_go).count(), "done")
     }
 }
@@ -107,7 +127,7 @@ mod tests {
 
     #[test]
     fn the_contract_of_retention_policies_is_kept() {
-        conformance::retention_policy(|| Arc::new(DoneSegments::new(1000)));
+        conformance::retention_policy(|| Arc::new(DoneSegments::new(1000, true)));
     }
 
     #[test]
@@ -119,7 +139,7 @@ mod tests {
         let expired = |frontier: Option<u32>| {
             let view =
                 RetentionView::new(0, &segments, Offset::from(30)).with_frontier(frontier.map(Offset::from));
-            DoneSegments::new(1000).decide(&view).expire
+            DoneSegments::new(1000, true).decide(&view).expire
         };
         assert_eq!([None, Some(8), Some(9), Some(18), Some(19), Some(29)].map(expired), [0, 0, 1, 1, 2, 2]);
     }

@@ -16,7 +16,10 @@ use narad_broker::{
 };
 use narad_bucket::{BackupFolder, BucketDisk, Local, Options, check_new_bucket, last_owner, shards};
 use narad_cli::CliError;
-use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk, Replica, parent_of};
+use narad_core::{
+    disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk, Replica, parent_of},
+    internal::SegmentName,
+};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 use tokio::runtime::Handle;
 
@@ -59,7 +62,7 @@ fn has_local_topics(backup: &BackupDir, manifest: &Manifest) -> io::Result<bool>
         if file.path.starts_with("shards/local-") || Path::new(&file.path).ends_with(NOT_IN_BUCKET) {
             return Ok(true);
         }
-        if file.path.starts_with("ingress-local/") && file.path.ends_with(".log") {
+        if file.path.starts_with("ingress-local/") && SegmentName::of(file.path.as_ref()).is_some() {
             // A segment without frames is empty, or preallocated.
             let mut head = [0; 8];
             backup.disk.open(&backup.data().join(&file.path), OpenMode::Read)?.read_full_at(&mut head, 0)?;

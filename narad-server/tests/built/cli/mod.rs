@@ -3,10 +3,12 @@
 mod backup;
 mod batches;
 mod bench;
+mod compaction;
 mod config;
 mod groups;
 mod input;
 mod log;
+mod offsets;
 mod plugin;
 mod proxy;
 mod publish;

@@ -66,6 +66,7 @@ fn other_fields<'a>(json: &mut Unread<'a>, mut payload: Option<&'a str>) -> Opti
         headers: optional(headers).ok()?,
         deliver_after_ms: optional(deliver_after_ms).ok()?,
         deliver_at_ms: optional(deliver_at_ms).ok()?,
+        tombstone: None,
     })
 }
 
@@ -98,7 +99,7 @@ mod tests {
             let body = Bytes::from(body.replace("LIST", r#"[{"payload":1},{"key":"k","payload":[]}]"#));
 
             assert_eq!(read(&body).is_some(), is_taken, "{body:?}");
-            assert_eq!(read(&body), read_each(&body).ok(), "{body:?}");
+            assert_eq!(read(&body), read_each(&body).ok().map(|read| read.messages), "{body:?}");
         }
     }
 
@@ -117,7 +118,7 @@ mod tests {
             let changed = (0..=u8::MAX)
                 .flat_map(|byte| [rest, &rest[1..]].map(|rest| [before, &[byte], rest].concat()));
             for body in changed.chain([before.to_vec(), [before, &rest[1..]].concat()]).map(Bytes::from) {
-                assert_eq!(read(&body), read_each(&body).ok(), "{body:?}");
+                assert_eq!(read(&body), read_each(&body).ok().map(|read| read.messages), "{body:?}");
             }
         }
     }
@@ -134,7 +135,7 @@ mod tests {
 
     #[test]
     fn rare_json_is_still_accepted() {
-        assert_eq!(parse(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap()[0].payload, "1");
+        assert_eq!(parse(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap().messages[0].payload, "1");
         let deep = "[".repeat(1000) + &"]".repeat(1000);
         let long = "9".repeat(5000);
         for (name, payload) in
@@ -142,7 +143,7 @@ mod tests {
         {
             let body = Bytes::from(format!(r#"{{"messages":[{{"{name}":{payload}}}]}}"#));
 
-            assert_eq!(parse(&body).unwrap()[0].payload, payload);
+            assert_eq!(parse(&body).unwrap().messages[0].payload, payload);
         }
     }
 }
