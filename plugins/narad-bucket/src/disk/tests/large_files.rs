@@ -50,8 +50,11 @@ impl Owner {
         let before = self.bucket.requests();
         let shared = own_directory(&SimDisk::new(1), &self.bucket).await.unwrap();
         assert!(directory_of(&shared).await.unwrap()["file"].as_ref() == Some(&self.content));
+        let requests = self.bucket.requests() - before;
+        // A new owner learns of the older objects by its first audit.
+        shared.audit().await.unwrap();
         self.disk = BucketDisk { shared, tasks: Vec::new() };
-        self.bucket.requests() - before
+        requests
     }
 }
 
