@@ -110,8 +110,8 @@ async fn a_restore_trusts_commit_notes_from_before_a_reboot_only_in_a_backup() {
         fs::rename(old.path().join("topics/t"), narad.dir.path().join("topics/t")).unwrap();
         narad.post("/v1/directories/t/adopt", "").await.is(201);
         narad.post("/v1/topics/t/produce?partition=0", "next").await.is(202);
-        let read = format!("/v1/topics/t/consume?partition=0&offset={}&wait=10s", 2 * copies);
-        assert_eq!(narad.get(&read).await.is(200).json()["payload"], "next");
+        let read = format!("/v1/topics/t/consume?partition=0&offset={}", 2 * copies);
+        assert_eq!(narad.until(&read, |answer| answer.status == 200).await.json()["payload"], "next");
         narad.stop().await;
     }
 }
