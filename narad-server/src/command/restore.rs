@@ -48,6 +48,7 @@ const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or
 /// What to restore, and where to.
 #[derive(Debug, clap::Args)]
 #[command(
+    group(clap::ArgGroup::new("to").args(["data_dir", "bucket", "topic"]).required(true).multiple(true)),
     after_help = "Checks all files against the backup's manifest. Without --topic, DIR becomes a complete data directory for \
     `narad serve --data-dir DIR`. With --bucket, a broker or the nodes of a cluster can start on URL, and DIR is needed only \
     for local topics. With --topic alone, the running broker or cluster reads the backup itself, and an admin must ask. If this \
@@ -60,7 +61,7 @@ pub(super) struct RestoreArgs {
     #[arg(value_name = "DIR|URL")]
     from: String,
     /// The data directory to restore to. It must be new or empty, except with --topic
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["bucket", "topic"])]
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// The bucket to restore to, such as s3://bucket/prefix. It must be empty
     #[arg(long, value_name = "URL", conflicts_with = "topic")]

@@ -149,6 +149,8 @@ async fn what_is_in_the_way_of_a_backup_is_named() {
     let restore =
         crate::clean_env::narad().args(["restore", text(dir.path()), "--data-dir", "x"]).output().unwrap();
     assert!(said(&restore, 1).contains("no backup, or an incomplete one"));
+    let nowhere = said(&crate::clean_env::narad().args(["restore", text(&one)]).output().unwrap(), 2);
+    assert!(nowhere.contains("--data-dir <DIR>|--bucket <URL>|--topic <NAME>"), "{nowhere}");
 }
 
 /// Fills a partition with more than one segment.
