@@ -186,7 +186,10 @@ fn a_reject_does_not_wait_for_the_write_interval() {
         cluster.start(&["a"]).await;
         cluster.settle().await;
         let session = cluster.session("a");
-        create(&session, "dead", json!({})).await;
+        // With one partition, all dead letters go to the same shard. The first write of a shard never waits.
+        let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
+        let dead = NewTopic { name: "dead".to_owned(), settings, ..NewTopic::default() };
+        session.create_topic(dead).await.unwrap();
         create(&session, "t", json!({"dead_letter": "dead", "visibility_timeout_ms": 600_000})).await;
         let batch = (0..3).map(|number| message(number, Some(PartitionId(0)))).collect();
         session.producer("t").unwrap().append(PartitionId(0), batch).await.unwrap();
