@@ -50,10 +50,10 @@ impl Owner {
         let before = self.bucket.requests();
         let shared = own_directory(&SimDisk::new(1), &self.bucket).await.unwrap();
         assert!(directory_of(&shared).await.unwrap()["file"].as_ref() == Some(&self.content));
-        self.disk = BucketDisk { shared, tasks: Vec::new() };
         let requests = self.bucket.requests() - before;
-        // Only an audit finds the objects of earlier owners, so that checkpoints can delete them.
-        self.disk.shared.audit().await.unwrap();
+        // A new owner learns of the older objects by its first audit.
+        shared.audit().await.unwrap();
+        self.disk = BucketDisk { shared, tasks: Vec::new() };
         requests
     }
 }
