@@ -15,10 +15,15 @@ from relays import Relays
 from rig import Rig, require, rig, wait_until
 
 
-def restart(cluster: Rig, load: Load, narad: str) -> bool:
+def restart(cluster: Rig, load: Load, narad: str, is_upgrade: bool) -> bool:
     """Restarts each node with `narad`. Returns true if no client has noticed it."""
     is_unnoticed = True
-    for node in cluster.nodes:
+    waiting = list(cluster.nodes)
+    while waiting:
+        # As the manual says, an upgrade takes the leader last.
+        leader = cluster.owners()[0] if is_upgrade else None
+        node = next((node for node in waiting if node.name != leader), waiting[0])
+        waiting.remove(node)
         begun, load.failures, load.repeats, load.slowest = time.monotonic(), [], 0, 0
         node.is_up = False
         require(node.end(signal.SIGTERM) == 0, f"{node.name} ends with 0")
@@ -64,7 +69,7 @@ def main() -> None:
         cluster.start_nodes()
         load = Load(cluster, pause=0.01)
         time.sleep(arguments.load)
-        is_unnoticed = restart(cluster, load, os.path.abspath(arguments.narad))
+        is_unnoticed = restart(cluster, load, os.path.abspath(arguments.narad), is_upgrade=bool(arguments.old))
         kill(cluster, arguments.kills, arguments.load)
         print(load.finish())
         require(is_unnoticed, "no client has noticed the restart")
