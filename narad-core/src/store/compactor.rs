@@ -10,7 +10,7 @@ use super::{Inner, Store, TopicSpec, topic::Topic};
 use crate::{
     Error, Result,
     format::Offset,
-    identity::{Incarnation, LogIdentity, PartitionId},
+    identity::{LogIdentity, PartitionId},
     log::{Compacted, Order, Reach, check_same_policy, is_compaction_due, no_policy, peek_segments},
     plugin::CompactionPolicy,
 };
@@ -23,7 +23,7 @@ const RAREST: u32 = 64;
 pub(super) struct Compactor {
     next: Mutex<Duration>,
     /// For the logs whose last pass has failed: the number of steps since their first failure.
-    failing: Mutex<HashMap<(Arc<str>, Incarnation, PartitionId), u32>>,
+    failing: Mutex<HashMap<LogIdentity, u32>>,
 }
 
 impl Store {
@@ -70,7 +70,7 @@ impl Compactor {
             };
             for partition in spec.partitions_here().take_while(|_| store.check_open().is_ok()) {
                 store.maintenance.beat().at_work(store.now());
-                let log = (spec.name.clone(), spec.incarnation, partition);
+                let log = identity((&spec, partition));
                 let steps = failed.get(&log).copied().unwrap_or(0);
                 let is_due = steps.is_power_of_two() || steps.is_multiple_of(RAREST);
                 if is_due && succeeds(store, &topic, (&spec, partition), &policy) {

@@ -62,7 +62,7 @@ async fn a_single_broker_has_all_its_files_there() {
 
     use_topics(&disk, config.clone(), &[("t", json!({}))]).await;
 
-    assert!(disk.contents(&dir.path().join("data/admin-password")).is_some());
+    assert!(disk.contents(dir.path().join("data/admin-password")).is_some());
     disk.plant(dir.path().join("data/BUCKET"), "a copy");
     assert!(matches!(start(Arc::new(disk), config).await, Err(ServeError::IsCopy(_))));
 }

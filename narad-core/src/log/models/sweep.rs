@@ -79,7 +79,7 @@ fn rt_04_a_read_against_a_sweep_finds_the_record_or_that_it_has_expired() {
         let oldest = rig.log.oldest_offset();
         assert!(oldest >= offset(3), "the sweep kept {oldest}");
         assert_eq!(rig.log.next_offset(), offset(4));
-        let (cache, id) = (rig.runtime.cache(), rig.log.0.cache_id);
+        let (cache, id) = (rig.runtime.cache(), rig.log.0.cache_id.get());
         let held: Vec<u32> =
             (0..4).filter(|at| offset(*at) < oldest && cache.get(id, offset(*at)).is_some()).collect();
         assert!(held.is_empty(), "deleted records stay in memory: {held:?}");

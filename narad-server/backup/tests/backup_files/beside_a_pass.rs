@@ -56,7 +56,7 @@ fn filled(disk: &SimDisk, snapshot_at: Option<usize>) -> (Log, Arc<Interrupting>
     }
     log.trim(1.into()).unwrap();
     let policy = Arc::new(Interrupting { store, calls_left: snapshot_at.into(), taken: None.into() });
-    log.set_compaction(Some(Arc::<Interrupting>::clone(&policy)));
+    log.set_compaction(Some(Arc::<Interrupting>::clone(&policy))).unwrap();
     (log, policy)
 }
 
