@@ -5,17 +5,27 @@
 
 use serde_json::Value;
 
-use crate::{TableChange, Topic};
+use crate::{Table, TableChange, Topic, plugin_name};
 
 /// The key of the policy in a topic's table. Its value is JSON.
 pub const COMPACTION: &str = "narad.compaction";
 
+/// Returns the compaction policy in the table of a topic.
+pub fn compaction_in(table: &Table) -> Option<Value> {
+    let text = table.get(COMPACTION).filter(|text| !text.is_empty())?;
+    // No registry knows such a name, so the topic is not served.
+    Some(serde_json::from_str(text).unwrap_or_else(|_| Value::from(&**text)))
+}
+
+/// Returns true if the policy in `table` is `latest`. A message then needs a key, and stays until it is replaced.
+pub fn keeps_latest(table: &Table) -> bool {
+    compaction_in(table).as_ref().and_then(plugin_name) == Some("latest")
+}
+
 impl Topic {
     /// Returns its compaction policy: a name, or an object with `name` and the policy's own keys.
     pub fn compaction(&self) -> Option<Value> {
-        let text = self.table.get(COMPACTION).filter(|text| !text.is_empty())?;
-        // No registry knows such a name, so the topic is not served.
-        Some(serde_json::from_str(text).unwrap_or_else(|_| Value::from(&**text)))
+        compaction_in(&self.table)
     }
 
     /// Returns true if it has a compaction policy.

@@ -2,7 +2,7 @@
 
 use crate::{PasswordHash, Topic, User, UserName};
 pub use crate::{
-    compaction::COMPACTION,
+    compaction::{COMPACTION, compaction_in, keeps_latest},
     copy::{
         change::Recorded,
         image::{Position, image_after},

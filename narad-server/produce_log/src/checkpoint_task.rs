@@ -88,7 +88,7 @@ impl CheckpointTask {
 
     /// Makes sure that no start repeats a message below `end` that is in its partition. Waits until the others are
     /// parked.
-    pub(crate) async fn pass(self: &Arc<Self>, end: Offset) -> Result<(), Error> {
+    pub(crate) async fn sync_past(self: &Arc<Self>, end: Offset) -> Result<(), Error> {
         let checkpoint = self.lanes.checkpoint_from(end).await;
         self.lanes.write_releases().await?;
         self.write(checkpoint, true).await

@@ -316,7 +316,7 @@ pub async fn clear_of_all_working(log: &ProduceLog) {
 pub async fn finish_topic(log: &ProduceLog, topic: Incarnation) -> Result<(), Error> {
     let end = log.inner.produce_log.high_watermark();
     log.clear_of(topic).await;
-    log.inner.checkpoints.pass(end).await
+    log.inner.checkpoints.sync_past(end).await
 }
 
 /// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.

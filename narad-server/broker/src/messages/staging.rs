@@ -16,7 +16,7 @@ use super::{Messages, headers};
 use crate::{
     BrokerError,
     error::check_time,
-    topics::{LATEST, TopicEntry, Turn},
+    topics::{TopicEntry, Turn},
 };
 
 /// The largest payload of a message, in bytes.
@@ -102,14 +102,13 @@ impl Messages {
         if !(1..=MAX_BATCH_MESSAGES).contains(&count) {
             return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
         }
-        let needs_keys = entry.hosted.is_compacted_by(LATEST);
         for (index, message) in messages.as_mut().iter_mut().enumerate() {
             let mut is_tombstone = false;
             if !message.headers.is_empty() {
                 is_tombstone = message.take_tombstone_mark().map_err(|refusal| refusal.at(index))?;
                 check(&message.headers).map_err(|refusal| refusal.at(index))?;
             }
-            if needs_keys && message.key.is_empty() {
+            if entry.hosted.keeps_latest && message.key.is_empty() {
                 let reason = format!(
                     "topic {} keeps the latest message of each key, so it needs one",
                     entry.topic.name

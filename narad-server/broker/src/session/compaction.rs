@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use narad_core::log::Compacted;
-use narad_meta::{TableChange, Topic, internal::COMPACTION, plugin_name};
+use narad_meta::{TableChange, Topic, internal::{COMPACTION, compaction_in}, plugin_name};
 use narad_security::audit::Change;
 
 use super::{Consumer, Session, requests::Request};
@@ -66,8 +66,7 @@ impl Session {
 /// Returns the name of the policy that `table` sets for the audit log, or `none` if it removes the policy.
 pub(super) fn policy_name(table: &TableChange) -> Option<String> {
     table.keys().find(|key| *key == COMPACTION)?;
-    let changed = table.applied_to(&Arc::default()).ok()?;
-    let policy = changed.get(COMPACTION).and_then(|text| serde_json::from_str(text).ok());
+    let policy = compaction_in(&table.applied_to(&Arc::default()).ok()?);
     Some(policy.as_ref().and_then(plugin_name).unwrap_or("none").to_owned())
 }
 

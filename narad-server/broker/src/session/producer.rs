@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Action;
 use narad_security::quotas::Slot;
@@ -104,22 +103,9 @@ impl<'a> Producer<'a> {
                 "not together with expected_offset, which refuses a repeat by itself",
             ));
         }
-        self.boxed_append_at(partition, expected, messages).await
-    }
-
-    fn boxed_append_at(
-        &self,
-        partition: PartitionId,
-        expected: Offset,
-        messages: Vec<Message>,
-    ) -> BoxFuture<'_, Result<Range<Offset>, BrokerError>> {
-        Box::pin(self.session.parts.messages.append(
-            self.topic,
-            partition,
-            Some(expected),
-            messages,
-            &self.payer,
-        ))
+        let append =
+            self.session.parts.messages.append(self.topic, partition, Some(expected), messages, &self.payer);
+        Box::pin(append).await
     }
 
     async fn send(&self, batch: impl MessageList) -> Result<(), BrokerError> {

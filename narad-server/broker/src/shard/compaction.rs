@@ -24,11 +24,6 @@ impl Hosted {
             .ok_or_else(|| BrokerError::NotCompacted(Arc::clone(&self.topic.name)))
     }
 
-    /// Returns true if the topic's policy is called `name`.
-    pub(crate) fn is_compacted_by(&self, name: &str) -> bool {
-        self.spec().is_ok_and(|spec| spec.compaction.as_ref().is_some_and(|policy| policy.name() == name))
-    }
-
     /// Fails unless the policy takes a null payload with this key for a tombstone.
     pub(crate) fn check_erases(&self, key: &[u8]) -> Result<(), BrokerError> {
         let policy = self.compaction()?;

@@ -1,14 +1,10 @@
 //! Checks the compaction policy that a topic is to get.
 
-use narad_meta::{GivenSettings, Table, Topic, UpTo, internal::COMPACTION, plugin_name};
+use narad_meta::{GivenSettings, Table, Topic, UpTo, internal::keeps_latest};
 use narad_security::Caller;
 
 use super::Topics;
 use crate::BrokerError;
-
-/// The policy that keeps the latest message of each key. Its topics are tables: a message needs a key, and stays until
-/// it is replaced.
-pub(crate) const LATEST: &str = "latest";
 
 impl Topics {
     /// Checks the policy of `topic`, unless the topic had the same one `before`.
@@ -29,10 +25,9 @@ impl Topics {
     }
 }
 
-/// Makes a new topic with the policy [`LATEST`] keep its messages for ever, unless `settings` name a retention.
-pub(super) fn keep_table(mut settings: GivenSettings, table: &Table) -> GivenSettings {
-    let policy = table.get(COMPACTION).and_then(|text| serde_json::from_str(text).ok());
-    if settings.retention.is_none() && policy.as_ref().and_then(plugin_name) == Some(LATEST) {
+/// Makes a new topic with the policy `latest` keep its messages for ever, unless `settings` name a retention.
+pub(super) fn without_default_retention(mut settings: GivenSettings, table: &Table) -> GivenSettings {
+    if settings.retention.is_none() && keeps_latest(table) {
         settings.retention_ms = settings.retention_ms.or(Some(UpTo::ZERO));
     }
     settings

@@ -91,7 +91,7 @@ impl Topics {
             super::table::check_keys(table)?;
             let NewTopic { name, settings, schema, parent } = new;
             let table = table.applied_to(&Arc::default())?;
-            let settings = super::compaction::keep_table(settings, &table);
+            let settings = super::compaction::without_default_retention(settings, &table);
             let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
             let route = self.lock_routes().await?;
             self.check_may_own_another(caller).await?;

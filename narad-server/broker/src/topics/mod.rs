@@ -20,7 +20,6 @@ mod tests;
 mod turns;
 
 pub(crate) use self::{
-    compaction::LATEST,
     counters::{Outcome, TopicLife},
     groups::check_group_name,
     state::{TopicEntry, Topics},

@@ -249,7 +249,7 @@ impl Direct {
         }
         let released = lanes.parked.has_releases().then_some(Offset::ZERO);
         let Some(end) = lanes.checkpoint_needed_by(route).or(released) else { return Ok(()) };
-        let passed = Box::pin(timeout(lanes.options.produce_wait, self.checkpoints.pass(end))).await;
+        let passed = Box::pin(timeout(lanes.options.produce_wait, self.checkpoints.sync_past(end))).await;
         passed.map_err(|_| ProduceLogError::Full)?.map_err(refuse)
     }
 

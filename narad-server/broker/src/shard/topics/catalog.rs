@@ -485,7 +485,7 @@ impl Partitions for Catalog {
     }
 
     fn is_compacted(&self, topic: &str, id: Incarnation) -> bool {
-        self.entries.get(topic).is_some_and(|cached| cached.topic.id == id && cached.topic.is_compacted())
+        self.entries.get(topic).is_some_and(|cached| cached.topic.id == id && cached.is_compacted)
     }
 
     fn may_park(&self) -> bool {

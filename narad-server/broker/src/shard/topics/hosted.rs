@@ -16,7 +16,7 @@ use narad_core::{
     plugin::RegistryError,
     store::{TopicHistory, TopicSpec},
 };
-use narad_meta::Topic;
+use narad_meta::{Topic, internal::keeps_latest};
 use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
@@ -34,6 +34,10 @@ const TRY_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Hosted {
     pub(crate) topic: Arc<Topic>,
+    /// True if it has a compaction policy.
+    pub(crate) is_compacted: bool,
+    /// True if that policy is `latest`.
+    pub(crate) keeps_latest: bool,
     role: Role,
     /// The version of the metadata at which `topic` was last known to be current. `u64::MAX` once the topic has
     /// got new keys, so that all who keep this one look it up again.
@@ -132,6 +136,8 @@ impl Hosted {
         let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
         partitions.resize_with(topic.settings.partitions as usize, Arc::default);
         Self {
+            is_compacted: topic.is_compacted(),
+            keeps_latest: keeps_latest(&topic.table),
             topic,
             role,
             checked: version.into(),
@@ -204,13 +210,12 @@ impl Hosted {
         &self,
     ) -> Result<impl Fn(PartitionId, Bytes, Bytes, Headers) -> Staged, BrokerError> {
         let encrypt_for = Some(self.spec()?).filter(|spec| spec.codec.encrypts());
-        let is_compacted = self.spec()?.compaction.is_some();
         Ok(move |partition, key: Bytes, payload, headers| Staged {
             topic: Arc::clone(&self.topic.name),
             id: self.topic.id,
             partition,
             // Another partition would break the order, or keep a value that nothing replaces.
-            pinned: self.topic.settings.ordered || is_compacted && !key.is_empty(),
+            pinned: self.topic.settings.ordered || self.is_compacted && !key.is_empty(),
             encrypt_for: encrypt_for.cloned(),
             key,
             payload,
