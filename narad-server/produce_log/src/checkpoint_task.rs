@@ -109,9 +109,12 @@ impl CheckpointTask {
     /// segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
         if self.lanes.parked.has_releases() {
-            // Otherwise a start could repeat a parked message, and not the later ones. On a full disk this fails, and
-            // only the checkpoint makes room.
-            _ = self.lanes.write_releases().await;
+            // Otherwise a start could repeat a parked message, and not the later ones.
+            match self.lanes.write_releases().await {
+                // Only the checkpoint makes room.
+                Err(error) if error.is_disk_full() => {}
+                outcome => outcome?,
+            }
         }
         let task = Arc::clone(self);
         let work = move || {

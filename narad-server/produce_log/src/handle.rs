@@ -231,6 +231,10 @@ impl ProduceLog {
     #[doc(hidden)]
     pub async fn is_drained(&self) -> Result<bool, Error> {
         let Inner { lanes, checkpoints, produce_log, .. } = &*self.inner;
+        if lanes.parked.has_releases() {
+            // The next open repeats these messages, so it must repeat the later ones too.
+            return Ok(false);
+        }
         let checkpoint = lanes.checkpoint();
         checkpoints.sync_closed(checkpoint).await?;
         Ok(checkpoint >= produce_log.next_offset() && lanes.parked.is_empty())

@@ -170,12 +170,12 @@ impl Lanes {
         trace: Option<&SpanContext>,
     ) {
         let (options, fails) = (&*self.options, state.failing.of(&route).is_some());
-        let mut last_pinned = None;
+        let mut last = None;
         let needs_driver = state.with_lane(&route, |lane| {
             for (place, content) in messages {
                 let has_room = !fails && !lane.held().fills(LANE_SHARE, options);
                 lane.push(place, content.filter(|_| has_room), trace, options);
-                last_pinned = place.pinned.then_some(place.offset).or(last_pinned);
+                last = Some(place.offset);
             }
             if lane.has_full_load(options) {
                 lane.wake.notify_waiters();
@@ -185,7 +185,7 @@ impl Lanes {
             }
             (!std::mem::replace(&mut lane.has_driver, true)).then(|| Arc::clone(&lane.wake))
         });
-        if let Some(offset) = last_pinned {
+        if let Some(offset) = last {
             state.repeats.note(&route, offset);
         }
         if let Some(wake) = needs_driver {

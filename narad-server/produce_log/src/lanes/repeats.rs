@@ -1,7 +1,7 @@
 //! Knows which messages a power loss could still repeat: those from the durable checkpoint on.
 //!
 //! A message that skips the produce log is never repeated, so an earlier one could land behind it. In a compacted topic,
-//! that would bring an old value back. Only pinned messages count there, because the others have no key.
+//! that would bring an old value back. The messages of all topics count, because a topic can get a policy at any time.
 
 use foldhash::HashMap;
 use narad_core::format::Offset;
@@ -15,7 +15,7 @@ pub(super) struct Repeats {
     durable: Offset,
     /// The end of the messages of an earlier process. Those that are in their partitions enter no lane.
     inherited: Offset,
-    /// The offset after the last pinned message of each partition, until the durable checkpoint has reached it.
+    /// The offset after the last message of each partition, until the durable checkpoint has reached it.
     ends: HashMap<Route, Offset>,
 }
 
@@ -24,7 +24,7 @@ impl Repeats {
         Self { inherited, ..Self::default() }
     }
 
-    /// Notes that a pinned message has entered its lane.
+    /// Notes that a message has entered its lane.
     pub(super) fn note(&mut self, route: &Route, offset: Offset) {
         let end = offset.saturating_add(1);
         match self.ends.get_mut(route) {

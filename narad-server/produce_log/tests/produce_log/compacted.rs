@@ -8,7 +8,7 @@ use std::{
 use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed};
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 
-use crate::support::{Fake, ID, message, open, quick, until};
+use crate::support::{BOUND, CHECKPOINT, Fake, ID, message, open, quick, until};
 
 fn pinned(partition: u32, payload: &str) -> Staged {
     Staged { pinned: true, ..message(partition, payload) }
@@ -106,4 +106,36 @@ async fn cp_41_an_append_needs_the_checkpoint_only_after_a_produce_to_its_partit
 
     assert!(matches!(refused, Err(ProduceLogError::Failed(_))), "{refused:?}");
     assert_eq!(fake.payloads("orders", ID, 1), ["other"]);
+}
+
+#[tokio::test]
+async fn cp_41_an_append_waits_for_the_messages_from_before_the_policy() {
+    let disk = SimDisk::new(seed());
+    let (log, fake) = start(&disk, false).await;
+    log.produce(vec![message(0, "oldest"), message(0, "old")]).await.unwrap();
+    log.clear_of(ID).await;
+    fake.is_compacted.store(true, Ordering::SeqCst);
+
+    log.append(vec![pinned(0, "new")]).await.unwrap();
+
+    assert_eq!(last_after_power_loss(&disk, log).await, "new");
+}
+
+#[tokio::test]
+async fn cp_41_the_checkpoint_stays_behind_a_release_that_cannot_be_written() {
+    let disk = SimDisk::new(seed());
+    let (log, fake) = start(&disk, true).await;
+    fake.set_unavailable(0, true);
+    log.produce(vec![pinned(0, "old")]).await.unwrap();
+    until("the message is parked", || disk.contents(CHECKPOINT).unwrap() == 1u64.to_be_bytes()).await;
+    disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("parked/*.log").onwards());
+    fake.set_unavailable(0, false);
+    log.produce(vec![pinned(0, "new")]).await.unwrap();
+
+    // A close syncs the checkpoint if it may.
+    log.close(BOUND).await;
+    assert!(!log.is_drained().await.unwrap());
+    disk.clear_faults();
+
+    assert_eq!(last_after_power_loss(&disk, log).await, "new");
 }
