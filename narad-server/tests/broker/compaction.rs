@@ -7,7 +7,7 @@ use narad_core::{
     testkit::{CallKind, Failure, Fault, Gate, Survival},
 };
 use narad_server::broker::{
-    BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record,
+    BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record, Replayed,
     TableChange, Topic, TopicEdit,
 };
 use serde_json::{Value, json};
@@ -311,4 +311,22 @@ async fn assert_is_erased(bed: &Simulated) {
     for bytes in files.filter_map(|path| bed.disk.contents(path)) {
         assert!(!bytes.windows(6).any(|part| part == b"secret"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_a_message_from_before_the_policy_is_not_rerouted_behind_its_tombstone() {
+    let bed = Simulated::start().await;
+    let topic = bed.create("t", json!({"partitions": 2})).await;
+    bed.put("t", keyed("ann", "1")).await;
+    let home = bed.partitions("t").await.iter().position(|report| report.end() > Offset::ZERO).unwrap();
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named(format!("t/p0000{home}/*.log")).onwards());
+    bed.session.producer("t").unwrap().produce(keyed("ann", "secret")).await.unwrap();
+    bed.set_policy(&topic, Some(json!("tombstones"))).await.unwrap();
+
+    // The failing partition takes no tombstone.
+    bed.session.erase(&topic, "ann".into()).await.unwrap_err();
+
+    let other = PartitionId(u32::from(home == 0));
+    let first = bed.consumer("t", "").replay(other, Offset::ZERO).await.unwrap();
+    assert!(matches!(&first, Replayed::Record(record) if shown(record) == "ann=secret"), "{first:?}");
 }

@@ -107,3 +107,22 @@ async fn cp_50_a_trim_never_goes_back_or_beyond_the_end_and_can_be_repeated_afte
     narad.create("t", json!({})).await;
     assert!(matches!(trim(&narad, &topic, 0).await, Err(BrokerError::NoTopic(_))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_50_a_stuck_message_of_another_topic_brings_no_trimmed_message_back() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({})).await;
+    narad.create("other", json!({})).await;
+    narad.put("other", message("opens the partition")).await;
+    narad.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("other/p*/*.log").onwards());
+    narad.session.producer("other").unwrap().produce(message("stuck")).await.unwrap();
+    fill(&narad).await;
+
+    trim(&narad, &topic, 5).await.unwrap();
+    narad.disk.power_loss_keeping(Survival::Nothing);
+    narad.disk.clear_faults();
+
+    let narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
+    let offsets = narad.session.producer("t").unwrap().append(PartitionId(0), vec![message("new")]).await;
+    assert_eq!(offsets.unwrap().start.get(), 5);
+}

@@ -50,6 +50,8 @@ impl Messages {
         }
         let hosted = &entry.hosted;
         hosted.check_erases(&key)?;
+        // A message from before the policy can still be rerouted, and would land behind a tombstone.
+        self.shards.finish_topic(hosted).await?;
         let key = &key;
         // A producer can name any partition, and the topic may have grown or rerouted before it had a policy.
         let append = |partition| async move {

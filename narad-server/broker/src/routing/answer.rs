@@ -153,6 +153,7 @@ calls!(
     changes::RemoveFiles,
     changes::ForgetDeleted,
     compaction::CheckCompaction,
+    compaction::Finish,
     compaction::Compact,
     holds::Hold,
     holds::StillHolds,

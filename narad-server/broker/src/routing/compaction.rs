@@ -41,6 +41,15 @@ impl Shards {
         })
     }
 
+    /// See [`crate::shard::Shard::finish_topic`].
+    pub(crate) async fn finish_topic(self: &Arc<Self>, hosted: &Hosted) -> Result<(), BrokerError> {
+        let topic = &hosted.topic;
+        let finish = |partition| {
+            self.call(topic.shard_of(partition), Finish { topic: TopicRef::of(topic), partition }, TAKEOVER)
+        };
+        for_partitions(hosted.partitions(), finish).await.map(drop)
+    }
+
     /// See [`crate::shard::Shard::compact`]. Returns the sum of all partitions.
     pub(crate) async fn compact(self: &Arc<Self>, hosted: &Hosted) -> Result<Compacted, BrokerError> {
         let topic = &hosted.topic;
@@ -69,6 +78,25 @@ impl Call for CheckCompaction {
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.shard().check_compaction(self.policy, self.by_admin).await
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Finish {
+    topic: TopicRef,
+    partition: PartitionId,
+}
+
+impl Call for Finish {
+    const NAME: &'static str = "finish_topic";
+    type Answer = ();
+
+    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
+        Some((&self.topic, self.partition))
+    }
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.shard().finish_topic(&*at.topic(&self.topic).await?).await
     }
 }
 

@@ -48,6 +48,11 @@ impl Shard {
         blocking(move || plugins.check_compaction(&policy, by_admin)).await?
     }
 
+    /// Waits until the accepted messages of a topic are in their partitions, and no crash can repeat them.
+    pub(crate) async fn finish_topic(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        self.produce_logs.finish_topic(&hosted.topic).await
+    }
+
     /// Compacts all messages of a partition that were accepted before. No crash and no takeover undoes that.
     pub(crate) async fn compact(
         &self,
@@ -56,7 +61,7 @@ impl Shard {
     ) -> Result<Compacted, BrokerError> {
         hosted.check_here(partition)?;
         hosted.compaction()?;
-        self.produce_logs.finish_topic(hosted.topic.id).await?;
+        self.finish_topic(hosted).await?;
         let turn = Arc::clone(&hosted.state.compacting).lock_owned().await;
         let store = self.store.clone();
         let spec = Arc::clone(hosted.spec()?);

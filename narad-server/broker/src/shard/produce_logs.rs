@@ -11,6 +11,7 @@ use narad_core::{
     runtime::Runtime,
     store::Store,
 };
+use narad_meta::Topic;
 use narad_produce_log::{
     FailingPartition, ProduceLog, ProduceLogOptions,
     internal::{Waiting, clear_of_all_working, count_waiting, finish_topic},
@@ -181,11 +182,10 @@ impl ProduceLogs {
     }
 
     /// Waits until the accepted messages of a topic are in their partitions, and no crash can repeat them.
-    pub(super) async fn finish_topic(&self, topic: Incarnation) -> Result<(), BrokerError> {
-        for log in self.all() {
-            timeout(CHECKPOINT_WAIT, finish_topic(log, topic)).await.map_err(|_| stuck(&log.failing()))??;
-        }
-        Ok(())
+    pub(super) async fn finish_topic(&self, topic: &Topic) -> Result<(), BrokerError> {
+        // A local topic must not wait for the bucket.
+        let log = self.local.as_ref().filter(|_| topic.is_beside_bucket()).unwrap_or(&self.main);
+        Ok(timeout(CHECKPOINT_WAIT, finish_topic(log, topic.id)).await.map_err(|_| stuck(&log.failing()))??)
     }
 
     /// See [`ProduceLog::close`].

@@ -11,7 +11,7 @@ impl Shard {
     /// survives a power loss, and the bucket has it unless the topic is local.
     ///
     /// # Errors
-    /// `Invalid` if the partition ends before that offset.
+    /// `Invalid` if the partition ends before that offset; `Waiting` while messages of the topic cannot reach a partition.
     pub(crate) async fn trim(
         &self,
         hosted: &Hosted,
@@ -25,15 +25,10 @@ impl Shard {
             self.bucket.answering().await?;
         }
         let _reading = reading(self, hosted).await;
-        // The caller may count on messages that were accepted and are still on their way.
-        self.arrived(hosted).await;
-        let logs = &self.produce_logs;
-        let produce_log = logs.local.as_ref().filter(|_| !is_in_bucket).unwrap_or(&logs.main);
-        let trim = |log: Log| async move {
-            // Otherwise a power loss could dispatch trimmed messages again, with new offsets.
-            produce_log.sync_checkpoint().await?;
-            log.trim_async(before).await.map(|_| log.oldest_offset())
-        };
+        // The caller may count on messages that are still on their way. And a power loss must not dispatch trimmed
+        // messages again, with new offsets.
+        self.finish_topic(hosted).await?;
+        let trim = |log: Log| async move { log.trim_async(before).await.map(|_| log.oldest_offset()) };
         let trimmed = with_open_log(|_| self.store.log_async(spec, partition), trim);
         let trimmed = within(self.patience().filter(|_| is_in_bucket), trimmed).await?.flatten();
         // Trimmed messages may have held up others.
