@@ -2,7 +2,7 @@
 
 use serde_json::{Value, from_value, json};
 
-use crate::{Consume, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
+use crate::{Consume, Message, NewTopic, PartitionId, Session, TableChange, Topic, TopicEdit, tests::start};
 
 async fn create(session: &Session, settings: Value) -> Topic {
     let new =
@@ -44,4 +44,22 @@ async fn a_request_for_a_deleted_topic_leaves_its_successor_alone() {
 
     let leased = session.consumer("t").unwrap().consume(Consume { max: 1, ..Consume::default() }).await;
     assert_eq!(leased.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_shard_pins_a_message_whose_sender_has_missed_the_compaction_policy() {
+    let (broker, session) = start().await;
+    let topic = create(&session, json!({"partitions": 2})).await;
+    let before = broker.0.topics.get("t").await.unwrap();
+    let mut table = TableChange::default();
+    table.set_compaction(Some(&json!("latest")));
+    session.update_table(&topic, table, TopicEdit::default()).await.unwrap();
+    let now = broker.0.topics.get("t").await.unwrap();
+    let sent = before.hosted.staged(PartitionId(0), "k".into(), "x".into(), Default::default()).unwrap();
+    assert!(!sent.pinned);
+
+    let shard = &broker.0.shards.home;
+    let received = shard.unpack(&now.hosted, shard.pack(vec![sent])).unwrap();
+
+    assert!(received[0].pinned);
 }
