@@ -330,3 +330,26 @@ async fn cp_49_a_message_from_before_the_policy_is_not_rerouted_behind_its_tombs
     let first = bed.consumer("t", "").replay(other, Offset::ZERO).await.unwrap();
     assert!(matches!(&first, Replayed::Record(record) if shown(record) == "ann=secret"), "{first:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_40_only_a_compacted_topic_takes_a_tombstone_in_each_way_to_produce() {
+    let bed = Simulated::start().await;
+    bed.create("plain", json!({})).await;
+    bed.create_compacted("t", json!("latest"), json!({})).await;
+    let send = async |topic: &str| {
+        let producer = bed.session.producer(topic).unwrap();
+        [
+            producer.produce(tombstone("a")).await,
+            producer.append(PartitionId(0), vec![tombstone("b")]).await.map(drop),
+            producer.publish(vec![tombstone("c").into()]).await.map(drop),
+        ]
+    };
+
+    for refused in send("plain").await.map(Result::unwrap_err) {
+        assert!(refused.to_string().contains("topic plain has no compaction policy"), "{refused}");
+    }
+    send("t").await.into_iter().for_each(Result::unwrap);
+
+    assert_eq!(bed.replayed("t").await, ["a deleted", "b deleted", "c deleted"]);
+    assert_eq!(bed.end("plain").await, 0);
+}

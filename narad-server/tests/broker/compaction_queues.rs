@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use narad_core::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{
-    BrokerError, Consume, DeliverTime, Delivery, Message, PartitionId, Settle, Topic,
+    BrokerError, Consume, DeliverTime, Delivery, Message, PartitionId, Settle, Topic, TopicEdit,
 };
 use serde_json::json;
 
@@ -232,4 +232,18 @@ async fn cp_43_nothing_is_redriven_into_a_compacted_topic_and_gaps_stop_no_redri
     assert_eq!(letters.redrive(Some("other"), 10).await.unwrap(), 1);
     assert_eq!(bed.take_one("other", "").await.record.payload, "300");
     bed.assert_is_done("dead", "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_43_a_redrive_takes_no_tombstone_past_a_schema() {
+    let bed = Simulated::start().await;
+    bed.create_compacted("t", json!("tombstones"), json!({})).await;
+    let typed = bed.create("typed", json!({})).await;
+    let schema = Some(json!({"type": "string"}).to_string());
+    bed.session.update_topic(&typed, TopicEdit { schema, ..TopicEdit::default() }).await.unwrap();
+    bed.put("t", tombstone("a")).await;
+
+    let refused = bed.consumer("t", "").redrive(Some("typed"), 10).await.unwrap_err();
+
+    assert!(refused.to_string().contains("schema"), "{refused}");
 }

@@ -108,6 +108,10 @@ impl Messages {
                 is_tombstone = message.take_tombstone_mark().map_err(|refusal| refusal.at(index))?;
                 check(&message.headers).map_err(|refusal| refusal.at(index))?;
             }
+            if is_tombstone {
+                // No schema applies to it, and the consumers of other topics expect a payload.
+                entry.hosted.compaction().map_err(|refusal| refusal.at(index))?;
+            }
             if entry.hosted.keeps_latest && message.key.is_empty() {
                 let reason = format!(
                     "topic {} keeps the latest message of each key, so it needs one",

@@ -120,11 +120,12 @@ impl Schemas {
     ) -> Result<Option<(usize, BrokerError)>, BrokerError> {
         let Some(checker) = self.checker(entry).await? else { return Ok(None) };
         let payloads = staged.iter().map(|message| &message.payload);
+        let takes_tombstones = entry.hosted.is_compacted;
         let refused = if checker.are_quick(staged.len(), payloads.clone().map(Bytes::len).sum()) {
-            first_refused(&checker, payloads)
+            first_refused(&checker, payloads, takes_tombstones)
         } else {
             let payloads: Vec<Bytes> = payloads.cloned().collect();
-            self.runtime.run_blocking(GROUP, move || first_refused(&checker, &payloads)).await
+            self.runtime.run_blocking(GROUP, move || first_refused(&checker, &payloads, takes_tombstones)).await
         };
         Ok(refused.map(|(index, reason)| {
             entry.life.reject("schema", staged.len() as u64);
@@ -166,12 +167,13 @@ impl Schemas {
 fn first_refused<'a>(
     checker: &Checker,
     payloads: impl IntoIterator<Item = &'a Bytes>,
+    takes_tombstones: bool,
 ) -> Option<(usize, String)> {
     payloads
         .into_iter()
         .enumerate()
         // Only a tombstone has no payload.
-        .filter(|(_, payload)| !payload.is_empty())
+        .filter(|(_, payload)| !(takes_tombstones && payload.is_empty()))
         .find_map(|(index, payload)| checker.check(payload).err().map(|refusal| (index, refusal.to_string())))
 }
 

@@ -37,6 +37,7 @@ async fn pub_stores_only_at_the_expected_offset_and_trim_deletes_below_one() {
     assert_eq!(again.objects(), [json!({"topic": "t", "partition": 1, "oldest_offset": 1})]);
     let left = broker.get("/v1/topics/t/consume").await.json();
     assert_eq!([&left["key"], &left["payload"]], ["k", "b"]);
+    assert_eq!(run("topic edit t --compaction tombstones").await.status, 0);
     assert_eq!(run("pub t --tombstone -k k --partition 1 --expected-offset 2").await.status, 0);
     assert_eq!(broker.get("/v1/topics/t/consume").await.json()["payload_type"], "null");
     broker.stop().await;
