@@ -214,13 +214,16 @@ async fn cp_43_a_child_gets_each_tombstone_and_has_its_own_policy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_43_nothing_is_redriven_into_a_compacted_topic_and_gaps_stop_no_redrive_out_of_one() {
     let bed = Simulated::start().await;
-    let dead = bed.create_compacted("dead", json!("latest"), json!({})).await;
-    bed.create_compacted("t", json!("tombstones"), json!({"dead_letter": "dead"})).await;
+    let dead = bed.create("dead", json!({})).await;
+    let topic = bed.create_compacted("t", json!("tombstones"), json!({"dead_letter": "dead"})).await;
     bed.create("other", json!({})).await;
     bed.overwrite("t", "a", 300).await;
     for _ in 0..300 {
         bed.consumer("t", "").reject(bed.take_one("t", "").await.receipt, None).await.unwrap();
     }
+    let settings = serde_json::from_value(json!({"dead_letter": ""})).unwrap();
+    bed.session.update_topic(&topic, TopicEdit { settings, ..TopicEdit::default() }).await.unwrap();
+    bed.set_policy(&dead, Some(json!("latest"))).await.unwrap();
     bed.session.compact(&dead).await.unwrap();
     let letters = bed.consumer("dead", "");
 

@@ -21,6 +21,7 @@ mod clock_steps;
 mod codec_plugins;
 mod compaction;
 mod compaction_queues;
+mod compaction_routes;
 mod counts;
 mod durations;
 mod embedded;

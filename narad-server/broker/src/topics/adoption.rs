@@ -186,6 +186,7 @@ impl Topics {
         if let Some(record) = &record {
             self.restore(&mut topic, record).await?;
             self.check_compaction(caller, &topic, None).await?;
+            self.check_compaction_routes(&topic).await?;
         }
 
         let _held = shard.hold_retention(topic.id);

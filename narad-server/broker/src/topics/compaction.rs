@@ -1,4 +1,4 @@
-//! Checks the compaction policy that a topic is to get.
+//! Checks the compaction policy that a topic is to get, also against its links and dead letters.
 
 use narad_meta::{GivenSettings, Table, Topic, UpTo, internal::keeps_latest};
 use narad_security::Caller;
@@ -23,6 +23,43 @@ impl Topics {
             None => Ok(()),
         }
     }
+
+    /// Checks that the policy of `topic`, or its lack of one, fits its parent, its children, and the topics that send
+    /// their dead letters to it. The caller holds the lock for routes.
+    ///
+    /// # Errors
+    /// `Invalid`.
+    pub(super) async fn check_compaction_routes(&self, topic: &Topic) -> Result<(), BrokerError> {
+        if let Some(link) = &topic.parent {
+            check_parent_of(topic, &self.get(&link.name).await?.topic)?;
+        }
+        for link in &topic.children {
+            check_parent_of(&self.get(&link.name).await?.topic, topic)?;
+        }
+        if keeps_latest(&topic.table)
+            && let Some(sender) = self.dead_letter_senders(&topic.name).await?.first()
+        {
+            let reason = format!(
+                "topic {} gets the dead letters of {sender}, and with latest they would replace each other",
+                topic.name
+            );
+            return Err(BrokerError::invalid("compaction", reason));
+        }
+        Ok(())
+    }
+}
+
+/// Fails if only the child has a policy. A parent without one can put an old value behind a newer one.
+pub(super) fn check_parent_of(child: &Topic, parent: &Topic) -> Result<(), BrokerError> {
+    if parent.is_compacted() || !child.is_compacted() {
+        return Ok(());
+    }
+    let reason = format!(
+        "the parent {} of the compacted topic {} needs a policy too, or old values can come back; \
+         the policy tombstones keeps every message until its key is deleted",
+        parent.name, child.name
+    );
+    Err(BrokerError::invalid("compaction", reason))
 }
 
 /// Makes a new topic with the policy `latest` keep its messages for ever, unless `settings` name a retention.

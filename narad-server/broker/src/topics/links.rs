@@ -6,7 +6,7 @@ use narad_core::identity::Incarnation;
 use narad_meta::{ChildLink, MAX_DELAY_MS, MetaError, NewLink, Topic, TopicName};
 use narad_queue::fanout::Lag;
 
-use super::{ChildOf, TopicEntry, Topics, routes::RoutesLock};
+use super::{ChildOf, TopicEntry, Topics, compaction::check_parent_of, routes::RoutesLock};
 use crate::BrokerError;
 
 /// A child of a topic.
@@ -34,6 +34,8 @@ impl Topics {
         self.change(|topics| async move {
             let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);
             topics.check_child_of_dead_letters(&parent.topic.name, &child.topic.name, delay_ms).await?;
+            // A policy may have changed while this waited for the lock.
+            check_parent_of(&topics.same(&child.topic).await?.topic, &topics.same(&parent.topic).await?.topic)?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let linked = topics.commit(&parent, topics.meta.attach(&child.topic.name, child.topic.id, link)).await?;
@@ -55,6 +57,7 @@ impl Topics {
         self.check_child_of_dead_letters(&of.parent.name, &child.name, of.delay_ms).await?;
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
+        check_parent_of(&child, &parent.topic)?;
         self.change(|topics| async move {
             let _route = route;
             topics.prepare(&child).await?;

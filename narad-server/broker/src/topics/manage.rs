@@ -13,7 +13,7 @@ use narad_meta::{
 use narad_security::{Caller, quotas::Exceeded};
 use tokio::time::{sleep, timeout};
 
-use super::{TopicEntry, Topics};
+use super::{TopicEntry, Topics, table::sets_policy};
 use crate::{BrokerError, node, shard::PartitionReport};
 
 /// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
@@ -100,6 +100,7 @@ impl Topics {
             let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
             topic.table = table;
             self.check_compaction(caller, &topic, None).await?;
+            self.check_compaction_routes(&topic).await?;
             self.shards.place(&mut topic, spread).await?;
             self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
             if let Some(parent) = parent {
@@ -194,13 +195,21 @@ impl Topics {
             let must_fit_the_last = edit.schema.is_some() || edit.settings.codec.is_some();
             let life = Arc::clone(&self.same(topic).await?.life);
             let _turn = if must_fit_the_last { Some(self.in_line(life.changes.lock()).await?) } else { None };
-            let _route = match edit.settings.dead_letter {
-                Some(_) => Some(self.lock_routes().await?),
-                None => None,
-            };
+            let sets_policy = sets_policy(table);
+            let affects_routes = sets_policy || edit.settings.dead_letter.is_some();
+            let _route = if affects_routes { Some(self.lock_routes().await?) } else { None };
             loop {
                 let entry = self.same(topic).await?;
-                let change = self.change_of(caller, &entry.topic, &edit).await?;
+                if sets_policy {
+                    let mut changed = entry.record();
+                    changed.table = table.applied_to(&changed.table)?;
+                    self.check_compaction_routes(&changed).await?;
+                }
+                let change = if sets_policy && edit == TopicEdit::default() {
+                    TopicChange::default()
+                } else {
+                    self.change_of(caller, &entry.topic, &edit).await?
+                };
                 if change.is_empty() && *table == TableChange::default() {
                     // The new schema is the same as the current one.
                     return Ok(entry.record());

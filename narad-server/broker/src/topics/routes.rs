@@ -64,6 +64,9 @@ impl Topics {
         if dead.topic.parent.as_ref().is_some_and(|link| link.delay_ms > 0) {
             return invalid(format!("topic {name} gets its messages with a delay, and takes no others"));
         }
+        if dead.hosted.keeps_latest {
+            return invalid(format!("topic {name} has the policy latest, so dead letters would replace each other"));
+        }
         if self.leads_to(name, &[Some(topic), parent]).await {
             return invalid(format!(
                 "messages of topic {name} come to {topic}, so they would go in a circle"

@@ -22,6 +22,11 @@ pub(super) fn check_keys(table: &TableChange) -> Result<(), BrokerError> {
     }
 }
 
+/// Returns true if `table` sets or removes the compaction policy.
+pub(super) fn sets_policy(table: &TableChange) -> bool {
+    table.keys().any(|key| key == COMPACTION)
+}
+
 impl Topics {
     /// Changes the table of `topic`, and in the same step its settings.
     pub(crate) async fn update_table(
@@ -32,7 +37,7 @@ impl Topics {
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
         check_keys(&table)?;
-        let has_policy = table.keys().any(|key| key == COMPACTION);
+        let has_policy = sets_policy(&table);
         if edit.settings.durability.is_some() {
             let other = if has_policy { "compaction" } else { "the table" };
             return Err(BrokerError::invalid("durability", format!("change it apart from {other}")));
@@ -41,8 +46,7 @@ impl Topics {
             let mut changed = topic.clone();
             changed.table = table.applied_to(&topic.table)?;
             self.check_compaction(caller, &changed, Some(topic)).await?;
-        }
-        if edit == TopicEdit::default() {
+        } else if edit == TopicEdit::default() {
             return self.apply(self.same(topic).await?, table, TopicChange::default()).await;
         }
         self.update(caller, topic, &table, edit).await
