@@ -7,8 +7,8 @@ use narad_core::{
     testkit::{CallKind, Failure, Fault, Gate, Survival},
 };
 use narad_server::broker::{
-    BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record, Replayed,
-    TableChange, Topic, TopicEdit,
+    BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record,
+    Replayed, TableChange, Topic, TopicEdit,
 };
 use serde_json::{Value, json};
 
@@ -319,7 +319,8 @@ async fn cp_49_a_message_from_before_the_policy_is_not_rerouted_behind_its_tombs
     let topic = bed.create("t", json!({"partitions": 2})).await;
     bed.put("t", keyed("ann", "1")).await;
     let home = bed.partitions("t").await.iter().position(|report| report.end() > Offset::ZERO).unwrap();
-    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named(format!("t/p0000{home}/*.log")).onwards());
+    bed.disk
+        .inject(Fault::fail(CallKind::Write, Failure::Io).named(format!("t/p0000{home}/*.log")).onwards());
     bed.session.producer("t").unwrap().produce(keyed("ann", "secret")).await.unwrap();
     bed.set_policy(&topic, Some(json!("tombstones"))).await.unwrap();
 

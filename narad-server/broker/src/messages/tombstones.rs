@@ -3,7 +3,10 @@
 //! Programs name each field of [`Message`], so a header marks a tombstone until it is staged.
 
 use bytes::Bytes;
-use narad_core::{format::{Header, Headers}, log::Compacted};
+use narad_core::{
+    format::{Header, Headers},
+    log::Compacted,
+};
 use narad_produce_log::Staged;
 
 use super::{MAX_KEY_BYTES, Message, Messages, produce::write};

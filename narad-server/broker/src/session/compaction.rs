@@ -5,7 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use narad_core::log::Compacted;
-use narad_meta::{TableChange, Topic, internal::{COMPACTION, compaction_in}, plugin_name};
+use narad_meta::{
+    TableChange, Topic,
+    internal::{COMPACTION, compaction_in},
+    plugin_name,
+};
 use narad_security::audit::Change;
 
 use super::{Consumer, Session, requests::Request};

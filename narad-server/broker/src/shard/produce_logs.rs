@@ -185,7 +185,9 @@ impl ProduceLogs {
     pub(super) async fn finish_topic(&self, topic: &Topic) -> Result<(), BrokerError> {
         // A local topic must not wait for the bucket.
         let log = self.local.as_ref().filter(|_| topic.is_beside_bucket()).unwrap_or(&self.main);
-        Ok(timeout(CHECKPOINT_WAIT, finish_topic(log, topic.id)).await.map_err(|_| stuck(&log.failing()))??)
+        Ok(timeout(CHECKPOINT_WAIT, finish_topic(log, topic.id))
+            .await
+            .map_err(|_| stuck(&log.failing()))??)
     }
 
     /// See [`ProduceLog::close`].

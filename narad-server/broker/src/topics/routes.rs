@@ -65,7 +65,9 @@ impl Topics {
             return invalid(format!("topic {name} gets its messages with a delay, and takes no others"));
         }
         if dead.hosted.keeps_latest {
-            return invalid(format!("topic {name} has the policy latest, so dead letters would replace each other"));
+            return invalid(format!(
+                "topic {name} has the policy latest, so dead letters would replace each other"
+            ));
         }
         if self.leads_to(name, &[Some(topic), parent]).await {
             return invalid(format!(

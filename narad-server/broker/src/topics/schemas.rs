@@ -125,7 +125,9 @@ impl Schemas {
             first_refused(&checker, payloads, takes_tombstones)
         } else {
             let payloads: Vec<Bytes> = payloads.cloned().collect();
-            self.runtime.run_blocking(GROUP, move || first_refused(&checker, &payloads, takes_tombstones)).await
+            self.runtime
+                .run_blocking(GROUP, move || first_refused(&checker, &payloads, takes_tombstones))
+                .await
         };
         Ok(refused.map(|(index, reason)| {
             entry.life.reject("schema", staged.len() as u64);
