@@ -1,8 +1,9 @@
 //! A request goes on with the topic that it has looked up, while another request changes it.
 
+use narad_core::format::Headers;
 use serde_json::{Value, from_value, json};
 
-use crate::{Consume, Message, NewTopic, PartitionId, Session, TableChange, Topic, TopicEdit, tests::start};
+use crate::{Consume, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
 
 async fn create(session: &Session, settings: Value) -> Topic {
     let new =
@@ -47,19 +48,16 @@ async fn a_request_for_a_deleted_topic_leaves_its_successor_alone() {
 }
 
 #[tokio::test]
-async fn a_shard_pins_a_message_whose_sender_has_missed_the_compaction_policy() {
+async fn a_shard_keeps_its_own_pin_of_a_message_that_the_sender_has_not_pinned() {
     let (broker, session) = start().await;
-    let topic = create(&session, json!({"partitions": 2})).await;
-    let before = broker.0.topics.get("t").await.unwrap();
-    let mut table = TableChange::default();
-    table.set_compaction(Some(&json!("latest")));
-    session.update_table(&topic, table, TopicEdit::default()).await.unwrap();
-    let now = broker.0.topics.get("t").await.unwrap();
-    let sent = before.hosted.staged(PartitionId(0), "k".into(), "x".into(), Default::default()).unwrap();
-    assert!(!sent.pinned);
+    create(&session, json!({"partitions": 2, "ordered": true})).await;
+    let hosted = &broker.0.topics.get("t").await.unwrap().hosted;
+    let mut sent = hosted.staged(PartitionId(0), "k".into(), "x".into(), Headers::default()).unwrap();
+    // As from a node that has missed a compaction policy.
+    sent.pinned = false;
 
     let shard = &broker.0.shards.home;
-    let received = shard.unpack(&now.hosted, shard.pack(vec![sent])).unwrap();
+    let received = shard.unpack(hosted, shard.pack(vec![sent])).unwrap();
 
     assert!(received[0].pinned);
 }
