@@ -231,6 +231,10 @@ impl ProduceLog {
     #[doc(hidden)]
     pub async fn is_drained(&self) -> Result<bool, Error> {
         let Inner { lanes, checkpoints, produce_log, .. } = &*self.inner;
+        if lanes.parked.has_releases() {
+            // The next open repeats these messages, so it must repeat the later ones too.
+            return Ok(false);
+        }
         let checkpoint = lanes.checkpoint();
         checkpoints.sync_closed(checkpoint).await?;
         Ok(checkpoint >= produce_log.next_offset() && lanes.parked.is_empty())
@@ -316,7 +320,7 @@ pub async fn clear_of_all_working(log: &ProduceLog) {
 pub async fn finish_topic(log: &ProduceLog, topic: Incarnation) -> Result<(), Error> {
     let end = log.inner.produce_log.high_watermark();
     log.clear_of(topic).await;
-    log.inner.checkpoints.pass(end).await
+    log.inner.checkpoints.sync_past(end).await
 }
 
 /// Adds the acknowledged messages of one topic, or of all, that are not in their partitions to `waiting`.

@@ -8,7 +8,7 @@ use narad_core::{
 };
 use narad_server::broker::{
     BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record,
-    TableChange, Topic, TopicEdit,
+    Replayed, TableChange, Topic, TopicEdit,
 };
 use serde_json::{Value, json};
 
@@ -311,4 +311,46 @@ async fn assert_is_erased(bed: &Simulated) {
     for bytes in files.filter_map(|path| bed.disk.contents(path)) {
         assert!(!bytes.windows(6).any(|part| part == b"secret"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_a_message_from_before_the_policy_is_not_rerouted_behind_its_tombstone() {
+    let bed = Simulated::start().await;
+    let topic = bed.create("t", json!({"partitions": 2})).await;
+    bed.put("t", keyed("ann", "1")).await;
+    let home = bed.partitions("t").await.iter().position(|report| report.end() > Offset::ZERO).unwrap();
+    bed.disk
+        .inject(Fault::fail(CallKind::Write, Failure::Io).named(format!("t/p0000{home}/*.log")).onwards());
+    bed.session.producer("t").unwrap().produce(keyed("ann", "secret")).await.unwrap();
+    bed.set_policy(&topic, Some(json!("tombstones"))).await.unwrap();
+
+    // The failing partition takes no tombstone.
+    bed.session.erase(&topic, "ann".into()).await.unwrap_err();
+
+    let other = PartitionId(u32::from(home == 0));
+    let first = bed.consumer("t", "").replay(other, Offset::ZERO).await.unwrap();
+    assert!(matches!(&first, Replayed::Record(record) if shown(record) == "ann=secret"), "{first:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_40_only_a_compacted_topic_takes_a_tombstone_in_each_way_to_produce() {
+    let bed = Simulated::start().await;
+    bed.create("plain", json!({})).await;
+    bed.create_compacted("t", json!("latest"), json!({})).await;
+    let send = async |topic: &str| {
+        let producer = bed.session.producer(topic).unwrap();
+        [
+            producer.produce(tombstone("a")).await,
+            producer.append(PartitionId(0), vec![tombstone("b")]).await.map(drop),
+            producer.publish(vec![tombstone("c").into()]).await.map(drop),
+        ]
+    };
+
+    for refused in send("plain").await.map(Result::unwrap_err) {
+        assert!(refused.to_string().contains("topic plain has no compaction policy"), "{refused}");
+    }
+    send("t").await.into_iter().for_each(Result::unwrap);
+
+    assert_eq!(bed.replayed("t").await, ["a deleted", "b deleted", "c deleted"]);
+    assert_eq!(bed.end("plain").await, 0);
 }

@@ -1,5 +1,6 @@
 //! A request goes on with the topic that it has looked up, while another request changes it.
 
+use narad_core::format::Headers;
 use serde_json::{Value, from_value, json};
 
 use crate::{Consume, Message, NewTopic, PartitionId, Session, Topic, TopicEdit, tests::start};
@@ -44,4 +45,19 @@ async fn a_request_for_a_deleted_topic_leaves_its_successor_alone() {
 
     let leased = session.consumer("t").unwrap().consume(Consume { max: 1, ..Consume::default() }).await;
     assert_eq!(leased.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_shard_keeps_its_own_pin_of_a_message_that_the_sender_has_not_pinned() {
+    let (broker, session) = start().await;
+    create(&session, json!({"partitions": 2, "ordered": true})).await;
+    let hosted = &broker.0.topics.get("t").await.unwrap().hosted;
+    let mut sent = hosted.staged(PartitionId(0), "k".into(), "x".into(), Headers::default()).unwrap();
+    // As from a node that has missed a compaction policy.
+    sent.pinned = false;
+
+    let shard = &broker.0.shards.home;
+    let received = shard.unpack(hosted, shard.pack(vec![sent])).unwrap();
+
+    assert!(received[0].pinned);
 }
