@@ -1,13 +1,31 @@
-//! Frees the lock of a log that was dropped without a close.
-//!
-//! A worker may still refer to the log for a moment after it has answered the last caller. The next open must not
-//! fail because of that.
+//! Keeps a second writer out of a log's directory.
 
-use std::sync::Arc;
+use std::{io, path::Path, sync::Arc};
 
 use super::{Inner, buffer::Gate};
+use crate::{
+    disk::{Disk, File, lock_dir},
+    error::{Error, Result},
+};
 
-/// Shared by the handles of a log that has locked its directory, and by its commits that have not answered yet.
+/// Locks `dir`. Returns `None` if the disk has no locks.
+pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Option<Box<dyn File>>> {
+    // A store locks only its data directory. Its partitions are `topics/TOPIC/PARTITION`.
+    let store = dir.ancestors().nth(2).filter(|topics| topics.ends_with("topics")).and_then(Path::parent);
+    let store = store.filter(|_| disk.metadata(&dir.with_file_name("incarnation")).is_ok());
+    match store.map(|store| lock_dir(disk, store)).transpose().and_then(|_| lock_dir(disk, dir)) {
+        Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::Unsupported => {
+            tracing::warn!(dir = %dir.display(), "this disk has no locks, so nothing keeps a second writer out");
+            Ok(None)
+        }
+        locked => locked.map(Some),
+    }
+}
+
+/// Frees the lock of a log that was dropped without a close. A worker may still refer to the log for a moment after it
+/// has answered the last caller, and the next open must not fail because of that.
+///
+/// Shared by the handles of the log, and by its commits that have not answered yet.
 #[derive(Debug)]
 pub(super) struct Claim(pub(super) Arc<Inner>);
 

@@ -114,11 +114,12 @@ impl Log {
     /// torn tail; damage in the middle is kept and never served. After an unclean close, all records in valid frames
     /// become visible, durably.
     ///
-    /// The log locks the directory until it is closed or dropped. A [`Store`](crate::store::Store) locks its data
-    /// directory instead, so do not open the partitions of an open store this way.
+    /// The log locks the directory until it is closed or dropped. A partition of a [`Store`](crate::store::Store)
+    /// opens this way only while the store is closed. Close it before you open the store again.
     ///
     /// # Errors
-    /// `Locked` while another log has the directory, in this process or another. `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
+    /// `Locked` while another log or a store has the directory, in this process or another.
+    /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
     /// the largest offset, `InvalidArgument` when two codecs have the same number, or for `may_truncate` with
     /// `compaction` or on a log that was compacted.
     pub fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Self> {

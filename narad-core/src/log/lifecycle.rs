@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc};
 use super::{
     Inner, LogOptions,
     buffer::{Buffer, Gate},
+    claim,
     codecs::Codecs,
     compaction::{Compaction, excludes_compaction, stale_marks},
     cuts::Cuts,
@@ -20,7 +21,7 @@ use super::{
     writer::{Failure, Writer},
 };
 use crate::{
-    disk::{Disk, OpenMode, lock_dir},
+    disk::{Disk, OpenMode},
     error::{Error, Result},
     format::Offset,
     plugin::WakeReason,
@@ -43,7 +44,7 @@ impl Inner {
         let _entered = span.enter();
         let disk = &**runtime.disk();
         ensure_dir(disk, dir)?;
-        let dir_lock = options.lock_dir.then(|| lock_dir(disk, dir)).transpose()?;
+        let dir_lock = if options.lock_dir { claim::lock(disk, dir)? } else { None };
         let context = ReadContext { disk, codecs: &codecs.readable, log: &options.identity };
         let mut survey = survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()))?;
         if options.may_truncate

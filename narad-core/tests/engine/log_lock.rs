@@ -1,8 +1,20 @@
 //! One log at a time has a directory.
 
-use narad_core::{Error, format::Batch, log::Log, runtime::Runtime};
+use narad_core::{
+    Error,
+    format::Batch,
+    identity::{Incarnation, PartitionId},
+    log::Log,
+    runtime::Runtime,
+    store::{Store, StoreOptions, TopicSpec},
+    testkit::{CallKind, Failure, Fault},
+};
 
-use crate::{keyed::small as options, threads::wait};
+use crate::{
+    disk::{Rig, none},
+    keyed::small as options,
+    threads::wait,
+};
 
 #[test]
 fn a_second_open_fails_and_names_the_holder_until_the_first_is_closed() {
@@ -31,4 +43,26 @@ fn a_dropped_log_frees_its_directory_at_once_but_not_before_its_commits_have_ans
         assert!(matches!(Log::open(&runtime, dir.path(), options()), Err(Error::Locked { .. })));
         assert_eq!(wait(commit).unwrap().start.get(), round);
     }
+}
+
+#[test]
+fn a_partition_of_an_open_store_is_locked_too() {
+    let rig = Rig::new();
+    let store = Store::open(&rig.runtime, "/data".as_ref(), StoreOptions::default()).unwrap();
+    let spec = TopicSpec::new("orders", Incarnation::new(1), 1, none());
+    let dir = store.log(&spec, PartitionId(0)).unwrap().dir().to_owned();
+    let open = || Log::open(&rig.runtime, &dir, options());
+
+    assert!(matches!(open(), Err(Error::Locked { path, .. }) if path.ends_with("data")));
+    store.close().unwrap();
+    drop(store);
+    open().unwrap();
+}
+
+#[test]
+fn a_log_opens_on_a_disk_without_locks() {
+    let rig = Rig::new();
+    rig.disk.inject(Fault::fail(CallKind::Lock, Failure::Unsupported));
+
+    rig.open_with(options()).commit(Batch::of(b"", b"x")).unwrap();
 }

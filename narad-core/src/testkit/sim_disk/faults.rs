@@ -27,12 +27,15 @@ pub enum Failure {
     ReadOnly,
     /// `EINTR`: the call must be retried at once.
     Interrupted,
+    /// `ENOSYS`: the file system does not have this call.
+    Unsupported,
 }
 
 impl Failure {
     pub(super) fn error(self) -> io::Error {
         match self {
             Self::Io => Errno::IO,
+            Self::Unsupported => Errno::NOSYS,
             Self::NoSpace => Errno::NOSPC,
             Self::QuotaExceeded => Errno::DQUOT,
             Self::TooManyFiles => Errno::MFILE,
