@@ -99,6 +99,17 @@ pub enum Error {
         next: Offset,
     },
 
+    /// The open has found fewer records than the last close had counted. Restore the directory, or go on without them.
+    #[error("{} has lost {count} records from offset {from} on, or its file `hwm` is damaged; new records get these offsets", dir.display())]
+    LostEnd {
+        /// The log's directory.
+        dir: PathBuf,
+        /// The first offset that was lost.
+        from: Offset,
+        /// How many were lost.
+        count: u64,
+    },
+
     /// A truncate has removed records that this reader has returned. Forget those from `from` on.
     #[error("the log was truncated at offset {from}, behind this reader")]
     Truncated {

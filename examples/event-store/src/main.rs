@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, env, error::Error, path::PathBuf, sync::Arc, th
 
 use narad_compaction::ByKey;
 use narad_core::{
-    format::{Batch, Offset, RecordParts},
+    format::{Batch, Offset},
     log::{Log, LogOptions},
     runtime::Runtime,
 };
@@ -61,12 +61,14 @@ impl Accounts {
 
 /// Commits a tombstone, and removes the customer's events from the files. The tombstone stays for a day.
 fn erase(log: &Log, customer: &str) -> Result<u64> {
-    let mut tombstone = RecordParts::new(customer.as_bytes(), b"");
-    tombstone.payload = None;
     let mut batch = Batch::new();
-    batch.push_parts(tombstone);
+    batch.push_tombstone(customer.as_bytes());
     log.commit(batch)?;
-    Ok(log.compact_all()?.removed_records)
+    let done = log.compact_all()?;
+    if done.damaged_segments > 0 {
+        return Err("the copies of damaged segments may still have the events".into());
+    }
+    Ok(done.removed_records)
 }
 
 /// Takes 10 at a time from an account until it is empty. Returns the sum.

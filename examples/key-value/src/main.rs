@@ -13,7 +13,7 @@ use std::{
 };
 
 use narad_core::{
-    format::{Batch, Offset, RecordParts},
+    format::{Batch, Offset},
     log::{Log, LogOptions},
     runtime::Runtime,
 };
@@ -48,10 +48,11 @@ impl KeyValue {
 
     /// Sets a key, or deletes it with `None`. The change survives a power loss.
     fn set(&mut self, key: &str, value: Option<&str>) -> Result<()> {
-        let mut change = RecordParts::new(key.as_bytes(), b"");
-        change.payload = value.map(str::as_bytes);
         let mut batch = Batch::new();
-        batch.push_parts(change);
+        match value {
+            Some(value) => batch.push(key.as_bytes(), value.as_bytes()),
+            None => batch.push_tombstone(key.as_bytes()),
+        }
         self.log.commit(batch)?;
         self.apply(key, value);
         Ok(())

@@ -54,6 +54,11 @@ impl Batch {
         batch
     }
 
+    /// Adds a record with a null payload. With compaction, it deletes its key. An empty payload does not.
+    pub fn push_tombstone(&mut self, key: &[u8]) {
+        self.push_parts(RecordParts { payload: None, ..RecordParts::new(key, b"") });
+    }
+
     /// Adds a record with a key and a payload. A record that is too large for a frame is accepted here. The log refuses
     /// it with [`Error::RecordTooLarge`](crate::Error::RecordTooLarge) before it writes anything.
     pub fn push(&mut self, key: &[u8], payload: &[u8]) {

@@ -41,7 +41,8 @@ type Read = (VecDeque<Result<Record>>, Option<Offset>);
 
 impl Log {
     /// Like [`records`](Self::records), for async code, and waits for new records at the end. Files are read on the
-    /// runtime's workers. When the log is closed, the stream gives `Closed` and ends. After `Truncated`, it goes on at the cut.
+    /// runtime's workers. When the log is closed, the stream gives `Closed` and ends. After `Truncated`, it goes on at the cut,
+    /// and after `Expired` at the oldest offset.
     ///
     /// ```
     /// async fn print(log: &narad_core::log::Log) -> narad_core::Result<()> {

@@ -112,10 +112,10 @@ pub(super) struct Inner {
 impl Log {
     /// Opens the partition in `dir`, and creates the directory if it is missing. Reads only the active segment. Cuts a
     /// torn tail; damage in the middle is kept and never served. After an unclean close, all records in valid frames
-    /// become visible, durably.
+    /// become visible, durably. Damage to the last frame then looks like a torn tail, and is cut too.
     ///
-    /// The log locks the directory until it is closed or dropped. A partition of a [`Store`](crate::store::Store)
-    /// opens this way only while the store is closed. Close it before you open the store again.
+    /// The log locks the directory until it is closed, or its last handle and reader are dropped. A partition of a
+    /// [`Store`](crate::store::Store) opens this way only while the store is closed. Close it before you open the store again.
     ///
     /// # Errors
     /// `Locked` while another log or a store has the directory, in this process or another.
@@ -352,6 +352,8 @@ impl Log {
     /// Writes and syncs everything appended, writes the exact high watermark, and closes every file. Runs between two
     /// commits. Later calls return `Closed`; closing again does nothing. A poisoned log is only closed, and its tail
     /// above the watermark is cut if possible.
+    ///
+    /// It does not commit appended records. They become visible with the first commit after the next open.
     ///
     /// # Errors
     /// Whatever could not be written or synced. The log is closed anyway, and the next open recovers as after a crash:

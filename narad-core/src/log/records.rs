@@ -28,11 +28,11 @@ impl Log {
     /// Returns the records from `from` on that are committed now. Skips what compaction has removed. Blocking.
     ///
     /// Records that cannot be read give an error. `?` stops there. A caller that goes on gets the next record after
-    /// `Corrupt`, `UnknownCodec` and `Expired`. After any other error the iterator ends, because a later attempt may
+    /// `Corrupt`, `UnknownCodec`, `LostEnd` and `Expired`. After any other error the iterator ends, because a later attempt may
     /// succeed: begin again at [`Records::offset`].
     ///
-    /// If the open has found that the end of the log [is missing](super::LogStats::lost_at_open), `Corrupt` comes where
-    /// those records were. A [`truncate`](Self::truncate) ends the iterator at the cut.
+    /// Missing oldest segments look like expired ones. To notice that, begin at the offset that you expect, and not at
+    /// `oldest_offset`. A [`truncate`](Self::truncate) ends the iterator at the cut.
     ///
     /// ```
     /// # use narad_core::{format::Batch, log::{Log, LogOptions}, runtime::Runtime};
@@ -69,9 +69,8 @@ impl Inner {
             .then_some(self.next_at_open)
     }
 
-    pub(super) fn lost_end_error(&self, offset: Offset) -> Error {
-        let reason = "the files ended here, below the high watermark of the last close";
-        Error::Corrupt { offset, segment: self.dir.clone(), reason }
+    pub(super) fn lost_end_error(&self, from: Offset) -> Error {
+        Error::LostEnd { dir: self.dir.clone(), from, count: self.lost_at_open }
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
 impl Log {
     /// Makes `before` the oldest offset. That survives a power loss. Deletes the segments below it, and returns them.
     /// The rest of the trimmed records stays in its file, until that is deleted or compacted. The oldest offset never
-    /// goes back: a lower `before` changes nothing.
+    /// goes back: a lower `before` changes nothing. Only damage to the file `start` brings that rest back.
     ///
     /// With [`may_truncate`](super::LogOptions::may_truncate), `before` can lie above the high watermark. The log is then
     /// empty, and the next commit gets that offset.

@@ -53,7 +53,8 @@ impl<'a> CompactionView<'a> {
 /// # Contract
 /// 1. `name` and `revision` never change. If another configuration makes `role` answer differently, it has another
 ///    revision. The engine then compacts the whole log again.
-/// 2. `role` depends only on the record and the configuration. It accepts any key, payload and headers.
+/// 2. `role` depends only on the record and the configuration. It accepts any key, payload and headers. A record
+///    without a key does not replace the others by the empty key.
 /// 3. `decide` depends only on its argument and the configuration.
 /// 4. After a pass, `decide` returns `None` until a record is dirty or a tombstone has expired. Each pass reads the
 ///    whole log.
@@ -104,6 +105,7 @@ pub trait CompactionPolicy: Debug + Send + Sync + 'static {
     fn role<'r>(&self, record: RecordRef<'r>) -> Role<'r>;
 
     /// Returns the offset below which to compact now, or `None` to wait. The engine uses at least `clean_below`, and at
-    /// most the high watermark. It seals the active segment if the pass reaches into it.
+    /// most the high watermark. It seals the active segment if the pass reaches into it. A policy with tombstones also
+    /// asks for a pass after [`tombstone_expires_ms`](CompactionView::tombstone_expires_ms), or an idle log keeps them.
     fn decide(&self, view: &CompactionView<'_>) -> Option<Offset>;
 }

@@ -29,7 +29,7 @@ fn cp_34_lost_offsets_stay_a_hole_and_the_damaged_file_is_kept_once() {
     let log = rig.open_with(latest());
 
     rig.disk.take_calls();
-    log.compact_all().unwrap();
+    assert_eq!(log.compact_all().unwrap().damaged_segments, 1);
     let calls = rig.disk.take_calls();
     let since_copy = calls.iter().skip_while(|call| !call.path.to_string_lossy().contains("damaged"));
     let mut until_swap = since_copy.take_while(|call| call.kind != CallKind::Rename);

@@ -137,9 +137,9 @@ fn a_lost_end_is_an_error_where_its_records_were() {
 
     let log = rig.open();
 
-    assert_eq!(both(&log, 3), "0 1 Corrupt");
-    assert_eq!(log.records(offset(4)).map(word).collect::<Vec<_>>(), ["Corrupt"]);
+    assert_eq!(both(&log, 3), "0 1 LostEnd");
+    assert_eq!(log.records(offset(4)).map(word).collect::<Vec<_>>(), ["LostEnd"]);
     commit_each(&log, "e=1 f=1");
-    assert_eq!(both(&log, 5), "0 1 Corrupt 2 3");
+    assert_eq!(both(&log, 5), "0 1 LostEnd 2 3");
     assert_eq!(log.records(offset(3)).map(word).collect::<Vec<_>>(), ["3"]);
 }

@@ -54,7 +54,7 @@ pub(super) async fn run(
             for other in done.other_topics.iter().flatten() {
                 out.line(format_args!("  copies in topic {other}; erase the key there too"))?;
             }
-            Ok(out.line("  backups, and files that were set aside as damaged or quarantined")?)
+            Ok(out.line("  backups, dictionaries of zstd-dict, and files that were set aside as damaged or quarantined")?)
         }
     }
 }

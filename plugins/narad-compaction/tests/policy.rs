@@ -123,3 +123,24 @@ fn the_registry_builds_them_and_names_a_wrong_setting() {
     assert!(build(json!({ "name": "latest", "min_delay": "8d" })).unwrap_err().contains("max_delay"));
     assert!(build(json!({ "name": "latest", "delay": "1h" })).unwrap_err().contains("tombstone_life"));
 }
+
+#[derive(Debug)]
+struct AllAreState;
+
+impl CompactionPolicy for AllAreState {
+    fn name(&self) -> &str {
+        "all"
+    }
+    fn role<'r>(&self, record: narad_core::format::RecordRef<'r>) -> Role<'r> {
+        Role::State(record.key.into())
+    }
+    fn decide(&self, _: &CompactionView<'_>) -> Option<Offset> {
+        None
+    }
+}
+
+#[test]
+#[should_panic(expected = "replaces all records without a key")]
+fn cp_01_the_suite_catches_the_usual_mistake() {
+    conformance::compaction_policy(|| Arc::new(AllAreState));
+}

@@ -32,6 +32,9 @@ pub struct Compacted {
     pub replaced_bytes: u64,
     /// The size of the segments that it wrote in their place.
     pub written_bytes: u64,
+    /// The number of damaged segments that it kept as `….damaged-N`. They still have the removed records, so delete
+    /// them to finish an erasure.
+    pub damaged_segments: u64,
 }
 
 /// The compaction of one log.
@@ -72,7 +75,8 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `DiskFull`, `Plugin` if the policy or a codec fails, and the error of an intact frame that cannot be
-    /// decoded. Nothing is lost, and the next pass tries again. `Closed`. Damage is not an error.
+    /// decoded. Nothing is lost, and the next pass tries again. `Closed`. Damage is not an error: see
+    /// [`Compacted::damaged_segments`].
     pub fn compact(&self) -> Result<Compacted> {
         self.compact_by_own_policy(Reach::AsDecided).unwrap_or_else(|| Ok(Compacted::default()))
     }
@@ -81,8 +85,8 @@ impl Log {
     /// record that one of them replaces.
     ///
     /// # Errors
-    /// `InvalidArgument` without a policy, if it was replaced meanwhile, or while appended records wait for their
-    /// commit. Otherwise as [`compact`](Self::compact).
+    /// `InvalidArgument` without a policy, if it was replaced meanwhile, or while appended records are written
+    /// and not committed. Otherwise as [`compact`](Self::compact).
     pub fn compact_all(&self) -> Result<Compacted> {
         self.compact_by_own_policy(Reach::Below(self.high_watermark())).unwrap_or_else(|| Err(no_policy()))
     }

@@ -47,7 +47,7 @@ impl Pass<'_> {
         let cleanup = Unfinished(self, &unfinished);
         let mut file = log.with_paths(|| NewFile::create(&**log.runtime.disk(), unfinished.clone()))?;
         let damaged = self.rewrite(&group, judge, (&mut file, &path))?;
-        let written_bytes = file.len;
+        let (written_bytes, damaged_segments) = (file.len, damaged.len() as u64);
         log.with_paths(|| {
             self.check_goes_on()?;
             // The caller of `set_codec` may have forgotten a codec that no named segment has.
@@ -61,6 +61,7 @@ impl Pass<'_> {
         done.removed_records += group.members.iter().map(|member| member.removed).sum::<u64>();
         done.replaced_bytes += group.members.iter().map(|member| member.segment.len()).sum::<u64>();
         done.written_bytes += written_bytes;
+        done.damaged_segments += damaged_segments;
         Ok(log.unlink_detached()?)
     }
 

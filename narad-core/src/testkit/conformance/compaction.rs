@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use super::{SEED, at_once, calm, check, check_name, retention::cases};
 use crate::{
     format::{Batch, Offset, RecordParts, records},
-    plugin::{CompactionPolicy, CompactionView},
+    plugin::{CompactionPolicy, CompactionView, Role},
 };
 
 /// Checks a compaction policy. `make` builds it, each time with the same configuration.
@@ -23,7 +23,13 @@ pub fn compaction_policy(make: impl Fn() -> Arc<dyn CompactionPolicy>) {
         let input = || format!("the role of {record:?}");
         let [first, again, of_other] =
             [&policy, &policy, &other].map(|one| calm("2", input, || one.role(record)));
-        check("2", first == again && first == of_other, input);
+        check("2", first == again && first == of_other, || {
+            format!("{} varies: {first:?}, {again:?}, {of_other:?}", input())
+        });
+        let is_keyless = matches!(&first, Role::State(key) | Role::Tombstone(key, _) if key.is_empty() && record.key.is_empty());
+        check("2", !is_keyless, || {
+            format!("{} is {first:?}, so it replaces all records without a key", input())
+        });
     }
     for case in cases() {
         let ends = case.segments.iter().map(|segment| segment.end);

@@ -61,6 +61,7 @@ impl Shards {
             sum.removed_records = sum.removed_records.saturating_add(done.removed_records);
             sum.replaced_bytes = sum.replaced_bytes.saturating_add(done.replaced_bytes);
             sum.written_bytes = sum.written_bytes.saturating_add(done.written_bytes);
+            sum.damaged_segments = sum.damaged_segments.saturating_add(done.damaged_segments);
         }
         Ok(sum)
     }
