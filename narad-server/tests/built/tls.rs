@@ -195,8 +195,18 @@ async fn a_client_keeps_the_lease_of_a_message_that_it_took_before_it_closed_the
         assert!(acked.contains(" 204 "), "closes properly: {closes_properly}: {acked}");
 
         // A client that has left before gets no message.
-        let waiting = ask("GET /v1/topics/t/consume?wait=10s", "");
-        _ = tokio::time::timeout(Duration::from_millis(100), waiting).await;
+        let mut waiting = connect(addr, &ca).await;
+        waiting
+            .write_all(b"GET /v1/topics/t/consume?wait=20s HTTP/1.1\r\nhost: localhost\r\n\r\n")
+            .await
+            .unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        if closes_properly { waiting.shutdown().await } else { waiting.get_mut().0.shutdown().await }
+            .unwrap();
+        // On a busy machine, the next produce could otherwise reach the broker before this end.
+        let closed =
+            tokio::time::timeout(Duration::from_secs(15), waiting.read_to_end(&mut Vec::new())).await.is_ok();
+        assert!(closed, "the broker has not noticed the end");
         assert!(ask("POST /v1/topics/t/produce", "y").await.contains(" 202 "));
         let taken = ask("GET /v1/topics/t/consume?wait=5s", "").await;
         let handle =
