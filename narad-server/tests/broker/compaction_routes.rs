@@ -3,7 +3,10 @@
 use narad_server::broker::{BrokerError, ChildOf, NewTopic, TableChange, Topic, TopicEdit};
 use serde_json::json;
 
-use crate::simulated::Simulated;
+use crate::{
+    compaction::{keyed, tombstone},
+    simulated::Simulated,
+};
 
 async fn create_latest(bed: &Simulated, name: &str, parent: Option<&Topic>) -> Result<Topic, BrokerError> {
     let mut table = TableChange::default();
@@ -58,4 +61,34 @@ async fn cp_43_dead_letters_never_go_where_they_would_replace_each_other() {
 
     bed.session.delete_topic(&dead).await.unwrap();
     assert_refused(create_latest(&bed, "dead", None).await, cause);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_43_a_dead_tombstone_deletes_no_other_letter() {
+    let bed = Simulated::start().await;
+    let dead = bed.create_compacted("dead", json!("tombstones"), json!({})).await;
+    bed.create("plain", json!({"dead_letter": "dead"})).await;
+    bed.create_compacted("table", json!("latest"), json!({"dead_letter": "dead"})).await;
+    for (topic, message) in [("plain", keyed("17", "kept")), ("table", tombstone("17"))] {
+        bed.put(topic, message).await;
+        bed.consumer(topic, "").reject(bed.take_one(topic, "").await.receipt, None).await.unwrap();
+    }
+
+    assert_eq!(bed.session.compact(&dead).await.unwrap().removed_records, 0);
+
+    assert_eq!(bed.replayed("dead").await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_does_not_get_a_policy_and_more_partitions_at_once() {
+    let bed = Simulated::start().await;
+    let topic = bed.create("t", json!({})).await;
+    let mut table = TableChange::default();
+    table.set_compaction(Some(&json!("latest")));
+    let settings = serde_json::from_value(json!({"partitions": 30})).unwrap();
+
+    let outcome =
+        bed.session.update_table(&topic, table, TopicEdit { settings, ..TopicEdit::default() }).await;
+
+    assert_refused(outcome, "would not replace its old value");
 }

@@ -75,7 +75,9 @@ impl Messages {
         // Each shard fails alone. What the others have stored must not be copied again.
         let mut parts: BTreeMap<u32, (Vec<Staged>, Vec<&mut bool>)> = BTreeMap::new();
         for (letter, is_copied) in zip(letters, copied) {
-            let copy = stage_dead(target, letter.clone())?;
+            let mut copy = stage_dead(target, letter.clone())?;
+            // As a tombstone, it would delete the other letters of its key, also those of other topics.
+            copy.null_payload &= !entry.topic.is_compacted() && !target.topic.is_compacted();
             parts.entry(target.topic.shard_of(copy.partition)).or_default().extend([(copy, is_copied)]);
         }
         let mut stores = Vec::new();

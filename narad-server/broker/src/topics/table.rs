@@ -45,6 +45,11 @@ impl Topics {
         if has_policy {
             let mut changed = topic.clone();
             changed.table = table.applied_to(&topic.table)?;
+            if changed.is_compacted() && edit.settings.partitions.is_some() {
+                let reason =
+                    "a key in another partition would not replace its old value in a compacted topic";
+                return Err(BrokerError::invalid("partitions", reason));
+            }
             self.check_compaction(caller, &changed, Some(topic)).await?;
         } else if edit == TopicEdit::default() {
             return self.apply(self.same(topic).await?, table, TopicChange::default()).await;
