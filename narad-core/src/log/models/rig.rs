@@ -73,7 +73,10 @@ impl Rig {
 }
 
 pub(super) fn options() -> LogOptions {
-    LogOptions::new("modelled", Arc::new(Verbatim))
+    let mut options = LogOptions::new("modelled", Arc::new(Verbatim));
+    // As in a store. A model counts descriptors.
+    options.lock_dir = false;
+    options
 }
 
 pub(super) fn record(payload: &str) -> Batch {
