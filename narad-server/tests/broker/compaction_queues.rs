@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Simulated {
-    async fn take_one(&self, topic: &str, group: &str) -> Delivery {
+    pub(crate) async fn take_one(&self, topic: &str, group: &str) -> Delivery {
         let request = Consume { wait: PATIENCE, max: 1, ..Consume::default() };
         self.consumer(topic, group).consume(request).await.unwrap().remove(0)
     }
