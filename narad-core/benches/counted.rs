@@ -48,7 +48,7 @@ const JOBS: &[Job] = &[
     ("read_of_large_frames", |dir| read(dir, 20, 1000, 1024)),
     ("recovery_of_an_active_segment", |dir| {
         // The log is not closed, as after a crash.
-        std::mem::forget(fill(dir, 2000, 8, 256));
+        drop(fill(dir, 2000, 8, 256));
         counted(|| std::mem::forget(open(dir)));
     }),
 ];
