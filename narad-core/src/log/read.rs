@@ -180,6 +180,16 @@ impl Inner {
 
     /// Finds the first of the `wanted` records.
     pub(super) fn frame_at(&self, wanted: Range<Offset>, window: &mut ReadWindow) -> Result<At> {
+        self.frame_at_caching(0, wanted, window)
+    }
+
+    /// Like [`frame_at`](Self::frame_at), but a frame of less than `least_cached` bytes does not enter the cache.
+    pub(super) fn frame_at_caching(
+        &self,
+        least_cached: usize,
+        wanted: Range<Offset>,
+        window: &mut ReadWindow,
+    ) -> Result<At> {
         let offset = wanted.start;
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         loop {
@@ -189,7 +199,9 @@ impl Inner {
             }
             let found = self.frame_in_file(id, wanted.clone(), window);
             if let Ok(At::Frame(frame)) = &found {
-                self.runtime.cache().insert_read(id, frame, offset);
+                if frame.memory() >= least_cached {
+                    self.runtime.cache().insert_read(id, frame, offset);
+                }
                 // A close or a sweep may have dropped this log's frames from the cache before this one was added.
                 self.check_visible(offset)
                     .inspect_err(|_| self.runtime.cache().cut_below(id, frame.end()))?;

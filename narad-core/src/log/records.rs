@@ -10,6 +10,10 @@ use crate::{
     sync::atomic::Ordering,
 };
 
+/// The iterator holds its frame itself. Without the cache, the next frame can use the same memory. Only a frame of this
+/// size is cached, because a caller that takes a few records at a time would read it again and again.
+const LEAST_CACHED: usize = 16 * READ_CHUNK;
+
 /// The iterator of [`Log::records`].
 #[derive(Debug)]
 pub struct Records {
@@ -93,7 +97,7 @@ impl Records {
                 if self.frame.take().is_some_and(|(of, _)| of != id) {
                     self.window = log.window(offset, usize::MAX, 4 * READ_CHUNK);
                 }
-                match log.frame_at(offset..self.end, &mut self.window)? {
+                match log.frame_at_caching(LEAST_CACHED, offset..self.end, &mut self.window)? {
                     At::Frame(frame) => &self.frame.insert((id, frame)).1,
                     At::Lost(resume, error) => {
                         self.next = resume.min(self.end);
