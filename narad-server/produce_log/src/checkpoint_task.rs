@@ -90,7 +90,6 @@ impl CheckpointTask {
     /// parked.
     pub(crate) async fn sync_past(self: &Arc<Self>, end: Offset) -> Result<(), Error> {
         let checkpoint = self.lanes.checkpoint_from(end).await;
-        self.lanes.write_releases().await?;
         self.write(checkpoint, true).await
     }
 
@@ -108,14 +107,10 @@ impl CheckpointTask {
     /// Writes the checkpoint. If `sync` is true, or the disk needs the room, also makes it durable and deletes the
     /// segments behind it.
     pub(crate) async fn write(self: &Arc<Self>, checkpoint: Offset, sync: bool) -> Result<(), Error> {
-        if self.lanes.parked.has_releases() {
-            // Otherwise a start could repeat a parked message, and not the later ones.
-            match self.lanes.write_releases().await {
-                // Only the checkpoint makes room.
-                Err(error) if error.is_disk_full() => {}
-                outcome => outcome?,
-            }
-        }
+        // Without the releases, a start could repeat a parked message, and not the later ones. So the checkpoint stays
+        // where it is. The segments behind it still go, because a full disk needs their room.
+        let released = self.lanes.write_releases().await;
+        let checkpoint = if released.is_ok() { checkpoint } else { Offset::ZERO };
         let task = Arc::clone(self);
         let work = move || {
             let mut file = task.file.lock();
@@ -129,7 +124,7 @@ impl CheckpointTask {
                 task.lanes.note_durable(checkpoint);
                 sweep_below(&task.produce_log, checkpoint);
             }
-            Ok(())
+            released
         };
         self.runtime.run_blocking(&self.produce_log.identity().name, work).await
     }

@@ -220,7 +220,6 @@ impl ProduceLog {
     /// The checkpoint could not be written or synced.
     pub async fn sync_checkpoint(&self) -> Result<bool, Error> {
         let is_clear = timeout(CHECKPOINT_PATIENCE, self.inner.lanes.clear()).await.is_ok();
-        self.inner.lanes.write_releases().await?;
         self.inner.checkpoints.write(self.inner.lanes.checkpoint(), true).await.map(|()| is_clear)
     }
 

@@ -100,7 +100,8 @@ impl Lanes {
         self.park(|lane| lane.oldest().is_some()).await
     }
 
-    /// Makes sure that no start takes up the parked messages that are in their partitions by now.
+    /// Makes sure that no start takes up the parked messages that are in their partitions by now. That includes those
+    /// whose copy is being written.
     pub(crate) async fn write_releases(&self) -> Result<(), Error> {
         let _parking = self.parking.lock().await;
         self.parked.write_releases().await
@@ -169,19 +170,24 @@ impl Lanes {
         let _parking = self.parking.lock().await;
         // On a full disk, only the sweep makes room for the releases.
         let written = self.parked.write_releases().await;
-        let in_the_way = self.parked.sweep().await;
-        let mut rest = in_the_way.as_slice();
-        while !rest.is_empty() {
+        if !self.parked.sweep().await {
+            return written;
+        }
+        let mut from = Offset::ZERO;
+        loop {
             self.write_releases_meanwhile().await;
-            let (messages, reached) = self.fetch(rest).await?;
+            // Only those that are still parked: a copy behind its release would bring the message back.
+            let next = self.parked.next_from(from, self.options.batch_records.max(1));
+            let (messages, reached) = self.fetch(&next).await?;
+            let Some(last) = next.iter().take(reached).next_back() else { break };
+            from = last.saturating_add(1);
             let copies = self.parked.copy(&messages).await?;
             let _moving = self.moving.write().await;
             self.parked.adopt(copies, |_| false);
-            rest = rest.get(reached..).unwrap_or_default();
+            self.parked.set_mixed(true);
         }
-        if !in_the_way.is_empty() {
-            self.parked.sweep().await;
-        }
+        self.parked.set_mixed(false);
+        self.parked.sweep().await;
         written
     }
 }

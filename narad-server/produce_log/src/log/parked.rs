@@ -10,7 +10,7 @@
 //! costs a duplicate, never a message. The folder is created for the first copy.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
@@ -79,6 +79,8 @@ struct Index {
     copies: BTreeMap<Offset, Spot>,
     /// The messages whose release is not written yet.
     done: Vec<Offset>,
+    /// True if the copies of a partition may be out of their order, because only the first ones were copied again.
+    is_mixed: bool,
 }
 
 impl Parked {
@@ -143,6 +145,9 @@ impl Parked {
                 }
             }
         }
+        let mut last_at = HashMap::new();
+        index.is_mixed = (found.values().zip(index.copies.values()))
+            .any(|((route, _), spot)| last_at.insert(route, spot.at) > Some(spot.at));
         self.count.store(index.copies.len() as u64, Ordering::Release);
         Ok(found)
     }
@@ -173,12 +178,22 @@ impl Parked {
         Some((log, self.index.lock().copies.get(&offset)?.at))
     }
 
+    /// Returns the first parked messages from the offset `from` on.
+    pub(crate) fn next_from(&self, from: Offset, most: usize) -> Vec<Offset> {
+        self.index.lock().copies.range(from..).take(most).map(|(&offset, _)| offset).collect()
+    }
+
+    /// Notes that copying all messages again has begun, or has reached the end.
+    pub(crate) fn set_mixed(&self, is_mixed: bool) {
+        self.index.lock().is_mixed = is_mixed;
+    }
+
     /// Notes that these messages no longer wait. Ignores those that are not parked.
     pub(crate) fn release(&self, offsets: &[Offset]) {
         if self.count() == 0 {
             return;
         }
-        let Index { copies, done } = &mut *self.index.lock();
+        let Index { copies, done, .. } = &mut *self.index.lock();
         done.extend(offsets.iter().filter(|&offset| copies.remove(offset).is_some()));
         self.count.store(copies.len() as u64, Ordering::Release);
         if !done.is_empty() {
@@ -203,7 +218,7 @@ impl Parked {
 
     /// Uses new copies. It releases those whose message is neither parked already nor one that `waits`.
     pub(crate) fn adopt(&self, new: Vec<(Offset, Spot)>, waits: impl Fn(Offset) -> bool) {
-        let Index { copies, done } = &mut *self.index.lock();
+        let Index { copies, done, .. } = &mut *self.index.lock();
         for (offset, spot) in new {
             if copies.contains_key(&offset) || waits(offset) {
                 copies.insert(offset, spot);
@@ -246,15 +261,18 @@ impl Parked {
     }
 
     /// Deletes the segments before the first copy in use. If most of what stays is still of no use, or some of it is and
-    /// has become old, returns the parked messages: new copies of them would free it.
-    pub(crate) async fn sweep(&self) -> Vec<Offset> {
-        let Some(log) = self.log.get() else { return Vec::new() };
-        let (needed, used) = self
-            .index
-            .lock()
-            .copies
-            .values()
-            .fold((log.high_watermark(), 0), |(first, sum), spot| (first.min(spot.at), sum + spot.bytes));
+    /// has become old, returns true: new copies of the parked messages would free it.
+    pub(crate) async fn sweep(&self) -> bool {
+        let Some(log) = self.log.get() else { return false };
+        let (needed, used) = {
+            let index = self.index.lock();
+            if index.is_mixed && !index.done.is_empty() {
+                // A start would repeat the copies that stay, and not the later messages whose copies went.
+                return false;
+            }
+            let spots = index.copies.values();
+            spots.fold((log.high_watermark(), 0), |(first, sum), spot| (first.min(spot.at), sum + spot.bytes))
+        };
         let sweeping = log.clone();
         let sweep = move || {
             sweep_below(&sweeping, needed);
@@ -263,10 +281,7 @@ impl Parked {
         let oldest = self.runtime.run_blocking(&self.name, sweep).await;
         let is_overdue =
             self.has_waste() && oldest.is_some_and(|one| is_old(&one, self.runtime.clock().unix_ms()));
-        if !is_overdue && log.stats().bytes <= 2 * (used + self.segment_bytes) {
-            return Vec::new();
-        }
-        self.index.lock().copies.keys().copied().collect()
+        is_overdue || log.stats().bytes > 2 * (used + self.segment_bytes)
     }
 
     pub(crate) async fn close(&self) -> Result<(), Error> {

@@ -1,14 +1,21 @@
 //! CP-41: in a compacted topic, no power loss puts an old value behind a newer one.
 
 use std::{
+    path::Path,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed};
+use narad_core::{
+    format::Batch,
+    log::{Log, LogOptions},
+    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
+};
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 
-use crate::support::{BOUND, CHECKPOINT, Fake, ID, message, open, quick, until};
+use crate::support::{BOUND, CHECKPOINT, Fake, ID, message, open, open_with, quick, runtime, until};
+
+const PARKED: &str = "parked/*.log";
 
 fn pinned(partition: u32, payload: &str) -> Staged {
     Staged { pinned: true, ..message(partition, payload) }
@@ -121,21 +128,86 @@ async fn cp_41_an_append_waits_for_the_messages_from_before_the_policy() {
     assert_eq!(last_after_power_loss(&disk, log).await, "new");
 }
 
+async fn checkpoint_reaches(disk: &SimDisk, offset: u64) {
+    until("the checkpoint", || disk.contents(CHECKPOINT).unwrap() == offset.to_be_bytes()).await;
+}
+
 #[tokio::test]
 async fn cp_41_the_checkpoint_stays_behind_a_release_that_cannot_be_written() {
-    let disk = SimDisk::new(seed());
+    for failure in [Failure::Io, Failure::NoSpace] {
+        let disk = SimDisk::new(seed());
+        let (log, fake) = start(&disk, true).await;
+        fake.set_unavailable(0, true);
+        log.produce(vec![pinned(0, "old")]).await.unwrap();
+        checkpoint_reaches(&disk, 1).await;
+        disk.inject(Fault::fail(CallKind::Write, failure).named(PARKED).onwards());
+        disk.inject(Fault::fail(CallKind::Create, failure).named(PARKED).onwards());
+        fake.set_unavailable(0, false);
+        log.produce(vec![pinned(0, "new")]).await.unwrap();
+
+        // A close syncs the checkpoint if it may.
+        log.close(BOUND).await;
+        assert!(!log.is_drained().await.unwrap());
+        disk.clear_faults();
+
+        assert_eq!(last_after_power_loss(&disk, log).await, "new");
+    }
+}
+
+#[tokio::test]
+async fn cp_41_the_checkpoint_waits_for_a_copy_whose_message_has_arrived_meanwhile() {
+    let (disk, gate) = (SimDisk::new(seed()), Gate::new());
     let (log, fake) = start(&disk, true).await;
+    disk.inject(Fault::hold(CallKind::SyncData, &gate).named(PARKED));
     fake.set_unavailable(0, true);
     log.produce(vec![pinned(0, "old")]).await.unwrap();
-    until("the message is parked", || disk.contents(CHECKPOINT).unwrap() == 1u64.to_be_bytes()).await;
-    disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("parked/*.log").onwards());
+    until("the copy is written", || gate.arrived() > 0).await;
     fake.set_unavailable(0, false);
     log.produce(vec![pinned(0, "new")]).await.unwrap();
+    log.clear_of(ID).await;
 
-    // A close syncs the checkpoint if it may.
+    // If the checkpoint does not wait, it is durable long before this ends.
+    _ = tokio::time::timeout(Duration::from_millis(100), log.sync_checkpoint()).await;
+    disk.crash_process();
+    gate.open();
+    drop(log);
+
+    let (log, fake) = start(&disk, true).await;
+    log.clear_of(ID).await;
+    assert_eq!(fake.payloads("orders", ID, 0).pop().unwrap(), "new");
+}
+
+#[tokio::test]
+async fn cp_41_a_sweep_keeps_the_later_copies_while_an_earlier_one_lies_behind_them() {
+    let (disk, mut options) = (SimDisk::new(seed()), quick());
+    (options.park_after, options.segment_bytes) = (Duration::from_millis(10), 1000);
+    let (log, fake) = open(&disk, options.clone()).await;
+    let (old, new) = ("o".repeat(1000), "n".repeat(1000));
+    (0..2).for_each(|partition| fake.set_unavailable(partition, true));
+    log.produce(vec![pinned(1, "stays"), pinned(0, &old), pinned(0, &new)]).await.unwrap();
+    checkpoint_reaches(&disk, 3).await;
     log.close(BOUND).await;
-    assert!(!log.is_drained().await.unwrap());
+    drop((log, fake));
+    // As if copying all again had ended before the last message.
+    let mut of_log = LogOptions::new("parked", Arc::new(narad_codecs::None));
+    of_log.segment_bytes = 1000;
+    let runtime = runtime(&disk);
+    let parked = Log::open(&runtime, &Path::new(CHECKPOINT).with_file_name("parked"), of_log).unwrap();
+    let mut again = Batch::default();
+    for copy in parked.records(parked.oldest_offset()).map(Result::unwrap).filter(|one| one.payload != new) {
+        again.push(&copy.key, &copy.payload);
+    }
+    parked.commit(again).unwrap();
+    parked.close().unwrap();
+
+    let full = disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named(PARKED).onwards());
+    let fake = Fake::new(&runtime);
+    fake.set_unavailable(1, true);
+    let log = open_with(&runtime, &fake, options).await;
+    fake.wait_for("orders", ID, 0, 2).await;
+    let tries = disk.fired(full);
+    until("several sweeps", || disk.fired(full) > tries + 20).await;
     disk.clear_faults();
 
-    assert_eq!(last_after_power_loss(&disk, log).await, "new");
+    assert!(last_after_power_loss(&disk, log).await == new);
 }
