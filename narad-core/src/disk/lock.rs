@@ -5,15 +5,17 @@
 
 use std::{io, path::Path};
 
-use super::{Disk, DiskExt, File, FileExt};
+use super::{Disk, DiskExt, File, FileExt, if_there};
 use crate::{Error, Result};
+
+const LOCK: &str = "LOCK";
 
 /// Takes the lock. It is held until the returned file is dropped.
 ///
 /// # Errors
 /// `Locked` with the holder's pid when the directory is in use.
 pub(crate) fn lock_dir(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn File>> {
-    let path = dir.join("LOCK");
+    let path = dir.join(LOCK);
     match disk.lock(&path) {
         Ok(file) => {
             note_pid(&*file);
@@ -23,6 +25,15 @@ pub(crate) fn lock_dir(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn File>> {
             Err(Error::Locked { path: dir.to_owned(), holder: holder(disk, &path) })
         }
         Err(error) => Err(Error::io("lock", path, error)),
+    }
+}
+
+/// Fails as [`lock_dir`] does, but keeps no lock and creates no file.
+pub(crate) fn check_unlocked(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    let path = dir.join(LOCK);
+    match if_there(disk.metadata(&path)).map_err(|error| Error::io("stat", path, error))? {
+        Some(_) => lock_dir(disk, dir).map(drop),
+        None => Ok(()),
     }
 }
 

@@ -21,7 +21,7 @@ mod traits;
 pub(crate) use descriptors::{DescriptorHolder, RetryingDisk};
 pub use ext::{DiskExt, FileExt, if_there, named, parent_of};
 #[cfg(feature = "engine")]
-pub(crate) use lock::lock_dir;
+pub(crate) use lock::{check_unlocked, lock_dir};
 pub use os::OsDisk;
 #[cfg(feature = "engine")]
 pub(crate) use read_throttle::{ReadThrottle, ThrottledFile};

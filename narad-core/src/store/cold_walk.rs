@@ -16,13 +16,7 @@ use super::{
     Inner, TopicSpec, background::Beat, cold_partition::ColdPartition, directory::PartitionGuard,
     layout::PartitionPaths, open_log::Frontier, topic::Topic,
 };
-use crate::{
-    Result,
-    format::Offset,
-    identity::PartitionId,
-    log::{Log, peek_segments},
-    plugin::SegmentInfo,
-};
+use crate::{Result, format::Offset, identity::PartitionId, log::peek_segments, plugin::SegmentInfo};
 
 /// How long to skip a partition after its visit panicked.
 const LEFT_ALONE: Duration = Duration::from_secs(30 * 60);
@@ -176,7 +170,7 @@ fn sweep_once(
     };
     let recorded = topic.consumers.recorded(spec.incarnation, partition);
     let stored = if recorded.is_none() { Some(store.read_position(&paths)?) } else { None };
-    let log = Log::open(&store.runtime, paths.dir(), spec.log_options(partition))?;
+    let log = store.open_partition(paths.dir(), spec, partition)?;
     // The retention may have changed since the walk began.
     if let Some(now) = topic.spec().filter(|now| now.incarnation == spec.incarnation) {
         log.set_retention(now.retention);

@@ -4,6 +4,7 @@
 
 use std::{
     num::NonZero,
+    path::Path,
     sync::{Arc, OnceLock, atomic::Ordering},
     thread,
     time::Duration,
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::DescriptorHolder,
+    disk::{DescriptorHolder, check_unlocked},
     identity::PartitionId,
     log::{self, Log},
 };
@@ -67,7 +68,7 @@ impl Inner {
         } else {
             topic.missing.lock().remove(&partition);
         }
-        let log = Log::open(&self.runtime, prepared?.dir(), spec.log_options(partition))?;
+        let log = self.open_partition(prepared?.dir(), &spec, partition)?;
         let history = topic.directory.history(spec.incarnation).of(partition);
         if history.limit.is_some() && log.next_offset() <= history.start {
             tracing::warn!(topic = %spec.name, %partition, "the partition is empty, but it had messages; they are lost, unless the broker was killed while it wrote the first one");
@@ -76,6 +77,12 @@ impl Inner {
         topic.unopened.lock().remove(&partition);
         topic.install(open, &spec, mark);
         Ok(log)
+    }
+
+    /// Opens the log in `dir`. The lock of the store keeps later writers out, but not one that came before the store.
+    pub(super) fn open_partition(&self, dir: &Path, spec: &TopicSpec, partition: PartitionId) -> Result<Log> {
+        check_unlocked(&**self.runtime.disk(), dir)?;
+        Log::open(&self.runtime, dir, spec.log_options(partition))
     }
 
     pub(super) fn check_incarnation(&self, spec: &TopicSpec) -> Result<()> {

@@ -46,7 +46,7 @@ fn a_dropped_log_frees_its_directory_at_once_but_not_before_its_commits_have_ans
 }
 
 #[test]
-fn a_partition_of_an_open_store_is_locked_too() {
+fn a_store_and_a_log_in_one_of_its_partitions_keep_each_other_out() {
     let rig = Rig::new();
     let store = Store::open(&rig.runtime, "/data".as_ref(), StoreOptions::default()).unwrap();
     let spec = TopicSpec::new("orders", Incarnation::new(1), 1, none());
@@ -56,7 +56,12 @@ fn a_partition_of_an_open_store_is_locked_too() {
     assert!(matches!(open(), Err(Error::Locked { path, .. }) if path.ends_with("data")));
     store.close().unwrap();
     drop(store);
-    open().unwrap();
+    let log = open().unwrap();
+
+    let store = Store::open(&rig.runtime, "/data".as_ref(), StoreOptions::default()).unwrap();
+    assert!(matches!(store.log(&spec, PartitionId(0)), Err(Error::Locked { path, .. }) if path == dir));
+    log.close().unwrap();
+    store.log(&spec, PartitionId(0)).unwrap();
 }
 
 #[test]
