@@ -113,6 +113,8 @@ pub struct Summary {
     pub damaged_tail_bytes: u64,
     /// Zeros preallocated for future frames. An open cuts them, unless the segment is damaged.
     pub prepared_bytes: u64,
+    /// True if the file that says where the log was trimmed is damaged. Trimmed records that are still there return.
+    pub is_start_damaged: bool,
 }
 
 /// The visitor. It can end the inspection early with `Break`.
@@ -138,7 +140,7 @@ pub fn inspect(
     visit: &mut Visit<'_>,
 ) -> Result<Summary> {
     let context = ReadContext { disk, codecs, log: name };
-    let Survey { sealed, active, oldest, next, stated, committed, start, .. } =
+    let Survey { sealed, active, oldest, next, stated, committed, start, is_start_damaged, .. } =
         survey(context, dir, OpenMode::Read, None)?;
     let summary = Summary {
         oldest_offset: oldest,
@@ -149,6 +151,7 @@ pub fn inspect(
         torn_tail_bytes: active.as_ref().map_or(0, |active| active.torn_bytes()),
         damaged_tail_bytes: active.as_ref().map_or(0, |active| active.damaged_bytes()),
         prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
+        is_start_damaged,
     };
     let mut inspection = Inspection { context, start, visit };
     let ends = sealed.iter().skip(1).map(|next| next.base);

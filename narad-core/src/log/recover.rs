@@ -137,6 +137,7 @@ pub(super) struct Survey {
     pub(super) overtaken: Vec<PathBuf>,
     /// The offset below which the log was trimmed.
     pub(super) start: Offset,
+    pub(super) is_start_damaged: bool,
     /// See [`Listed::leftovers`].
     pub(super) leftovers: Vec<PathBuf>,
     /// True if the log was trimmed or compacted. A process may have died before the names of those files were durable.
@@ -184,6 +185,7 @@ pub(super) fn survey(
         invalid_state_files,
         has_copies,
         start: floors.oldest,
+        is_start_damaged: start.is_none(),
         leftovers,
         has_renamed,
         has_marks,

@@ -67,6 +67,9 @@ struct Findings {
     torn_tail_bytes: u64,
     /// Zeros at the end, which the broker preallocates for future frames.
     prepared_bytes: u64,
+    /// True if the file that says where the partition was trimmed is damaged.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    damaged_start: bool,
     /// Why the partition could not be checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
@@ -111,7 +114,7 @@ impl Findings {
     }
 
     fn is_damaged(&self) -> bool {
-        self.gaps > 0 || self.corrupt > 0 || self.misplaced_frames > 0
+        self.gaps > 0 || self.corrupt > 0 || self.misplaced_frames > 0 || self.damaged_start
     }
 
     fn state(&self) -> String {
@@ -120,9 +123,10 @@ impl Findings {
             None if self.misplaced_frames > 0 => {
                 format!("DAMAGED, {} misplaced frames", self.misplaced_frames)
             }
-            None if self.is_damaged() => {
+            None if self.gaps > 0 || self.corrupt > 0 => {
                 format!("DAMAGED, {} messages lost", self.missing.saturating_add(self.corrupt))
             }
+            None if self.damaged_start => "DAMAGED, the file `start`: trim again".to_owned(),
             None if self.is_lacking => {
                 "NOT DECODED: a key (NARAD_AEAD_KEYS) or a dictionary is missing or wrong".to_owned()
             }
@@ -196,6 +200,7 @@ fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
             findings.lose(summary.next_offset..summary.committed);
             findings.torn_tail_bytes = summary.torn_tail_bytes;
             findings.prepared_bytes = summary.prepared_bytes;
+            findings.damaged_start = summary.is_start_damaged;
         }
         Err(WalkError::Look(error)) => findings.error = Some(error.to_string()),
         Err(WalkError::Visit(error)) => findings.error = Some(error.to_string()),

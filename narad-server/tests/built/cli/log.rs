@@ -211,6 +211,19 @@ fn a_data_directory_is_checked_partition_by_partition() {
 }
 
 #[test]
+fn a_damaged_start_of_a_trimmed_partition_is_reported() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("topics/t/p00000");
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("start"), [1; 12]).unwrap();
+
+    let verified = narad(&["log", "verify"], &dir);
+
+    assert_eq!(verified.status.code(), Some(1));
+    assert!(String::from_utf8(verified.stdout).unwrap().contains("DAMAGED, the file `start`"));
+}
+
+#[test]
 fn what_cannot_be_looked_at_is_not_called_damaged() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("notes.txt"), "x").unwrap();
