@@ -97,7 +97,7 @@ impl Inner {
         }
         if fitted.lost > 0 {
             tracing::warn!(topic = %spec.name, partition = %open.partition, ?found, %start, lost = fitted.lost,
-                "retention has passed the frontier; what was not settled is lost");
+                "retention or a trim has passed the frontier; what was not settled is lost");
             self.counters.lost_to_retention.fetch_add(fitted.lost, Ordering::Relaxed);
         }
         if fitted != Fitted::default() {

@@ -317,7 +317,7 @@ impl State {
     pub(super) fn say_lost(&self, partition: PartitionId, oldest: Offset, lost: u64) {
         tracing::warn!(
             topic = &*self.topic.spec.name, %partition, %oldest, messages = lost,
-            "retention has passed the frontier; unsettled messages are lost"
+            "retention or a trim has passed the frontier; unsettled messages are lost"
         );
     }
 
