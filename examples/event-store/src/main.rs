@@ -81,6 +81,18 @@ fn withdraw_all(log: &Log, customer: &str) -> Result<i64> {
     Ok(taken)
 }
 
+/// Sees each event from `from` on as it is committed, until `total` has been withdrawn. Returns their number.
+#[tokio::main(flavor = "current_thread")]
+async fn watch(log: &Log, from: Offset, mut total: i64) -> Result<u64> {
+    let (mut events, mut seen) = (log.follow(from), 0);
+    while total > 0 {
+        let event = events.recv().await.ok_or("the log is closed")??;
+        total += str::from_utf8(&event.payload)?.parse::<i64>()?;
+        seen += 1;
+    }
+    Ok(seen)
+}
+
 fn main() -> Result<()> {
     let dir = env::args_os().nth(1).map_or_else(|| env::temp_dir().join("event-store"), PathBuf::from);
     let mut options = LogOptions::new("accounts", Arc::new(narad_codecs::Zstd::default()));
@@ -90,8 +102,10 @@ fn main() -> Result<()> {
     Accounts::new(&log).book("customer-1", 500)?;
     Accounts::new(&log).book("customer-2", 70)?;
 
+    let from = log.high_watermark();
     let taken = thread::scope(|scope| {
         let threads = [(); 4].map(|()| scope.spawn(|| withdraw_all(&log, "customer-1")));
+        println!("a follower has seen {} withdrawals", watch(&log, from, 500)?);
         threads.into_iter().map(|thread| thread.join().map_err(|_| "a thread panicked")?).sum::<Result<i64>>()
     })?;
     println!("four threads have withdrawn {taken}");
