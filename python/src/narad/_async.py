@@ -1,0 +1,159 @@
+"""The form for asyncio. Each name behaves as that of the blocking form, which has the details."""
+
+import asyncio
+import contextlib
+import datetime
+import functools
+import os
+import weakref
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any, Self
+
+from . import _signals, _topics, _trace
+from ._batcher import Batcher, close_client
+from ._http import Http
+from ._message import Message
+from ._pools import Tasks
+from ._replay import replay
+from ._wire import write_message
+from ._work import Options, Start, Work
+
+
+class AsyncProducer:
+    """Sends messages to one topic, in batches. Get one from `AsyncClient.producer`. Tasks may share it."""
+
+    def __init__(self, batcher: Batcher) -> None:
+        self._batcher = batcher
+
+    async def send(
+        self,
+        payload: object,
+        *,
+        key: str | bytes | None = None,
+        headers: Mapping[str, str | bytes] | None = None,
+        delay: float | None = None,
+        partition: int | None = None,
+    ) -> asyncio.Future[None]:
+        """Puts a message into the buffer, as `Producer.send` does. Await the returned future to know that it is stored.
+
+        Cancelling that future does not take the message back.
+        """
+        written = write_message(payload, key, _trace.with_current(headers), delay, partition)
+        loop = asyncio.get_running_loop()
+        outcome = loop.create_future()
+        while not self._batcher.offer(written, outcome, loop):
+            await self._batcher.room()
+        return outcome
+
+    async def flush(self) -> None:
+        """Waits for the outcome of all messages so far. Raises the first error since the last flush, if there was one."""
+        await self._batcher.flush()
+
+    async def close(self) -> None:
+        """Flushes, and takes no more messages."""
+        await self._batcher.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+class AsyncWorker:
+    """Calls a handler for each message of a topic, each in a task. Get one from `AsyncClient.worker`."""
+
+    def __init__(self, work: Work) -> None:
+        self._work = work
+
+    async def run(self, *, signals: bool = True) -> None:
+        """Works as `Worker.run` does. Cancelling it cancels the handlers, and their messages come again when the leases end."""
+        with _signals.calling(self._work.on_signal) if signals else contextlib.nullcontext():
+            await self._work.run()
+
+    def stop(self) -> None:
+        """Begins a clean stop, and returns at once. Any thread and any handler may call it."""
+        self._work.stop()
+
+
+class AsyncClient:
+    """The connections to a broker, for one event loop. It takes the arguments of `Client`. Close it, or use it in an `async with`."""
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        token: str | None = None,
+        user: str | None = None,
+        password: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        client_cert: str | os.PathLike[str] | None = None,
+        timeout: float = 30,
+    ) -> None:
+        self._http = Http(url, token, user, password, ca_file, client_cert, timeout)
+        self._batchers = weakref.WeakSet[Batcher]()
+
+    async def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Any) -> dict[str, Any]:
+        """Creates a topic with settings of the HTTP API, and returns it. With `exist_ok`, an existing one is returned unchanged."""
+        return await _topics.create(self._http, name, exist_ok, settings)
+
+    async def get_topic(self, name: str) -> dict[str, Any]:
+        """Returns the settings of a topic, and its `partition_stats`."""
+        return await _topics.get(self._http, name)
+
+    async def list_topics(self) -> list[dict[str, Any]]:
+        """Returns all topics that the user can see, sorted by name."""
+        return await _topics.every(self._http)
+
+    async def change_topic(self, name: str, **settings: Any) -> dict[str, Any]:
+        """Changes the given settings, and returns the topic."""
+        return await _topics.change(self._http, name, settings)
+
+    async def delete_topic(self, name: str) -> None:
+        """Deletes a topic with all its messages."""
+        await _topics.delete(self._http, name)
+
+    def producer(self, topic: str, *, buffer_bytes: int = 32 << 20, timeout: float = 120) -> AsyncProducer:
+        """Returns a producer that holds about `buffer_bytes` of messages, and repeats a batch for `timeout` seconds, at most 300."""
+        batcher = Batcher(self._http, topic, buffer_bytes, timeout)
+        self._batchers.add(batcher)
+        return AsyncProducer(batcher)
+
+    def worker(
+        self,
+        topic: str,
+        handler: Callable[[Message], Awaitable[object]],
+        *,
+        group: str | None = None,
+        start: Start | None = None,
+        concurrency: int = 16,
+        lease: float | None = None,
+        backoff: float = 1,
+        max_backoff: float = 300,
+        grace: float = 25,
+    ) -> AsyncWorker:
+        """Returns a worker, as `Client.worker` does. A handler that blocks the event loop keeps it from renewing leases."""
+        options = Options(group, start, concurrency, lease, backoff, max_backoff, grace)
+        return AsyncWorker(Work(self._http, topic, options, functools.partial(Tasks, handler, concurrency)))
+
+    def replay(
+        self, topic: str, *, partition: int | None = None, offset: int | None = None, since: datetime.datetime | None = None
+    ) -> AsyncIterator[Message]:
+        """Reads the messages that a topic has now, as `Client.replay` does."""
+        return _messages(replay(self._http, topic, partition, offset, since))
+
+    async def close(self) -> None:
+        """Closes its producers, which can raise their errors, and then its connections. Stop its workers first."""
+        await close_client(self._http, list(self._batchers))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+async def _messages(runs: AsyncGenerator[list[Message], None]) -> AsyncIterator[Message]:
+    async for run in runs:
+        for message in run:
+            yield message

@@ -1,0 +1,168 @@
+"""The producer of both forms: a bounded buffer, and a task that sends it in batches.
+
+One batch is in flight at a time, and it is repeated unchanged. So the order holds, and the idempotency key covers it.
+"""
+
+import asyncio
+import collections
+import concurrent.futures
+import contextlib
+import contextvars
+import threading
+import uuid
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
+from ._http import LONGEST_TIMEOUT, Http, log, now, topic_path
+
+Outcome = asyncio.Future[None] | concurrent.futures.Future[None]
+BATCH_MESSAGES = 1000
+# Below the 1 MiB that nginx takes by default.
+BATCH_BYTES = 1000 * 1000
+# What a waiting message takes beside its JSON. Most of it is its future.
+OVERHEAD_BYTES = 1500
+# After these statuses, nothing of the batch is stored, not even by an earlier try, and one message may be the cause.
+_SPLITS = (400, 413)
+# An event loop holds its tasks only weakly.
+_tasks = set[asyncio.Task[None]]()
+
+
+class Entry(NamedTuple):
+    written: bytes
+    outcome: Outcome
+    offered_at: float
+
+
+class Batcher:
+    """Any thread may call `offer`. Everything else runs on the client's event loop."""
+
+    def __init__(self, http: Http, topic: str, buffer_bytes: int, timeout: float) -> None:
+        check_range("buffer_bytes", buffer_bytes, 1, 1 << 40)
+        check_range("timeout", timeout, 0.1, LONGEST_TIMEOUT)
+        self._http, self._topic, self._path = http, topic, topic_path(topic, "produce/batch")
+        self._buffer_bytes, self._timeout = buffer_bytes, timeout
+        self._lock = threading.Lock()
+        self._waiting = collections.deque[Entry]()
+        self._used_bytes = self._offered = self._decided = 0
+        self._is_sending = self._is_closed = False
+        self._progress = asyncio.Event()
+        self._failure: Exception | None = None
+
+    def offer(self, written: bytes, outcome: Outcome, loop: asyncio.AbstractEventLoop) -> bool:
+        """Takes a message, or returns false if the buffer is full."""
+        with self._lock:
+            if self._is_closed:
+                raise RuntimeError("the producer is closed")
+            if self._used_bytes >= self._buffer_bytes:
+                return False
+            self._http.check_open()
+            self._waiting.append(Entry(written, outcome, now()))
+            self._used_bytes += len(written) + OVERHEAD_BYTES
+            self._offered += 1
+            if not self._is_sending:
+                self._is_sending = True
+                # A batch belongs to the trace of none of its senders.
+                loop.call_soon_threadsafe(self._start, context=contextvars.Context())
+            return True
+
+    async def room(self) -> None:
+        while self._used_bytes >= self._buffer_bytes:
+            await self._progress.wait()
+
+    async def flush(self) -> None:
+        """Waits for the messages that were offered so far, and raises the first error since the last flush."""
+        offered = self._offered
+        while self._decided < offered:
+            await self._progress.wait()
+        failure, self._failure = self._failure, None
+        if failure:
+            raise failure
+
+    async def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+        await self.flush()
+
+    def _start(self) -> None:
+        task = asyncio.create_task(self._send_all())
+        _tasks.add(task)
+        task.add_done_callback(_tasks.discard)
+
+    async def _send_all(self) -> None:
+        while batch := self._next_batch():
+            await self._send(batch)
+
+    def _next_batch(self) -> list[Entry]:
+        batch, size = list[Entry](), 0
+        with self._lock:
+            while self._waiting and len(batch) < BATCH_MESSAGES:
+                size += len(self._waiting[0].written) + 1
+                if batch and size > BATCH_BYTES:
+                    break
+                batch.append(self._waiting.popleft())
+            self._is_sending = bool(batch)
+        return batch
+
+    async def _send(self, batch: list[Entry]) -> None:
+        parts = [batch]
+        while parts:
+            part = parts.pop()
+            body = b'{"messages":[%b]}' % b",".join([entry.written for entry in part])
+            try:
+                await self._http.request("POST", self._path, None, body, key=uuid.uuid4().hex, timeout=self._timeout, decisive=_SPLITS)
+            except Refused as refusal:
+                if refusal.status in _SPLITS and len(part) > 1:
+                    parts += [part[len(part) // 2 :], part[: len(part) // 2]]
+                else:
+                    # The number is a place in a batch that the caller has never seen.
+                    self._decide(part, Refused(refusal.status, refusal.reason.removeprefix("message 0: ")))
+            except (Unavailable, OutcomeUnknown) as error:
+                self._decide(part, error)
+                self._give_up_overdue(parts, error)
+                parts = []
+            except Exception as error:  # noqa: BLE001 - The senders get it.
+                self._decide(part, error)
+            else:
+                self._decide(part, None)
+
+    def _give_up_overdue(self, parts: list[list[Entry]], cause: NaradError) -> None:
+        """Fails what has waited behind a batch for the whole timeout. Otherwise a close would take a timeout for each batch."""
+        with self._lock:
+            for part in parts:
+                self._waiting.extendleft(reversed(part))
+            overdue = list[Entry]()
+            while self._waiting and now() - self._waiting[0].offered_at >= self._timeout:
+                overdue.append(self._waiting.popleft())
+        if overdue:
+            self._decide(overdue, Unavailable(f"the message was not sent, because an earlier one has failed: {cause}"))
+
+    def _decide(self, entries: list[Entry], failure: Exception | None) -> None:
+        if failure:
+            log.error("%d messages for %s have failed: %s", len(entries), self._topic, failure)
+            self._failure = self._failure or failure
+        for entry in entries:
+            # The sender may have cancelled its future. The message is sent all the same.
+            with contextlib.suppress(asyncio.InvalidStateError, concurrent.futures.InvalidStateError):
+                if failure:
+                    entry.outcome.set_exception(failure)
+                    # It is logged above, so asyncio need not log it for each message.
+                    entry.outcome.exception()
+                else:
+                    entry.outcome.set_result(None)
+        with self._lock:
+            self._used_bytes -= sum(len(entry.written) + OVERHEAD_BYTES for entry in entries)
+            self._decided += len(entries)
+        self._progress.set()
+        self._progress.clear()
+
+
+async def close_client(http: Http, batchers: Iterable[Batcher]) -> None:
+    """Closes the producers and then the connections. Raises the first error of a producer."""
+    try:
+        outcomes = await asyncio.gather(*(batcher.close() for batcher in batchers), return_exceptions=True)
+    finally:
+        await http.close()
+    for outcome in outcomes:
+        if outcome:
+            raise outcome

@@ -1,0 +1,223 @@
+"""Sends requests to the broker, and repeats them. No other module knows the HTTP library."""
+
+import asyncio
+import base64
+import datetime
+import email.utils
+import json
+import logging
+import os
+import random
+import ssl
+import time
+import urllib.parse
+from collections.abc import Mapping
+from typing import Any
+
+import aiohttp
+
+from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
+from ._wire import not_a_broker
+
+log = logging.getLogger("narad")
+Query = Mapping[str, str | int]
+# All in seconds. The broker keeps an idempotency key for twice the longest timeout.
+LONGEST_TIMEOUT = 300
+TRY_TIMEOUT = 30.0
+FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
+
+
+def now() -> float:
+    """Returns monotonic seconds. On Linux they include a suspend, during which the broker's keys and leases age."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
+
+
+def topic_path(topic: str, *rest: str) -> str:
+    if topic in ("", ".", ".."):
+        raise ValueError(f"{topic!r} is not the name of a topic")
+    return "/".join(["topics", urllib.parse.quote(topic, safe=""), *rest])
+
+
+class Transient(Exception):
+    """One try has failed, and another may succeed."""
+
+    def __init__(self, cause: str, *, may_be_done: bool, retry_after: float = 0) -> None:
+        super().__init__(cause)
+        self.may_be_done, self.retry_after = may_be_done, retry_after
+
+
+class Pauses:
+    """The growing pauses between the tries of one request. The first failure is logged."""
+
+    def __init__(self) -> None:
+        self._longest = 0.0
+
+    def after(self, failure: Transient) -> float:
+        log.log(logging.DEBUG if self._longest else logging.WARNING, "%s; trying again", failure)
+        self._longest = min(max(2 * self._longest, FIRST_PAUSE), LONGEST_PAUSE)
+        return failure.retry_after + self._longest * random.uniform(0.5, 1)
+
+
+class Http:
+    """The connections to one broker. Its coroutines all run on one event loop."""
+
+    def __init__(
+        self,
+        url: str,
+        token: str | None,
+        user: str | None,
+        password: str | None,
+        ca_file: str | os.PathLike[str] | None,
+        client_cert: str | os.PathLike[str] | None,
+        timeout: float,
+    ) -> None:
+        parts = urllib.parse.urlsplit(url)
+        if "@" in url:
+            raise ValueError("url must have no credentials: pass user and password")
+        if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0 or parts.query or parts.fragment:
+            raise ValueError(f"url must look like http://HOST:PORT or https://HOST:PORT, not {url!r}")
+        if parts.scheme == "http" and (ca_file or client_cert):
+            raise ValueError("ca_file and client_cert need a url with https://")
+        check_range("timeout", timeout, 0.1, LONGEST_TIMEOUT)
+        self.timeout = timeout
+        self._url = url.rstrip("/")
+        self._headers = {"Content-Type": "application/json", "User-Agent": "narad-python", **_login(token, user, password)}
+        self._tls = _tls(ca_file, client_cert) if parts.scheme == "https" else None
+        self._session: aiohttp.ClientSession | None = None
+        self._is_closed = False
+
+    def check_open(self) -> None:
+        if self._is_closed:
+            raise RuntimeError("the client is closed")
+
+    async def close(self) -> None:
+        self._is_closed = True
+        if self._session:
+            await self._session.close()
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        query: Query | None = None,
+        body: bytes | None = None,
+        *,
+        key: str | None = None,
+        timeout: float | None = None,
+        decisive: tuple[int, ...] = (),
+    ) -> bytes:
+        """Repeats a request until it has an answer, for `timeout` seconds. `key` is its idempotency key.
+
+        A refusal says nothing about an earlier try that got no answer, unless its status is among `decisive`.
+        """
+        timeout = timeout or self.timeout
+        deadline, pauses, may_be_done = now() + timeout, Pauses(), False
+        while True:
+            try:
+                # The last try has time for an answer too.
+                limit = min(max(deadline - now(), min(timeout, 1)), TRY_TIMEOUT)
+                return await self.once(method, path, query, body, key=key, timeout=limit)
+            except Refused as refusal:
+                if may_be_done and refusal.status not in decisive:
+                    raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat was refused: {refusal}") from refusal
+                raise
+            except Transient as failure:
+                may_be_done |= failure.may_be_done and method != "GET"
+                if now() + failure.retry_after < deadline:
+                    await asyncio.sleep(min(pauses.after(failure), deadline - now()))
+                    # A process that was paused must not repeat a key that the broker has forgotten.
+                    if now() < deadline + TRY_TIMEOUT:
+                        continue
+                if may_be_done:
+                    raise OutcomeUnknown(f"{failure}; the timeout is {timeout:g} s, and the broker may have carried it out") from None
+                raise Unavailable(f"{failure}; the timeout is {timeout:g} s") from None
+
+    async def once(
+        self, method: str, path: str, query: Query | None, body: bytes | None, *, key: str | None = None, timeout: float
+    ) -> bytes:
+        """Returns the body of a successful answer. Raises `Transient` if another try may succeed."""
+        self.check_open()
+        if not self._session:
+            connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0)
+            self._session = aiohttp.ClientSession(
+                connector=connector, headers=self._headers, cookie_jar=aiohttp.DummyCookieJar(), timeout=aiohttp.ClientTimeout()
+            )
+        url, headers = f"{self._url}/v1/{path}", {"Idempotency-Key": key} if key else None
+        try:
+            async with (
+                asyncio.timeout(timeout),
+                self._session.request(method, url, params=query, data=body, headers=headers, allow_redirects=False) as answer,
+            ):
+                text = await answer.read()
+        except aiohttp.ClientSSLError as error:
+            raise NaradError(f"{method} {url}: TLS has failed: {error.__cause__ or error}") from error
+        except aiohttp.ClientConnectorError as error:
+            raise Transient(f"{method} {url}: {error.os_error}", may_be_done=False) from error
+        except TimeoutError as error:
+            raise Transient(f"{method} {url}: no answer within {timeout:.1f} s", may_be_done=True) from error
+        except (aiohttp.ClientError, OSError) as error:
+            raise Transient(f"{method} {url}: {error or type(error).__name__}", may_be_done=True) from error
+        if answer.status < 300:
+            if text and not text.startswith(b"{"):
+                raise not_a_broker(text)
+            return text
+        said = _error_of(text)
+        reason = said or f"{answer.reason} from {url}"
+        if is_transient(answer.status):
+            # A 503 of a proxy, unlike that of the broker, does not promise that nothing was stored.
+            may_be_done = answer.status >= 500 and not (answer.status == 503 and said)
+            retry_after = _seconds(answer.headers.get("Retry-After", ""))
+            raise Transient(
+                f"{method} {url}: HTTP {answer.status}: {said or answer.reason}", may_be_done=may_be_done, retry_after=retry_after
+            )
+        raise Refused(answer.status, reason)
+
+
+def is_transient(status: int) -> bool:
+    return status in (408, 429) or status >= 500
+
+
+def json_body(fields: Mapping[str, Any]) -> bytes:
+    return json.dumps(fields).encode()
+
+
+def _login(token: str | None, user: str | None, password: str | None) -> dict[str, str]:
+    if (user is None) != (password is None) or (token is not None and user is not None):
+        raise ValueError("pass either token, or user and password")
+    if token is not None:
+        # A token that was read from a file ends with a line break.
+        if not (token.strip().isascii() and token.strip().isprintable() and token.strip()):
+            raise ValueError("token must be one line of ASCII")
+        return {"Authorization": f"Bearer {token.strip()}"}
+    return {} if user is None else {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
+
+
+def _tls(ca_file: str | os.PathLike[str] | None, client_cert: str | os.PathLike[str] | None) -> ssl.SSLContext:
+    try:
+        context = ssl.create_default_context(cafile=ca_file)
+    except OSError as error:
+        raise ValueError(f"ca_file {ca_file}: {error}") from error
+    try:
+        if client_cert:
+            context.load_cert_chain(client_cert)
+    except OSError as error:
+        raise ValueError(f"client_cert {client_cert}: {error}") from error
+    return context
+
+
+def _error_of(body: bytes) -> str | None:
+    """Returns what the broker says is wrong, or `None` for the page of a proxy."""
+    try:
+        return str(json.loads(body)["error"])
+    except (ValueError, LookupError, TypeError):
+        return None
+
+
+def _seconds(retry_after: str) -> float:
+    """Reads a `Retry-After`. The broker sends seconds, and a proxy may send a date."""
+    if retry_after.isdecimal():
+        return float(retry_after)
+    try:
+        return max((email.utils.parsedate_to_datetime(retry_after) - datetime.datetime.now(datetime.UTC)).total_seconds(), 0)
+    except (ValueError, TypeError):
+        return 0

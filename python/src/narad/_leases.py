@@ -1,0 +1,138 @@
+"""The leases that a worker holds. They are renewed until the broker has their outcome, and both happen in batches."""
+
+import asyncio
+import dataclasses
+
+from ._errors import Refused
+from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, is_transient, json_body, log, now, topic_path
+from ._message import Message
+from ._wire import milliseconds, read_object
+
+# What to do with a lease, as the query of a request.
+Verb = tuple[tuple[str, str], ...]
+ACK: Verb = ()
+RENEW: Verb = (("extend", "true"),)
+UNTOUCHED: Verb = (("extend", "0"), ("untouched", "true"))
+# The broker's limits for a request.
+BATCH = 100
+REASON_BYTES = 1024
+
+
+def retry(seconds: float) -> Verb:
+    return (("extend", "0"), ("retry_after", milliseconds(seconds)))
+
+
+def reject(reason: str) -> Verb:
+    return (("reject", "true"), ("reason", reason.encode(errors="replace")[:REASON_BYTES].decode(errors="ignore") or "rejected"))
+
+
+@dataclasses.dataclass(slots=True, eq=False)
+class Job:
+    """A leased message."""
+
+    message: Message
+    handle: str
+    taken_at: float
+    # The pause before the next delivery, if this one fails.
+    backoff: float
+    is_lost: bool = False
+    is_decided: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.message.topic}/{self.message.partition} offset {self.message.offset}"
+
+
+class Leases:
+    """`keep_renewing` and `keep_settling` run as tasks. They end only with an error that ends the worker."""
+
+    def __init__(self, http: Http, topic: str, group: Query) -> None:
+        self._http, self._path, self._group = http, topic_path(topic, "ack"), group
+        self.held = set[Job]()
+        self._outcomes = dict[Verb, list[Job]]()
+        self._has_outcomes = asyncio.Event()
+        self._is_settled = asyncio.Event()
+        self._is_settled.set()
+
+    def settle(self, job: Job, verb: Verb) -> None:
+        """Notes the outcome of a job. Only the first one counts."""
+        if not job.is_decided and not job.is_lost:
+            self._outcomes.setdefault(verb, []).append(job)
+            self._has_outcomes.set()
+            self._is_settled.clear()
+        job.is_decided = True
+
+    async def settled(self) -> None:
+        """Waits until the broker has each outcome."""
+        await self._is_settled.wait()
+
+    async def keep_renewing(self, seconds: float) -> None:
+        """Renews all leases three times in their length. A round that hangs does not delay the next one."""
+        async with asyncio.TaskGroup() as rounds:
+            while True:
+                await asyncio.sleep(seconds / 3)
+                for batch in _batches(list(self.held)):
+                    rounds.create_task(self._renew(batch, seconds))
+
+    async def _renew(self, jobs: list[Job], seconds: float) -> None:
+        next_round, pauses = now() + seconds / 3, Pauses()
+        while jobs and now() < next_round:
+            jobs, failure = await self._send(RENEW, jobs, min(seconds, TRY_TIMEOUT))
+            if failure:
+                await asyncio.sleep(pauses.after(failure))
+
+    async def keep_settling(self) -> None:
+        pauses = Pauses()
+        while True:
+            await self._has_outcomes.wait()
+            self._has_outcomes.clear()
+            outcomes, self._outcomes = self._outcomes, {}
+            requests = [self._settle(verb, batch) for verb, jobs in outcomes.items() for batch in _batches(jobs)]
+            if failures := [failure for failure in await asyncio.gather(*requests) if failure]:
+                await asyncio.sleep(pauses.after(max(failures, key=lambda failure: failure.retry_after)))
+            else:
+                pauses = Pauses()
+            if self._outcomes:
+                self._has_outcomes.set()
+            else:
+                self._is_settled.set()
+
+    async def _settle(self, verb: Verb, jobs: list[Job]) -> Transient | None:
+        again, failure = await self._send(verb, jobs, TRY_TIMEOUT)
+        if again:
+            self._outcomes.setdefault(verb, []).extend(again)
+        return failure
+
+    async def _send(self, verb: Verb, jobs: list[Job], timeout: float) -> tuple[list[Job], Transient | None]:
+        """Sends one request. Returns the jobs that need another, and why."""
+        body = json_body({"receipt_handles": [job.handle for job in jobs]})
+        try:
+            answer = await self._http.once("POST", self._path, {**self._group, **dict(verb)}, body, timeout=timeout)
+        except Transient as transient:
+            return jobs, transient
+        again, lost, failure = list[Job](), list[Job](), None
+        for job, result in zip(jobs, read_object(answer)["results"], strict=True):
+            status = result["status"]
+            if status == 204:
+                if verb is not RENEW:
+                    self.held.discard(job)
+            elif status == 410:
+                # A renewal can cross the job's own outcome.
+                if verb is not RENEW or not job.is_decided:
+                    job.is_lost = True
+                    self.held.discard(job)
+                    lost.append(job)
+            elif status == 409 and "reject" in dict(verb):
+                log.error("%s cannot be rejected, and comes again in %g s: %s", job, job.backoff, result["error"])
+                self._outcomes.setdefault(retry(job.backoff), []).append(job)
+            elif is_transient(status):
+                again.append(job)
+                failure = Transient(f"{job}: HTTP {status}: {result['error']}", may_be_done=True)
+            else:
+                raise Refused(status, result["error"])
+        if lost:
+            log.warning("%d leases are gone, and their messages may come again; the first is that of %s", len(lost), lost[0])
+        return again, failure
+
+
+def _batches(jobs: list[Job]) -> list[list[Job]]:
+    return [jobs[start : start + BATCH] for start in range(0, len(jobs), BATCH)]

@@ -1,0 +1,48 @@
+"""Creates, reads, changes and deletes topics."""
+
+from typing import Any
+
+from ._errors import OutcomeUnknown, Refused
+from ._http import Http, json_body, topic_path
+from ._wire import read_object
+
+
+async def create(http: Http, name: str, exist_ok: bool, settings: dict[str, Any]) -> dict[str, Any]:
+    try:
+        body = json_body({**settings, "name": name})
+        return read_object(await http.request("POST", "topics", None, body, decisive=(409,) if exist_ok else ()))
+    except Refused as refusal:
+        if refusal.status != 409 or not exist_ok:
+            raise
+        try:
+            return await get(http, name)
+        except Refused:
+            # The conflict has another cause, such as a name that differs only in case.
+            raise refusal from None
+
+
+async def get(http: Http, name: str, **query: int) -> dict[str, Any]:
+    return read_object(await http.request("GET", topic_path(name), query))
+
+
+async def every(http: Http) -> list[dict[str, Any]]:
+    topics, query = list[dict[str, Any]](), {"limit": "1000"}
+    while True:
+        page = read_object(await http.request("GET", "topics", query))
+        topics += page["topics"]
+        if not page["next_page_token"]:
+            return topics
+        query["page_token"] = page["next_page_token"]
+
+
+async def change(http: Http, name: str, settings: dict[str, Any]) -> dict[str, Any]:
+    return read_object(await http.request("PATCH", topic_path(name), None, json_body(settings)))
+
+
+async def delete(http: Http, name: str) -> None:
+    try:
+        await http.request("DELETE", topic_path(name))
+    except OutcomeUnknown as unknown:
+        # If the repeat finds no topic, the goal is reached.
+        if not (isinstance(unknown.__cause__, Refused) and unknown.__cause__.status == 404):
+            raise

@@ -1,0 +1,156 @@
+"""Writes and reads the JSON of messages. It never changes a byte of a payload."""
+
+import base64
+import datetime
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from ._errors import NaradError, check_range
+from ._message import Message
+
+LONGEST_DELAY = 365 * 24 * 3600
+_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
+_decode = json.JSONDecoder().raw_decode
+_LIST = re.compile(r'"messages"\s*:\s*\[')
+_NEXT = re.compile(r"[\s,]*")
+_TOKEN = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[\[\]{}]')
+_PAYLOAD = ',"payload":'
+
+
+def milliseconds(seconds: float) -> str:
+    """Returns a duration for a query."""
+    return f"{round(seconds * 1000)}ms"
+
+
+def unix_ms(time: datetime.datetime) -> int:
+    return int(time.timestamp() * 1000)
+
+
+def write_message(
+    payload: object, key: str | bytes | None, headers: Mapping[str, str | bytes] | None, delay: float | None, partition: int | None
+) -> bytes:
+    """Returns one message of a batch."""
+    fields: dict[str, object]
+    if isinstance(payload, str):
+        fields = {"payload": _base64(payload.encode()), "payload_encoding": "base64"}
+    elif isinstance(payload, bytes | bytearray | memoryview):
+        fields = {"payload": _base64(payload), "payload_encoding": "base64"}
+    else:
+        fields = {"payload": payload}
+    if isinstance(key, str):
+        fields["key"] = key
+    elif isinstance(key, bytes):
+        fields |= {"key": _base64(key), "key_encoding": "base64"}
+    elif key is not None:
+        raise TypeError(f"key must be str or bytes, not {type(key).__name__}")
+    if headers:
+        fields["headers"] = {name: {"base64": _base64(value)} if isinstance(value, bytes) else value for name, value in headers.items()}
+    if delay is not None:
+        check_range("delay", delay, 0, LONGEST_DELAY)
+        fields["deliver_after_ms"] = round(delay * 1000)
+    if partition is not None:
+        fields["partition"] = partition
+    return _encode(fields).encode()
+
+
+def _base64(data: bytes | bytearray | memoryview) -> str:
+    return base64.b64encode(data).decode()
+
+
+def read_object(body: bytes) -> dict[str, Any]:
+    try:
+        answer = json.loads(body)
+    except ValueError:
+        answer = None
+    if not isinstance(answer, dict):
+        raise not_a_broker(body)
+    return answer
+
+
+def not_a_broker(body: bytes) -> NaradError:
+    return NaradError(f"this is not an answer of a Narad broker: {body[:200]!r}")
+
+
+def read_messages(body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:
+    """Returns the messages of an answer, each with its receipt handle, and the other fields of the answer.
+
+    `json.loads` would lose the text of a JSON payload, and would fail for the whole answer if one is too deep for it.
+    """
+    try:
+        text = body.decode()
+        if not (opening := _LIST.search(text)):
+            raise not_a_broker(body)
+        messages, at = list[tuple[Message, str]](), _skip(text, opening.end())
+        while text[at] != "]":
+            fields, start = _head(text, at)
+            end = _end_of_payload(text, start)
+            messages.append((_message(fields, text[start:end]), fields.get("receipt_handle", "")))
+            at = _skip(text, end + 1)
+        return messages, json.loads(text[: opening.end()] + text[at:])
+    except (ValueError, LookupError) as error:
+        raise not_a_broker(body) from error
+
+
+def _skip(text: str, at: int) -> int:
+    """Returns the first place from `at` on that is neither white space nor a comma."""
+    return found.end() if (found := _NEXT.match(text, at)) else at
+
+
+def _head(text: str, start: int) -> tuple[dict[str, Any], int]:
+    """Returns the fields before the payload, which the broker writes last, and where the payload begins."""
+    at = start
+    while True:
+        at = text.index(_PAYLOAD, at + 1)
+        try:
+            return _decode(text[start:at] + "}")[0], at + len(_PAYLOAD)
+        except ValueError:
+            continue  # A header has the name `payload`.
+
+
+def _end_of_payload(text: str, start: int) -> int:
+    """Returns the place of the brace that closes the message."""
+    try:
+        end = _decode(text, start)[1]
+        if text[end] == "}":
+            return end
+    except (ValueError, RecursionError):
+        pass
+    # The payload has white space around it, or a depth or a number that Python refuses.
+    depth = 0
+    for token in _TOKEN.finditer(text, start):
+        depth += (token[0] in ("{", "[")) - (token[0] in ("}", "]"))
+        if depth < 0:
+            return token.start()
+    raise ValueError("a message has no end")
+
+
+def _message(fields: dict[str, Any], written: str) -> Message:
+    match fields["payload_type"]:
+        case "json":
+            payload = written.encode()
+        case "text":
+            payload = _decode(written)[0].encode()
+        case "null":
+            payload = b""
+        case _:
+            payload = base64.b64decode(_decode(written)[0])
+    if (key := fields.get("key")) is not None:
+        key = base64.b64decode(key) if "key_encoding" in fields else key.encode()
+    return Message(
+        payload=payload,
+        key=key,
+        headers={name: _header(value) for name, value in fields["headers"].items()} if "headers" in fields else {},
+        topic=fields["topic"],
+        partition=fields["partition"],
+        offset=fields["offset"],
+        timestamp=fields["timestamp"],
+        deliveries=fields.get("deliveries", 0),
+    )
+
+
+def _header(value: object) -> object:
+    if isinstance(value, list):
+        return [_header(each) for each in value]
+    return base64.b64decode(value["base64"]) if isinstance(value, dict) else value
