@@ -11,6 +11,7 @@ import botocore.config  # type: ignore[import-not-found]
 import botocore.exceptions  # type: ignore[import-not-found]
 from brokers import ACCOUNT, Key
 from deployment import Deployment
+from proxies import Route
 from rig import Failure, require
 
 WAIT_SECONDS = 10
@@ -26,17 +27,6 @@ class Retry(Exception):
 
 class LeaseGone(Failure):
     """The broker has refused an ack."""
-
-
-@dataclasses.dataclass(frozen=True)
-class Route:
-    """A way to a deployment: a proxy, or a node itself."""
-
-    name: str
-    port: int
-    sqs_port: int
-    # A client closes its connection after so many requests.
-    requests_per_connection: int = 3
 
 
 @dataclasses.dataclass(frozen=True)

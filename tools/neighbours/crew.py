@@ -9,8 +9,9 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from callers import V1, Caller, Job, LeaseGone, Retry, Route, Sqs
+from callers import V1, Caller, Job, LeaseGone, Retry, Sqs
 from deployment import Deployment
+from proxies import Route
 from rig import Failure, wait_until
 
 Answer = TypeVar("Answer")

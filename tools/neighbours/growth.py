@@ -8,9 +8,10 @@ from typing import Any
 import gauges
 import trend
 from brokers import Key
-from callers import Route, boto_client
+from callers import boto_client
 from crew import Crew, start_crews, wait_for_jobs
 from deployment import Deployment
+from proxies import Route
 from rig import KEYS, Rig, wait_until
 from verdicts import Verdicts, say, side_by_side
 

@@ -1,12 +1,12 @@
 """Puts HAProxy and nginx in front of a deployment: each with its defaults, and with a connection for each request."""
 
 import csv
+import dataclasses
 import os
 import signal
 import socket
 import urllib.request
 
-from callers import Route
 from deployment import Deployment
 from rig import Process, Rig, free_port, wait_until
 
@@ -43,6 +43,17 @@ http {{
 {servers}
 }}
 """
+
+
+@dataclasses.dataclass(frozen=True)
+class Route:
+    """A way to a deployment: a proxy, or a node itself."""
+
+    name: str
+    port: int
+    sqs_port: int
+    # A client closes its connection after so many requests.
+    requests_per_connection: int = 3
 
 
 class Nginx(Process):
