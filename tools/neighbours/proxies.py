@@ -6,8 +6,9 @@ import os
 import signal
 import socket
 import urllib.request
+from collections.abc import Sequence
+from typing import Protocol
 
-from deployment import Deployment
 from rig import Process, Rig, free_port, wait_until
 
 # With its defaults, HAProxy needs three checks in 6 s to take a node out.
@@ -56,6 +57,22 @@ class Route:
     requests_per_connection: int = 3
 
 
+class Server(Protocol):
+    name: str
+    port: int
+    sqs_port: int
+
+
+class Backend(Protocol):
+    """What the proxies stand in front of, such as a `Deployment`."""
+
+    name: str
+    is_cluster: bool
+
+    @property
+    def nodes(self) -> Sequence[Server]: ...
+
+
 class Nginx(Process):
     def end(self, number: signal.Signals = signal.SIGKILL) -> int | None:
         """Ends its worker too."""
@@ -67,7 +84,7 @@ class Nginx(Process):
 class Proxies:
     """One HAProxy and one nginx. Each route has a port for `/v1` and one for SQS."""
 
-    def __init__(self, rig: Rig, deployment: Deployment) -> None:
+    def __init__(self, rig: Rig, deployment: Backend) -> None:
         self.deployment, self.stats_port = deployment, free_port()
         self.of_haproxy, self.of_nginx = (
             [Route(name, free_port(), free_port()), Route(f"{name} with a connection for each request", free_port(), free_port(), 1)]
