@@ -1,37 +1,34 @@
-"""Ordered workers: several of them share the work, and still handle the events of each account one by one, in order."""
+"""Ordered work with asyncio: several handlers run at once, and still get the events of each account one by one, in order."""
 
+import asyncio
+import os
 import random
-import time
-from collections import defaultdict
-from threading import Thread
 
-from narad import Topic
+import narad
 
-events = Topic("accounts", ordered=True)
-handled = defaultdict(list)
+handled: dict[str, list[int]] = {"ann": [], "bob": [], "eve": []}
 
 
-def work():
-    for event in events.receive(idle=2):
-        account, number = event["key"], event["payload"]
-        time.sleep(random.random() / 100)  # Without the order, a slow worker would be overtaken.
+async def main() -> None:
+    async def book(event: narad.Message) -> None:
+        await asyncio.sleep(random.random() / 100)  # Without the order, a slow handler would be overtaken.
         if random.random() < 0.1:
-            events.retry(event)  # The later events of this account wait.
-            continue
-        handled[account].append(number)
-        events.ack(event)
+            raise narad.Retry(after=0)  # The later events of this account wait.
+        handled[event.json()["account"]].append(event.json()["number"])
+        if all(len(numbers) == 20 for numbers in handled.values()):
+            worker.stop()
+
+    async with narad.AsyncClient(os.environ.get("NARAD_URL", "http://127.0.0.1:7942")) as client:
+        await client.create_topic("accounts", ordered=True, exist_ok=True)
+        async with client.producer("accounts") as producer:
+            for number in range(20):
+                for account in handled:
+                    await producer.send({"account": account, "number": number}, key=account)
+        worker = client.worker("accounts", book, concurrency=6)
+        await worker.run()
 
 
-for number in range(20):
-    for account in ["ann", "bob", "eve"]:
-        events.send(number, key=account)
-
-workers = [Thread(target=work) for _ in range(6)]
-for worker in workers:
-    worker.start()
-for worker in workers:
-    worker.join()
-
-for account, numbers in sorted(handled.items()):
-    assert numbers == list(range(20)), (account, numbers)
-    print(f"{account}: {len(numbers)} events in order")
+asyncio.run(main())
+for name, booked in handled.items():
+    assert booked == list(range(20)), (name, booked)
+    print(f"{name}: {len(booked)} events in order")

@@ -1,31 +1,28 @@
 """A scheduler: messages that consumers get at their time. They survive a restart of the broker."""
 
+import os
 import time
 
-from narad import Topic
-
-reminders = Topic("reminders")
-start = time.time()
+import narad
 
 
-def remind(text, after):
-    reminders.send({"text": text, "every": None}, deliver_after=f"{after}s")
+def remind(reminder: narad.Message) -> None:
+    task = reminder.json()
+    print(f"after {time.time() - start:.1f} s: {task['text']}")
+    if task["times"] > 1:
+        # Wait until the next one is stored. If the program ends before the ack, a reminder comes twice, and never gets lost.
+        reminders.send({**task, "times": task["times"] - 1}, delay=0.5).result()
+    elif task["text"] == "stir the soup":
+        worker.stop()
 
 
-def repeat(text, every):
-    reminders.send({"text": text, "every": every}, deliver_after=f"{every}s")
+with narad.Client(os.environ.get("NARAD_URL", "http://127.0.0.1:7942")) as client:
+    client.create_topic("reminders", partitions=1, exist_ok=True)
+    reminders = client.producer("reminders")
+    start = time.time()
+    reminders.send({"text": "take the cake out of the oven", "times": 1}, delay=1)
+    reminders.send({"text": "preheat the oven", "times": 1}, delay=0.2)
+    reminders.send({"text": "stir the soup", "times": 3}, delay=0.5)
 
-
-remind("take the cake out of the oven", after=2)
-remind("preheat the oven", after=1)
-repeat("stir the soup", every=1)
-
-stirred = 0
-for reminder in reminders.receive(idle=3):
-    text, every = reminder["payload"]["text"], reminder["payload"]["every"]
-    print(f"after {time.time() - start:.1f} s: {text}")
-    # Send the next one first. If the program ends in between, the reminder comes twice, and never gets lost.
-    if every and stirred < 2:
-        stirred += 1
-        repeat(text, every)
-    reminders.ack(reminder)
+    worker = client.worker("reminders", remind, concurrency=1)
+    worker.run()

@@ -1,40 +1,41 @@
 """A work queue: failed jobs are tried again after a pause, and those that never succeed are kept for a look."""
 
-from narad import Topic
+import os
+import threading
 
-dead = Topic("resize-dead")
-jobs = Topic("resize", dead_letter="resize-dead", max_deliveries=3)
+import narad
 
 
-def resize(image, attempt):
+def resize(job: narad.Message) -> None:
+    image = job.payload.decode()
+    print(f"{image}: attempt {job.deliveries}")
     if image == "broken.png":
-        raise ValueError("not an image")
-    if image == "busy.png" and attempt == 1:
-        raise TimeoutError("the server is busy")
+        raise ValueError("not an image")  # Each attempt waits twice as long as the one before.
+    if image == "busy.png" and job.deliveries == 1:
+        raise narad.Retry(after=0.1)
     if image == "secret.txt":
-        raise PermissionError("not for us")
+        raise narad.Reject("not for us")
+    print(f"{image}: done")
 
 
-for image in ["cat.png", "busy.png", "broken.png", "secret.txt", "dog.png"]:
-    jobs.send(image)
+def report(letter: narad.Message) -> None:
+    image, headers = letter.payload.decode(), letter.headers
+    print(f"dead: {image} after {headers['narad-dead-deliveries']}, {headers['narad-dead-reason']}")
+    if image == "broken.png":  # A service would go on until it gets SIGTERM.
+        resizer.stop()
+        reporter.stop()
 
-# Without `idle`, the loop waits for new jobs for ever.
-for job in jobs.receive(idle=3):
-    image, attempt = job["payload"], job["deliveries"]
-    try:
-        resize(image, attempt)
-    except PermissionError as error:
-        print(f"{image}: rejected, {error}")
-        jobs.reject(job, str(error))
-    except Exception as error:
-        print(f"{image}: attempt {attempt} failed, {error}")
-        # Each attempt waits longer than the one before.
-        jobs.retry(job, after=f"{attempt * 200}ms")
-    else:
-        print(f"{image}: done")
-        jobs.ack(job)
 
-for letter in dead.receive(idle=1):
-    headers = letter["headers"]
-    print(f"dead: {letter['payload']} after {headers['narad-dead-deliveries']}, {headers['narad-dead-reason']}")
-    dead.ack(letter)
+with narad.Client(os.environ.get("NARAD_URL", "http://127.0.0.1:7942")) as client:
+    client.create_topic("resize-dead", exist_ok=True)
+    client.create_topic("resize", dead_letter="resize-dead", max_deliveries=3, exist_ok=True)
+    with client.producer("resize") as producer:
+        for name in ["cat.png", "busy.png", "broken.png", "secret.txt", "dog.png"]:
+            producer.send(name)
+
+    resizer = client.worker("resize", resize, concurrency=1, backoff=0.2)
+    reporter = client.worker("resize-dead", report)
+    resizing = threading.Thread(target=resizer.run)
+    resizing.start()
+    reporter.run()
+    resizing.join()

@@ -49,7 +49,6 @@ mod node_secrets;
 mod otlp;
 #[cfg(feature = "cluster")]
 mod own_disk;
-mod python_examples;
 mod readme;
 #[cfg(all(feature = "codec-aead", feature = "cluster", feature = "sqs"))]
 mod releases;

@@ -1,0 +1,235 @@
+"""The producer stores each message once and in order, or says why not."""
+
+import concurrent.futures
+import json
+import threading
+import time
+
+import brokers
+import narad
+import pytest
+from helpers import Connect, fill, stored, until
+from relay import Answer, Relay, Request
+from rig import free_port
+
+
+def hold_answers(relay: Relay) -> threading.Event:
+    """No request reaches the broker until the event is set."""
+    go_on = threading.Event()
+    relay.answer = lambda request: relay.forward(request) if go_on.wait(60) else None
+    return go_on
+
+
+def test_single_sends_become_batches(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    go_on, producer = hold_answers(relay), relayed.producer(topic)
+    producer.send(0)
+    until(lambda: relay.requests)
+
+    for number in range(1, 1201):
+        producer.send(number)
+    go_on.set()
+    producer.flush()
+
+    assert [len(json.loads(request.body)["messages"]) for request in relay.requests] == [1, 1000, 200]
+    assert stored(client, topic) == list(range(1201))
+
+
+def test_payloads_keys_and_headers_arrive_unchanged(client: narad.Client, topic: str) -> None:
+    payloads = [bytes(range(256)), b"text\n\x00", b' { "a" :\t1.0e2, "}": "\\"]" }\n', b'"\\u0041"', b"null", "grüße 🙂".encode()]
+    # Python's own parser refuses these two.
+    payloads += [b"[" * 100_000 + b"]" * 100_000, b"9" * 5000, b"\xff" * (1 << 20)]
+    headers: dict[str, str | bytes] = {"a": ',"payload":', "payload": "é", "raw": b"\xff"}
+    producer = client.producer(topic)
+
+    for payload in payloads:
+        producer.send(payload, key=b"\xfe", headers=headers)
+    producer.send("text", key="ключ")
+    producer.send({"a": [1, None]})
+    producer.close()
+
+    *messages, text, value = client.replay(topic)
+    assert [message.payload for message in messages] == payloads
+    assert all((message.key, message.headers) == (b"\xfe", headers) for message in messages)
+    assert (text.payload, text.key, text.headers) == (b"text", "ключ".encode(), {})
+    assert (value.payload, value.key, value.topic, value.offset) == (b'{"a":[1,null]}', None, topic, 10)
+
+
+def test_lost_answers_store_nothing_twice_and_keep_the_order(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
+    def fail_each_batch_twice(request: Request) -> Answer | None:
+        answer = relay.forward(request)
+        tries = sum(other.body == request.body for other in relay.requests)
+        return {1: None, 2: Answer(502, b"<html>Bad Gateway</html>")}.get(tries, answer)
+
+    client.create_topic(name, partitions=3)
+    relay.answer = fail_each_batch_twice
+    producer = relayed.producer(name)
+
+    for number in range(1500):
+        producer.send(number, key=f"k{number % 7}")
+    producer.close()
+
+    numbers = [message.json() for message in client.replay(name)]
+    assert len(relay.requests) >= 6
+    assert sorted(numbers) == list(range(1500))
+    assert all([number for number in numbers if number % 7 == key] == list(range(key, 1500, 7)) for key in range(7))
+
+
+def test_a_repeat_after_a_crash_of_the_broker_stores_nothing(connect: Connect, program: str) -> None:
+    with brokers.running(program) as broker:
+        relay, client = Relay(broker.port), connect(f"http://127.0.0.1:{broker.port}")
+        client.create_topic("crash")
+
+        def crash(request: Request) -> None:
+            relay.answer = relay.forward
+            answer = relay.forward(request)
+            statuses.append(answer and answer.status)
+            broker.end()
+            broker.start()
+
+        relay.answer, statuses = crash, list[int | None]()
+
+        fill(connect(relay.url), "crash", [1])
+
+        assert (statuses, stored(client, "crash")) == ([202], [1])
+        relay.end()
+
+
+def test_retry_after_is_honoured(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
+    def note(request: Request) -> Answer | None:
+        begun = time.monotonic()
+        answer = relay.forward(request)
+        assert answer
+        tries.append((begun, answer))
+        return answer
+
+    client.create_topic(name, partitions=1, max_bytes_per_second=1000)
+    relay.answer, tries = note, list[tuple[float, Answer]]()
+    producer = relayed.producer(name)
+
+    # The first message overdraws the limit.
+    producer.send(["x" * 1900]).result()
+    producer.send(2).result()
+
+    if len(tries) == 2:
+        pytest.skip("the machine was so slow that the limit had recovered")
+    (refused_at, refusal), (repeated_at, _) = tries[1:3]
+    assert refusal.status == 429
+    assert repeated_at - refused_at >= int(refusal.headers["Retry-After"]) >= 1
+    assert len(stored(client, name)) == 2
+
+
+def test_a_bad_message_fails_alone(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
+    client.create_topic(name, partitions=1, schema={"type": "integer"})
+    go_on, producer = hold_answers(relay), relayed.producer(name)
+    bad = {5: {"no": "integer"}, 11: b"", 17: b"1" * ((1 << 20) + 1)}
+
+    outcomes = [producer.send(bad.get(number, number)) for number in range(20)]
+    go_on.set()
+
+    with pytest.raises(narad.Refused, match="^payload: not what version 1 of the schema asks for"):
+        producer.flush()
+    errors = {number: error for number, outcome in enumerate(outcomes) if (error := outcome.exception())}
+    assert {number: error.status for number, error in errors.items() if isinstance(error, narad.Refused)} == {5: 400, 11: 400, 17: 413}
+    assert stored(client, name) == [number for number in range(20) if number not in bad]
+    producer.flush()
+
+
+def test_a_full_buffer_makes_the_sender_wait(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def answer_one_by_one(request: Request) -> Answer | None:
+        ahead.append(len(sent) - len(stored(client, topic)))
+        return relay.forward(request)
+
+    relay.answer, ahead, sent = answer_one_by_one, list[int](), list[concurrent.futures.Future[None]]()
+    producer = relayed.producer(topic, buffer_bytes=30_000)
+
+    for number in range(20):
+        sent.append(producer.send([number, "x" * 10_000]))
+    producer.close()
+
+    assert max(ahead) <= 3
+    assert len(stored(client, topic)) == 20
+
+
+def test_without_any_answer_the_outcome_is_unknown(relay: Relay, relayed: narad.Client, topic: str) -> None:
+    relay.answer = lambda _: None
+    producer = relayed.producer(topic, timeout=0.2)
+
+    outcome = producer.send(1)
+
+    with pytest.raises(narad.OutcomeUnknown):
+        producer.flush()
+    assert isinstance(outcome.exception(), narad.OutcomeUnknown)
+    assert len({request.headers["idempotency-key"] for request in relay.requests}) == 1
+
+
+def test_a_refusal_after_a_lost_answer_leaves_the_outcome_unknown(relay: Relay, relayed: narad.Client, topic: str) -> None:
+    relay.answer = lambda _: None if len(relay.requests) == 1 else Answer(401, b'{"error":"the token has expired"}')
+
+    with pytest.raises(narad.OutcomeUnknown, match="the token has expired"):
+        fill(relayed, topic, [1])
+
+
+def test_without_a_connection_nothing_is_stored(connect: Connect) -> None:
+    producer = connect(f"http://127.0.0.1:{free_port()}").producer("any", timeout=0.2)
+
+    outcomes = [producer.send(number) for number in range(1100)]
+
+    with pytest.raises(narad.Unavailable):
+        producer.close()
+    assert all(isinstance(outcome.exception(), narad.Unavailable) for outcome in outcomes)
+
+
+def test_a_full_topic_fails_at_once_if_its_retry_after_outlasts_the_timeout(client: narad.Client, name: str) -> None:
+    client.create_topic(name, max_bytes=10)
+    producer = client.producer(name, timeout=30)
+
+    producer.send("more than ten bytes")
+
+    with pytest.raises(narad.Unavailable, match="max_bytes is 10"):
+        producer.close()
+
+
+def test_closing_the_client_flushes_its_producers(connect: Connect, url: str, client: narad.Client, topic: str) -> None:
+    other = connect(url)
+    producer = other.producer(topic)
+    producer.send(1)
+
+    other.close()
+
+    assert stored(client, topic) == [1]
+    with pytest.raises(RuntimeError, match="closed"):
+        producer.send(2)
+
+
+def test_closing_the_client_raises_the_error_of_a_producer_that_nobody_kept(connect: Connect, url: str) -> None:
+    client = connect(url)
+    assert client.producer("missing").send(1).exception()
+
+    with pytest.raises(narad.Refused, match="missing"):
+        client.close()
+
+
+def test_a_message_has_its_delay_and_its_partition(client: narad.Client, name: str) -> None:
+    client.create_topic(name, partitions=3)
+    before = time.time()
+
+    client.producer(name).send(1, delay=600, partition=2).result()
+
+    (message,) = client.replay(name)
+    assert message.partition == 2
+    assert before + 599 <= int(message.headers["narad-deliver-at"]) / 1000 <= time.time() + 601
+
+
+def test_what_cannot_be_sent_is_refused_at_the_call(client: narad.Client, topic: str) -> None:
+    producer = client.producer(topic)
+
+    with pytest.raises(TypeError, match="not JSON serializable"):
+        producer.send(object())
+    with pytest.raises(ValueError, match="JSON"):
+        producer.send(float("nan"))
+    with pytest.raises(ValueError, match="delay"):
+        producer.send(1, delay=-1)
+    with pytest.raises(TypeError, match="key"):
+        producer.send(1, key=7)  # type: ignore[arg-type]
+    with pytest.raises(ValueError, match="timeout"):
+        client.producer(topic, timeout=600)

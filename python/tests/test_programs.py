@@ -1,0 +1,136 @@
+"""Whole programs: the examples of the README and of examples/python, and what signals and exits do to them."""
+
+import concurrent.futures
+import contextlib
+import inspect
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import narad
+import pytest
+from helpers import fill, is_settled, stored
+
+PACKAGE = pathlib.Path(__file__).resolve().parent.parent
+BLOCKING_EXAMPLE, ASYNC_EXAMPLE = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL)
+# Each prints a line when its handler runs, and then never finishes.
+SLOW_WORKERS = {
+    "blocking": """
+def handle(message):
+    print("runs", flush=True)
+    threading.Event().wait()
+with narad.Client(sys.argv[1]) as client:
+    client.worker(sys.argv[2], handle, concurrency=1, lease=3600, grace=3600).run()
+""",
+    "async": """
+async def handle(message):
+    print("runs", flush=True)
+    await asyncio.Event().wait()
+async def main():
+    async with narad.AsyncClient(sys.argv[1]) as client:
+        await client.worker(sys.argv[2], handle, concurrency=1, lease=3600, grace=3600).run()
+asyncio.run(main())
+""",
+}
+
+
+@contextlib.contextmanager
+def started(program: str, *arguments: str) -> Iterator[subprocess.Popen[str]]:
+    command = [sys.executable, "-W", "error", "-c", program, *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def first_line(process: subprocess.Popen[str]) -> str:
+    assert process.stdout
+    return str(process.stdout.readline())
+
+
+def test_the_example_of_the_readme_is_a_whole_worker(form: str, client: narad.Client, url: str, name: str) -> None:
+    example, number = (BLOCKING_EXAMPLE, signal.SIGINT) if form == "blocking" else (ASYNC_EXAMPLE, signal.SIGTERM)
+    assert len([line for line in BLOCKING_EXAMPLE.splitlines() if line]) <= 10
+
+    with started(example.replace("http://127.0.0.1:7942", url).replace('"emails"', repr(name))) as process:
+        assert first_line(process) == "sending to ada\n"
+        process.send_signal(number)
+
+        assert (process.communicate(timeout=60), process.returncode) == (("", ""), 0)
+    assert is_settled(client, name)
+
+
+def test_a_second_signal_ends_the_grace(form: str, client: narad.Client, url: str, topic: str) -> None:
+    fill(client, topic, [1])
+
+    with started("import asyncio, sys, threading, narad" + SLOW_WORKERS[form], url, topic) as process:
+        assert first_line(process) == "runs\n"
+        # Two signals of one kind could merge.
+        process.send_signal(signal.SIGTERM)
+        process.send_signal(signal.SIGINT)
+
+        assert process.wait(60) == 0
+    assert not is_settled(client, topic)
+
+
+def test_the_handlers_of_signals_come_back(url: str, topic: str) -> None:
+    before = signal.getsignal(signal.SIGINT), signal.getsignal(signal.SIGTERM)
+
+    with narad.Client(url) as client:
+        fill(client, topic, [1])
+        client.worker(topic, lambda _: signal.raise_signal(signal.SIGTERM), concurrency=1).run()
+
+        assert is_settled(client, topic)
+    assert (signal.getsignal(signal.SIGINT), signal.getsignal(signal.SIGTERM)) == before
+
+
+def test_an_exit_flushes_and_a_fork_gets_an_error(url: str, topic: str) -> None:
+    program = """
+import os, sys, warnings, narad
+warnings.simplefilter("ignore", DeprecationWarning)
+producer = narad.Client(sys.argv[1]).producer(sys.argv[2])
+producer.send(1).result()
+if os.fork():
+    os.wait()
+    producer.send(2)
+else:
+    try:
+        producer.send(3)
+    except RuntimeError as error:
+        print(error, flush=True)
+    os._exit(0)
+"""
+    with started(program, url, topic) as process:
+        output, errors = process.communicate(timeout=60)
+
+    assert "before a fork" in output
+    with narad.Client(url) as client:
+        assert (stored(client, topic), errors) == ([1, 2], "")
+
+
+def test_the_examples_run(url: str) -> None:
+    def run(example: str) -> list[str]:
+        command = [sys.executable, PACKAGE.parent / "examples/python" / example]
+        return subprocess.run(command, env={"NARAD_URL": url}, stdout=subprocess.PIPE, text=True, timeout=90, check=True).stdout.splitlines()
+
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        queue, scheduler, ordered = threads.map(run, ["work_queue.py", "scheduler.py", "ordered_workers.py"])
+
+    assert {"cat.png: done", "busy.png: attempt 2", "busy.png: done", "broken.png: attempt 3"} <= set(queue)
+    assert {"dead: broken.png after 3, returned", "dead: secret.txt after 1, not for us"} <= set(queue)
+    texts = [line.split(": ")[1] for line in scheduler]
+    assert sorted(texts) == ["preheat the oven", *["stir the soup"] * 3, "take the cake out of the oven"]
+    assert ordered == [f"{name}: 20 events in order" for name in ("ann", "bob", "eve")]
+
+
+@pytest.mark.parametrize("name", ["Client", "Producer", "Worker"])
+def test_both_forms_have_the_same_methods_and_defaults(name: str) -> None:
+    def face(form: type) -> dict[str, object]:
+        named = {key: method for key, method in vars(form).items() if not key.startswith("_") or (name, key) == ("Client", "__init__")}
+        return {key: [(one.name, one.kind, one.default) for one in inspect.signature(method).parameters.values()] for key, method in named.items()}
+
+    assert face(getattr(narad, name)) == face(getattr(narad, f"Async{name}"))

@@ -1,0 +1,140 @@
+"""Topics are created, read, changed, deleted and replayed."""
+
+import datetime
+import time
+
+import brokers
+import narad
+import pytest
+from helpers import Connect, fill, stored, until
+from relay import Answer, Relay, Request
+
+
+def test_the_life_of_a_topic(client: narad.Client, name: str) -> None:
+    assert client.create_topic(name, partitions=2)["partitions"] == 2
+    assert client.create_topic(name, partitions=5, exist_ok=True)["partitions"] == 2
+    with pytest.raises(narad.Refused, match="409"):
+        client.create_topic(name)
+    with pytest.raises(narad.Refused, match="differs only in letter case"):
+        client.create_topic(name.upper(), exist_ok=True)
+
+    assert client.change_topic(name, partitions=3)["partitions"] == 3
+    with pytest.raises(narad.Refused, match="partitons"):
+        client.change_topic(name, partitons=4)
+    assert len(client.get_topic(name)["partition_stats"]) == 3
+    assert name in [topic["name"] for topic in client.list_topics()]
+
+    client.delete_topic(name)
+    with pytest.raises(narad.Refused, match="404"):
+        client.get_topic(name)
+
+
+def test_the_list_has_all_pages(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    client.create_topic(f"{topic}-2", partitions=1)
+    expected = client.list_topics()
+    limit = f"limit={len(expected) - 1}"
+    relay.answer = lambda request: relay.forward(Request("GET", request.path.replace("limit=1000", limit), {}, b""))
+
+    assert (relayed.list_topics(), len(relay.requests)) == (expected, 2)
+
+
+def test_a_change_whose_answer_is_lost(relay: Relay, relayed: narad.Client, name: str) -> None:
+    def lose_first_answers(request: Request) -> Answer | None:
+        answer = relay.forward(request)
+        return answer if request.method == "GET" or relay.requests.count(request) > 1 else None
+
+    relay.answer = lose_first_answers
+
+    assert relayed.create_topic(name, partitions=1, exist_ok=True)["name"] == name
+    with pytest.raises(narad.OutcomeUnknown):
+        relayed.change_topic(name, partitions=2)
+    relayed.delete_topic(name)
+    assert name not in [topic["name"] for topic in relayed.list_topics()]
+
+
+def test_a_name_cannot_reach_another_route(client: narad.Client, topic: str) -> None:
+    with pytest.raises(narad.Refused):
+        client.delete_topic(f"{topic}/schema")
+    with pytest.raises(ValueError, match="name of a topic"):
+        client.get_topic("..")
+
+
+def test_a_server_that_is_no_broker_is_named(relay: Relay, connect: Connect) -> None:
+    relay.answer = lambda _: Answer(200, b"<html>Welcome</html>")
+
+    with pytest.raises(narad.NaradError, match="not an answer of a Narad broker"):
+        fill(connect(relay.url), "any", [1])
+
+
+def test_a_replay_begins_at_an_offset(client: narad.Client, topic: str) -> None:
+    fill(client, topic, range(1200))
+
+    assert [message.json() for message in client.replay(topic, partition=0, offset=150)] == list(range(150, 1200))
+    assert list(client.replay(topic, partition=0, offset=5000)) == []
+    with pytest.raises(ValueError, match="offset needs a partition"):
+        client.replay(topic, offset=1)
+
+
+def test_a_replay_begins_at_a_time(client: narad.Client, name: str) -> None:
+    client.create_topic(name, partitions=2)
+    producer = client.producer(name)
+    for partition in range(2):
+        producer.send(["old"], partition=partition).result()
+    assert len(stored(client, name)) == 2
+    since = datetime.datetime.now(datetime.UTC) + datetime.timedelta(milliseconds=2)
+    until(lambda: time.time() > since.timestamp())
+
+    for partition in range(2):
+        producer.send(["new"], partition=partition).result()
+
+    assert [(message.partition, message.json()) for message in client.replay(name, since=since)] == [(0, ["new"]), (1, ["new"])]
+
+
+def test_a_replay_ends_although_messages_keep_coming(client: narad.Client, topic: str) -> None:
+    fill(client, topic, range(3))
+    producer = client.producer(topic)
+
+    copied = [producer.send(message.payload).result() for message in client.replay(topic)]
+
+    assert len(copied) == 3
+
+
+def test_a_replay_names_deleted_messages(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
+    fill(client, topic, range(5))
+    assert len(stored(client, topic)) == 5
+    brokers.request(broker.port, "POST", f"/v1/topics/{topic}/trim", {"partition": 0, "before": 3})
+
+    with pytest.raises(narad.MessagesMissing) as missing:
+        list(client.replay(topic, partition=0, offset=1))
+
+    assert (missing.value.partition, missing.value.offset, missing.value.next_offset) == (0, 1, 3)
+    assert stored(client, topic) == [3, 4]
+
+
+def test_a_replay_names_damage_after_the_messages_before_it(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def leave_out_offset_1(request: Request) -> Answer | None:
+        answer = relay.forward(request)
+        if answer and "/consume" in request.path:
+            start = f'{{"topic":"{topic}","partition":0,"offset":'.encode()
+            answer.body = answer.body[: answer.body.index(start + b"1")] + answer.body[answer.body.index(start + b"2") :]
+        return answer
+
+    fill(client, topic, range(3))
+    assert len(stored(client, topic)) == 3
+    relay.answer = leave_out_offset_1
+    messages = relayed.replay(topic)
+
+    assert next(messages).json() == 0
+    with pytest.raises(narad.MessagesMissing, match="offsets 1 to 1"):
+        next(messages)
+
+
+def test_a_replay_passes_what_compaction_has_removed(client: narad.Client, broker: brokers.Broker, name: str) -> None:
+    client.create_topic(name, partitions=1, compaction="latest")
+    producer = client.producer(name)
+    for number, key in enumerate("abbb"):
+        producer.send(number, key=key).result()
+
+    brokers.request(broker.port, "POST", f"/v1/topics/{name}/compact")
+
+    assert stored(client, name) == [0, 3]

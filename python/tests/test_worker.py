@@ -1,0 +1,234 @@
+"""The worker runs handlers, keeps their leases, and tells the broker each outcome."""
+
+import json
+import threading
+import urllib.parse
+
+import brokers
+import narad
+import pytest
+from forms import running
+from helpers import Connect, fill, is_settled, stored, until
+from relay import Answer, Relay, Request
+
+
+def sent(relay: Relay, parameter: str) -> list[str]:
+    """Returns the values that this parameter had in requests."""
+    queries = [urllib.parse.parse_qs(urllib.parse.urlsplit(request.path).query) for request in relay.requests]
+    return [query[parameter][0] for query in queries if parameter in query]
+
+
+def test_each_message_is_handled_once_and_acked_in_batches(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    fill(client, topic, range(500))
+    seen = list[narad.Message]()
+
+    with running(relayed.worker(topic, seen.append)):
+        until(lambda: len(seen) >= 500)
+
+    assert sorted(message.json() for message in seen) == list(range(500))
+    assert is_settled(client, topic)
+    assert max(len(json.loads(request.body)["receipt_handles"]) for request in relay.requests if request.method == "POST") > 1
+
+
+def test_slow_handlers_run_at_once_and_no_more_is_taken(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def handle(message: narad.Message) -> None:
+        begun.append(message)
+        go_on.wait(60)
+
+    fill(client, topic, range(10))
+    begun, go_on = list[narad.Message](), threading.Event()
+
+    with running(relayed.worker(topic, handle, concurrency=4)):
+        until(lambda: len(begun) == 4)
+        left = brokers.request(int(relay.server_port), "GET", f"/v1/topics/{topic}/consume?max=100")
+        go_on.set()
+
+    assert [message["payload"] for message in left["messages"]] == [4, 5, 6, 7, 8, 9]
+
+
+def test_a_job_outlasts_its_lease(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def handle(message: narad.Message) -> None:
+        deliveries.append(message.deliveries)
+        # There are three renewals in the length of a lease.
+        until(lambda: sent(relay, "extend").count("true") >= 4)
+
+    fill(client, topic, [1])
+    deliveries = list[int]()
+
+    with running(relayed.worker(topic, handle, lease=2)):
+        until(lambda: is_settled(client, topic))
+
+    assert deliveries == [1]
+
+
+def test_an_exception_is_a_retry_whose_pause_grows(
+    relay: Relay, relayed: narad.Client, client: narad.Client, topic: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    def handle(message: narad.Message) -> None:
+        if message.deliveries <= 4:
+            raise ValueError("not yet")
+
+    fill(client, topic, [1])
+
+    with running(relayed.worker(topic, handle, backoff=0.01, max_backoff=0.05)):
+        until(lambda: is_settled(client, topic))
+
+    assert sent(relay, "retry_after") == ["10ms", "20ms", "40ms", "50ms"]
+    assert caplog.text.count("ValueError: not yet") == 4
+
+
+def test_a_handler_names_its_pause(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def handle(message: narad.Message) -> None:
+        if message.deliveries == 1:
+            raise narad.Retry(after=0.025)
+
+    fill(client, topic, [1])
+
+    with running(relayed.worker(topic, handle)):
+        until(lambda: is_settled(client, topic))
+
+    assert sent(relay, "retry_after") == ["25ms"]
+
+
+def test_a_rejected_message_is_a_dead_letter_with_its_reason(client: narad.Client, topic: str) -> None:
+    def handle(_: narad.Message) -> None:
+        raise narad.Reject("a&b=+ " + "ü" * 2000)
+
+    client.create_topic(f"{topic}-dead", partitions=1)
+    client.change_topic(topic, dead_letter=f"{topic}-dead")
+    fill(client, topic, [1])
+
+    with running(client.worker(topic, handle)):
+        until(lambda: is_settled(client, topic))
+
+    (letter,) = client.replay(f"{topic}-dead")
+    assert (letter.json(), letter.headers["narad-dead-reason"]) == (1, "a&b=+ " + "ü" * 509)
+
+
+def test_a_reject_without_a_dead_letter_topic_is_a_retry(client: narad.Client, topic: str, caplog: pytest.LogCaptureFixture) -> None:
+    def handle(message: narad.Message) -> None:
+        if message.deliveries == 1:
+            raise narad.Reject("hopeless")
+
+    fill(client, topic, [1])
+
+    with running(client.worker(topic, handle, lease=3600, backoff=0.01)):
+        until(lambda: is_settled(client, topic))
+
+    assert "cannot be rejected" in caplog.text
+
+
+def test_a_lost_lease_ends_nothing(
+    relay: Relay, relayed: narad.Client, client: narad.Client, topic: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    def end_the_first_lease_before_its_ack(request: Request) -> Answer | None:
+        if request.method == "POST":
+            relay.answer = relay.forward
+            relay.forward(Request("POST", f"/v1/topics/{topic}/ack?extend=0", {}, request.body))
+        return relay.forward(request)
+
+    fill(client, topic, [1])
+    relay.answer, seen = end_the_first_lease_before_its_ack, list[narad.Message]()
+
+    with running(relayed.worker(topic, seen.append)):
+        until(lambda: is_settled(client, topic))
+
+    assert [message.deliveries for message in seen] == [1, 2]
+    assert "leases are gone" in caplog.text
+
+
+def test_consumes_and_acks_outlive_the_errors_of_a_proxy(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def fail_each_route_twice(request: Request) -> Answer | None:
+        tries = sum(other.path.split("?")[0] == request.path.split("?")[0] for other in relay.requests)
+        return None if tries == 1 else Answer(503, b"<html>No server</html>") if tries == 2 else relay.forward(request)
+
+    fill(client, topic, [1])
+    relay.answer, seen = fail_each_route_twice, list[narad.Message]()
+
+    with running(relayed.worker(topic, seen.append)):
+        until(lambda: is_settled(client, topic))
+
+    assert [message.deliveries for message in seen] == [1]
+
+
+def test_a_stop_finishes_what_runs_and_gives_back_the_rest(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
+    def handle(message: narad.Message) -> None:
+        if message.json() == 50:
+            worker.stop()
+            # The others are back while this handler still runs.
+            until(lambda: back.extend((brokers.request(broker.port, "GET", consume) or {}).get("messages", [])) or len(back) == 9)
+        done.append(message.json())
+
+    fill(client, topic, range(60))
+    done, back, consume = list[int](), list[dict[str, int]](), f"/v1/topics/{topic}/consume?max=100"
+    worker = client.worker(topic, handle, concurrency=1, lease=3600, grace=90)
+
+    worker.run(signals=False)
+
+    assert done == list(range(51))
+    assert sorted((message["payload"], message["deliveries"]) for message in back) == [(number, 1) for number in range(51, 60)]
+    assert client.get_topic(topic)["partition_stats"][0]["consumer_offset"] == 51
+
+
+def test_jobs_do_not_wait_behind_a_slow_one(
+    client: narad.Client, broker: brokers.Broker, topic: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def handle(message: narad.Message) -> None:
+        if message.json() == 50:
+            is_stuck.set()
+            go_on.wait(90)
+
+    monkeypatch.setattr("narad._work.STALE", 0.2)
+    fill(client, topic, range(60))
+    is_stuck, go_on, others = threading.Event(), threading.Event(), list[narad.Message]()
+
+    with running(client.worker(topic, handle, concurrency=1, lease=3600)):
+        until(is_stuck.is_set)
+        with running(client.worker(topic, others.append)):
+            until(lambda: len(others) == 9)
+        go_on.set()
+
+    assert {message.deliveries for message in others} == {1}
+
+
+def test_a_handler_that_outlasts_the_grace_loses_its_message(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
+    def handle(_: narad.Message) -> None:
+        worker.stop()
+        go_on.wait(60)
+
+    fill(client, topic, [1])
+    go_on, worker = threading.Event(), client.worker(topic, handle, concurrency=1, lease=3600, grace=0.05)
+
+    worker.run(signals=False)
+
+    assert brokers.request(broker.port, "GET", f"/v1/topics/{topic}/consume?wait=10s")["deliveries"] == 2
+    go_on.set()
+
+
+def test_each_group_gets_every_message(client: narad.Client, topic: str) -> None:
+    fill(client, topic, [1, 2])
+    seen = list[narad.Message]()
+
+    for count, group in [(2, "billing"), (4, "archive")]:
+        with running(client.worker(topic, seen.append, group=group, start="earliest")):
+            until(lambda: len(seen) == count)  # noqa: B023
+
+    assert sorted(message.json() for message in seen) == [1, 1, 2, 2]
+    assert stored(client, topic) == [1, 2]
+
+
+@pytest.mark.parametrize("lease", [None, 10])
+def test_a_missing_topic_ends_the_worker(client: narad.Client, name: str, lease: int | None) -> None:
+    with pytest.raises(narad.Refused, match=name) as refusal:
+        client.worker(name, print, lease=lease).run(signals=False)
+
+    assert refusal.value.status == 404
+
+
+def test_a_worker_stops_while_the_broker_is_away(relay: Relay, connect: Connect, topic: str) -> None:
+    relay.answer = lambda _: Answer(503, headers={"Retry-After": "3600"})
+
+    with running(connect(relay.url).worker(topic, print)):
+        until(lambda: relay.requests)
+
+    assert len(relay.requests) == 1
