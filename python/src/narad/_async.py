@@ -5,12 +5,11 @@ import contextlib
 import datetime
 import functools
 import os
-import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Self
 
 from . import _signals, _topics, _trace
-from ._batcher import Batcher, close_client
+from ._batcher import Batcher, Batchers
 from ._http import Http
 from ._message import Message
 from ._pools import Tasks
@@ -91,7 +90,7 @@ class AsyncClient:
         timeout: float = 30,
     ) -> None:
         self._http = Http(url, token, user, password, ca_file, client_cert, timeout)
-        self._batchers = weakref.WeakSet[Batcher]()
+        self._batchers = Batchers(self._http)
 
     async def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Any) -> dict[str, Any]:
         """Creates a topic with settings of the HTTP API, and returns it. With `exist_ok`, an existing one is returned unchanged."""
@@ -115,9 +114,7 @@ class AsyncClient:
 
     def producer(self, topic: str, *, buffer_bytes: int = 32 << 20, timeout: float = 120) -> AsyncProducer:
         """Returns a producer that holds about `buffer_bytes` of messages, and repeats a batch for `timeout` seconds, at most 300."""
-        batcher = Batcher(self._http, topic, buffer_bytes, timeout)
-        self._batchers.add(batcher)
-        return AsyncProducer(batcher)
+        return AsyncProducer(self._batchers.add(topic, buffer_bytes, timeout))
 
     def worker(
         self,
@@ -144,7 +141,7 @@ class AsyncClient:
 
     async def close(self) -> None:
         """Closes its producers, which can raise their errors, and then its connections. Stop its workers first."""
-        await close_client(self._http, list(self._batchers))
+        await self._batchers.close()
 
     async def __aenter__(self) -> Self:
         return self

@@ -10,7 +10,8 @@ import contextlib
 import contextvars
 import threading
 import uuid
-from collections.abc import Iterable
+import weakref
+from collections.abc import Callable
 from typing import NamedTuple
 
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
@@ -37,17 +38,17 @@ class Entry(NamedTuple):
 class Batcher:
     """Any thread may call `offer`. Everything else runs on the client's event loop."""
 
-    def __init__(self, http: Http, topic: str, buffer_bytes: int, timeout: float) -> None:
+    def __init__(self, http: Http, topic: str, buffer_bytes: int, timeout: float, on_failure: Callable[["Batcher"], None]) -> None:
         check_range("buffer_bytes", buffer_bytes, 1, 1 << 40)
         check_range("timeout", timeout, 0.1, LONGEST_TIMEOUT)
         self._http, self._topic, self._path = http, topic, topic_path(topic, "produce/batch")
-        self._buffer_bytes, self._timeout = buffer_bytes, timeout
+        self._buffer_bytes, self._timeout, self._on_failure = buffer_bytes, timeout, on_failure
         self._lock = threading.Lock()
         self._waiting = collections.deque[Entry]()
         self._used_bytes = self._offered = self._decided = 0
         self._is_sending = self._is_closed = False
         self._progress = asyncio.Event()
-        self._failure: Exception | None = None
+        self.failure: Exception | None = None
 
     def offer(self, written: bytes, outcome: Outcome, loop: asyncio.AbstractEventLoop) -> bool:
         """Takes a message, or returns false if the buffer is full."""
@@ -75,7 +76,7 @@ class Batcher:
         offered = self._offered
         while self._decided < offered:
             await self._progress.wait()
-        failure, self._failure = self._failure, None
+        failure, self.failure = self.failure, None
         if failure:
             raise failure
 
@@ -140,7 +141,8 @@ class Batcher:
     def _decide(self, entries: list[Entry], failure: Exception | None) -> None:
         if failure:
             log.error("%d messages for %s have failed: %s", len(entries), self._topic, failure)
-            self._failure = self._failure or failure
+            self.failure = self.failure or failure
+            self._on_failure(self)
         for entry in entries:
             # The sender may have cancelled its future. The message is sent all the same.
             with contextlib.suppress(asyncio.InvalidStateError, concurrent.futures.InvalidStateError):
@@ -157,12 +159,30 @@ class Batcher:
         self._progress.clear()
 
 
-async def close_client(http: Http, batchers: Iterable[Batcher]) -> None:
-    """Closes the producers and then the connections. Raises the first error of a producer."""
-    try:
-        outcomes = await asyncio.gather(*(batcher.close() for batcher in batchers), return_exceptions=True)
-    finally:
-        await http.close()
-    for outcome in outcomes:
-        if outcome:
-            raise outcome
+class Batchers:
+    """The producers of a client. One that the program drops goes when it has sent its messages."""
+
+    def __init__(self, http: Http) -> None:
+        self._http = http
+        self._all = weakref.WeakSet[Batcher]()
+        # Keeps one producer with an error that no flush has raised, so that `close` can raise it.
+        self._failed: Batcher | None = None
+
+    def add(self, topic: str, buffer_bytes: int, timeout: float) -> Batcher:
+        batcher = Batcher(self._http, topic, buffer_bytes, timeout, self._keep)
+        self._all.add(batcher)
+        return batcher
+
+    def _keep(self, batcher: Batcher) -> None:
+        if not (self._failed and self._failed.failure):
+            self._failed = batcher
+
+    async def close(self) -> None:
+        """Closes the producers and then the connections. Raises the first error of a producer."""
+        try:
+            outcomes = await asyncio.gather(*(batcher.close() for batcher in list(self._all)), return_exceptions=True)
+        finally:
+            await self._http.close()
+        for outcome in outcomes:
+            if outcome:
+                raise outcome

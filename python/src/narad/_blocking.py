@@ -6,12 +6,11 @@ import contextlib
 import datetime
 import functools
 import os
-import weakref
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from typing import Any, Self
 
 from . import _signals, _topics, _trace
-from ._batcher import Batcher, close_client
+from ._batcher import Batcher, Batchers
 from ._http import Http
 from ._loop import LoopThread
 from ._message import Message
@@ -104,7 +103,7 @@ class Client:
     ) -> None:
         self._http = Http(url, token, user, password, ca_file, client_cert, timeout)
         self._thread = LoopThread()
-        self._batchers = weakref.WeakSet[Batcher]()
+        self._batchers = Batchers(self._http)
         atexit.register(self.close)
 
     def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Any) -> dict[str, Any]:
@@ -129,9 +128,7 @@ class Client:
 
     def producer(self, topic: str, *, buffer_bytes: int = 32 << 20, timeout: float = 120) -> Producer:
         """Returns a producer that holds about `buffer_bytes` of messages, and repeats a batch for `timeout` seconds, at most 300."""
-        batcher = Batcher(self._http, topic, buffer_bytes, timeout)
-        self._batchers.add(batcher)
-        return Producer(batcher, self._thread)
+        return Producer(self._batchers.add(topic, buffer_bytes, timeout), self._thread)
 
     def worker(
         self,
@@ -177,7 +174,7 @@ class Client:
         atexit.unregister(self.close)
         try:
             if self._thread.is_running():
-                self._thread.run(lambda: close_client(self._http, list(self._batchers)))
+                self._thread.run(self._batchers.close)
         finally:
             self._thread.close()
 

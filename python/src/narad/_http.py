@@ -152,7 +152,8 @@ class Http:
         except aiohttp.ClientSSLError as error:
             raise NaradError(f"{method} {url}: TLS has failed: {error.__cause__ or error}") from error
         except aiohttp.ClientConnectorError as error:
-            raise Transient(f"{method} {url}: {error.os_error}", may_be_done=False) from error
+            # aiohttp itself repeats a DELETE whose connection breaks, so this may not be the first try.
+            raise Transient(f"{method} {url}: {error.os_error}", may_be_done=method == "DELETE") from error
         except TimeoutError as error:
             raise Transient(f"{method} {url}: no answer within {timeout:.1f} s", may_be_done=True) from error
         except (aiohttp.ClientError, OSError) as error:

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from ._errors import OutcomeUnknown, Refused
+from ._errors import Refused
 from ._http import Http, json_body, topic_path
 from ._wire import read_object
 
@@ -40,9 +40,10 @@ async def change(http: Http, name: str, settings: dict[str, Any]) -> dict[str, A
 
 
 async def delete(http: Http, name: str) -> None:
+    """Looks first, because a 404 of the delete itself can be that of a repeat."""
+    await get(http, name, partition=0)
     try:
-        await http.request("DELETE", topic_path(name))
-    except OutcomeUnknown as unknown:
-        # If the repeat finds no topic, the goal is reached.
-        if not (isinstance(unknown.__cause__, Refused) and unknown.__cause__.status == 404):
+        await http.request("DELETE", topic_path(name), decisive=(404,))
+    except Refused as refusal:
+        if refusal.status != 404:
             raise
