@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import brokers
-import narad
 import pytest
 from forms import as_blocking
 from relay import Relay
+
+import narad
 
 
 @pytest.fixture(scope="session")

@@ -3,9 +3,10 @@
 import asyncio
 import sys
 
-import narad
 import pytest
 from helpers import fill, is_settled
+
+import narad
 
 
 def test_a_blocking_worker_refuses_a_coroutine_and_acks_nothing(url: str, topic: str) -> None:

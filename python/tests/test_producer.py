@@ -6,11 +6,12 @@ import threading
 import time
 
 import brokers
-import narad
 import pytest
 from helpers import Connect, fill, stored, until
 from relay import Answer, Relay, Request
 from rig import free_port
+
+import narad
 
 
 def hold_answers(relay: Relay) -> threading.Event:

@@ -10,9 +10,10 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-import narad
 import pytest
 from helpers import fill, is_settled, stored
+
+import narad
 
 PACKAGE = pathlib.Path(__file__).resolve().parent.parent
 BLOCKING_EXAMPLE, ASYNC_EXAMPLE = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL)
@@ -115,7 +116,9 @@ else:
 def test_the_examples_run(url: str) -> None:
     def run(example: str) -> list[str]:
         command = [sys.executable, PACKAGE.parent / "examples/python" / example]
-        return subprocess.run(command, env={"NARAD_URL": url}, stdout=subprocess.PIPE, text=True, timeout=90, check=True).stdout.splitlines()
+        return subprocess.run(
+            command, env={"NARAD_URL": url}, stdout=subprocess.PIPE, text=True, timeout=90, check=True
+        ).stdout.splitlines()
 
     with concurrent.futures.ThreadPoolExecutor() as threads:
         queue, scheduler, ordered = threads.map(run, ["work_queue.py", "scheduler.py", "ordered_workers.py"])
@@ -131,6 +134,9 @@ def test_the_examples_run(url: str) -> None:
 def test_both_forms_have_the_same_methods_and_defaults(name: str) -> None:
     def face(form: type) -> dict[str, object]:
         named = {key: method for key, method in vars(form).items() if not key.startswith("_") or (name, key) == ("Client", "__init__")}
-        return {key: [(one.name, one.kind, one.default) for one in inspect.signature(method).parameters.values()] for key, method in named.items()}
+        return {
+            key: [(one.name, one.kind, one.default) for one in inspect.signature(method).parameters.values()]
+            for key, method in named.items()
+        }
 
     assert face(getattr(narad, name)) == face(getattr(narad, f"Async{name}"))

@@ -6,12 +6,13 @@ import pathlib
 import subprocess
 from collections.abc import Iterator
 
-import narad
 import pytest
 from brokers import PASSWORD, certificate
 from forms import running
 from helpers import Connect, fill, until
 from rig import Process, free_port
+
+import narad
 
 
 @dataclasses.dataclass

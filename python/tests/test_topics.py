@@ -4,10 +4,11 @@ import datetime
 import time
 
 import brokers
-import narad
 import pytest
 from helpers import Connect, fill, stored, until
 from relay import Answer, Relay, Request
+
+import narad
 
 
 def test_the_life_of_a_topic(client: narad.Client, name: str) -> None:

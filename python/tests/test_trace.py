@@ -1,9 +1,10 @@
 """The trace context goes from each sender to the handler of its message."""
 
-import narad
 from forms import running
 from helpers import until
 from opentelemetry import trace
+
+import narad
 
 
 def span(number: int) -> trace.Span:

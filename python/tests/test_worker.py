@@ -5,11 +5,12 @@ import threading
 import urllib.parse
 
 import brokers
-import narad
 import pytest
 from forms import running
 from helpers import Connect, fill, is_settled, stored, until
 from relay import Answer, Relay, Request
+
+import narad
 
 
 def sent(relay: Relay, parameter: str) -> list[str]:
