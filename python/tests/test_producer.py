@@ -83,7 +83,7 @@ def test_a_repeat_after_a_crash_of_the_broker_stores_nothing(connect: Connect, p
         def crash(request: Request) -> None:
             relay.answer = relay.forward
             answer = relay.forward(request)
-            statuses.append(answer and answer.status)
+            statuses.append(answer.status if answer else None)
             broker.end()
             broker.start()
 

@@ -115,7 +115,7 @@ else:
 
 def test_the_examples_run(url: str) -> None:
     def run(example: str) -> list[str]:
-        command = [sys.executable, PACKAGE.parent / "examples/python" / example]
+        command = [sys.executable, str(PACKAGE.parent / "examples/python" / example)]
         return subprocess.run(
             command, env={"NARAD_URL": url}, stdout=subprocess.PIPE, text=True, timeout=90, check=True
         ).stdout.splitlines()

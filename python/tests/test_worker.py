@@ -157,11 +157,12 @@ def test_a_stop_finishes_what_runs_and_gives_back_the_rest(client: narad.Client,
         if message.json() == 50:
             worker.stop()
             # The others are back while this handler still runs.
-            until(lambda: back.extend((brokers.request(broker.port, "GET", consume) or {}).get("messages", [])) or len(back) == 9)
+            while len(back) < 9:
+                back.extend(brokers.request(broker.port, "GET", consume)["messages"])
         done.append(message.json())
 
     fill(client, topic, range(60))
-    done, back, consume = list[int](), list[dict[str, int]](), f"/v1/topics/{topic}/consume?max=100"
+    done, back, consume = list[int](), list[dict[str, int]](), f"/v1/topics/{topic}/consume?max=100&wait=10s"
     worker = client.worker(topic, handle, concurrency=1, lease=3600, grace=90)
 
     worker.run(signals=False)

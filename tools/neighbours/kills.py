@@ -1,5 +1,6 @@
 """10,000 jobs, some longer than their lease, while workers and the broker get SIGKILL. Each is done, and stored once."""
 
+import base64
 import collections
 import contextlib
 import json
@@ -12,40 +13,52 @@ from verdicts import Verdicts, say
 
 TOPIC = "jobs"
 JOBS, KEYS = 10_000, 100
-LEASE_MS, LONG_EVERY, LONG_MS = 2000, 500, 3000
-# How many jobs the producer stores before each kill. Its last batch can add up to 1,000.
-STRETCH = 1500
+LEASE_MS, LONG_EVERY, LONG_MS = 2000, 251, 3000
+LONG_JOBS = range(0, JOBS, LONG_EVERY)
+# How many jobs the producer stores at least before each kill.
+STRETCH = 1200
+
+
+def jobs_of(request: Request) -> set[int]:
+    messages = json.loads(request.body)["messages"]
+    return {(json.loads(base64.b64decode(one["payload"])) if "payload_encoding" in one else one["payload"])["id"] for one in messages}
 
 
 class Gate:
-    """Passes the producer's requests to the proxies in turn. At a mark, it holds the answers to stored batches, and then loses them."""
+    """Passes the producer's batches to the proxies, one at a time. After each stretch, it holds a 202, and later loses it."""
 
     def __init__(self, ports: list[int]) -> None:
         self.relay = Relay(*ports)
         self.relay.answer = self.answer
-        self.changed = threading.Condition()
-        self.accepted, self.mark = 0, STRETCH
-        # The batches whose 202 is held now, and all that have lost it.
-        self.held, self.lost = list[Request](), list[Request]()
+        self.one_at_a_time, self.may_go_on = threading.Lock(), threading.Event()
+        # The jobs that were stored before this stretch, and in it.
+        self.old, self.new = set[int](), set[int]()
+        self.is_holding, self.is_open = False, False
+        self.lost_answers = self.failures = 0
 
     def answer(self, request: Request) -> Answer | None:
-        answer = self.relay.forward(request)
-        if not answer or answer.status != 202:
-            return answer
-        with self.changed:
-            if not any(request.body == other.body for other in self.lost):
-                self.accepted += json.loads(answer.body)["accepted"]
-            if self.accepted < self.mark:
+        with self.one_at_a_time:
+            answer = self.relay.forward(request)
+            if not answer or answer.status >= 500:
+                self.failures += 1
+            if not answer or answer.status != 202:
                 return answer
-            self.held.append(request)
-            self.changed.wait()
-        return None
+            jobs = jobs_of(request) - self.old
+            self.new |= jobs
+            # The job behind a long one shows when that runs.
+            has_witness = any(job - KEYS in LONG_JOBS and job - KEYS in self.new for job in jobs)
+            if self.is_open or len(self.new) < STRETCH or not has_witness:
+                return answer
+            self.is_holding = True
+            self.may_go_on.wait()
+            self.may_go_on.clear()
+            self.lost_answers += 1
+            return None
 
-    def lose_answers(self, *, is_last: bool) -> None:
-        with self.changed:
-            self.mark = 100 * JOBS if is_last else self.accepted + STRETCH
-            self.lost, self.held = self.lost + self.held, []
-            self.changed.notify_all()
+    def lose_answer(self, *, is_last: bool) -> None:
+        self.old, self.new = self.old | self.new, set()
+        self.is_holding, self.is_open = False, is_last
+        self.may_go_on.set()
 
 
 class Kills:
@@ -55,8 +68,6 @@ class Kills:
         stage.call("POST", "topics", {"name": TOPIC, "visibility_timeout_ms": LEASE_MS, "max_acked_ahead_per_partition": JOBS})
         self.workers = [stage.worker(TOPIC, url) for url in stage.urls]
         self.producer = stage.start("produce", self.gate.relay.url, TOPIC, JOBS, LONG_EVERY, LONG_MS, PACE_MS="10")
-        # No job from this one on was stored at the last kill.
-        self.first_new = 0
 
     def run(self) -> None:
         try:
@@ -66,30 +77,30 @@ class Kills:
                 wait_until("they are done", lambda: hit <= self.stage.done(TOPIC).keys())
                 done = self.stage.done(TOPIC)
                 require(all(done[job][0] > 1 for job in hit), f"none is done in its first delivery: {[done[job] for job in hit]}")
-            self.gate.lose_answers(is_last=False)
+            self.gate.lose_answer(is_last=False)
             self.kill("the broker", workers=False, broker=True)
             self.restart_broker(is_last=False)
             self.kill("the workers and the broker", workers=True, broker=True)
             self.restart_broker(is_last=True)
             self.judge()
         finally:
-            self.gate.lose_answers(is_last=True)
+            self.gate.lose_answer(is_last=True)
             self.gate.relay.end()
 
     def in_flight(self) -> set[int]:
         """Returns new long jobs that a worker holds. Each is not done, but the next job of its key is, which lies behind it."""
         done = self.stage.done(TOPIC)
-        return {job for job in range(0, JOBS, LONG_EVERY) if job >= self.first_new and job not in done and job + KEYS in done}
+        return {job for job in LONG_JOBS if job in self.gate.new and job not in done and job + KEYS in done}
 
     def kill(self, whom: str, *, workers: bool, broker: bool) -> set[int]:
         """Kills while a stored batch has no answer and long jobs run. Returns these jobs."""
-        wait_until("a stored batch waits for its answer", lambda: self.gate.held or self.producer.status() is not None)
-        require(self.gate.held, f"the producer still runs: {self.producer.log.read_text()[-500:]}")
+        wait_until("a stored batch waits for its answer", lambda: self.gate.is_holding or self.producer.status() is not None)
+        require(self.gate.is_holding, f"the producer still runs: {self.producer.log.read_text()[-500:]}")
         wait_until("a long job runs", self.in_flight)
         require(all(worker.status() is None for worker in self.workers), "no worker has ended by itself")
         for process in [*(self.workers if workers else []), *([self.stage.broker] if broker else [])]:
             process.end()
-        hit, self.first_new = self.in_flight(), self.gate.accepted
+        hit = self.in_flight()
         what = f"{self.stage.name}: SIGKILL for {whom} hits {len(hit)} long jobs, and a batch that is stored but not answered"
         self.verdicts.add(what, [] if hit else ["the jobs have ended before the kill"])
         if workers:
@@ -98,14 +109,14 @@ class Kills:
 
     def restart_broker(self, *, is_last: bool) -> None:
         """The producer first learns from a proxy that the broker is away."""
-        before = len(self.gate.relay.requests)
-        self.gate.lose_answers(is_last=is_last)
-        wait_until("the producer tries twice more", lambda: len(self.gate.relay.requests) >= before + 2)
+        before = self.gate.failures
+        self.gate.lose_answer(is_last=is_last)
+        wait_until("both proxies have answered the producer with an error", lambda: self.gate.failures >= before + 2)
         self.stage.start_broker()
 
     def judge(self) -> None:
         stage, name = self.stage, self.stage.name
-        with self.verdicts.check(f"{name}: the producer has each of {JOBS} jobs accepted, through {len(self.gate.lost)} lost answers"):
+        with self.verdicts.check(f"{name}: the producer has each of {JOBS} jobs accepted, through {self.gate.lost_answers} lost answers"):
             self.producer.require_success("the producer")
         with contextlib.suppress(Failure):
             wait_until("all jobs are acked", lambda: len(stage.done(TOPIC)) == JOBS and stage.total(TOPIC, "lag_messages") == 0, 60)
