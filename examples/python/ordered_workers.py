@@ -19,7 +19,7 @@ async def main() -> None:
             worker.stop()
 
     async with narad.AsyncClient(os.environ.get("NARAD_URL", "http://127.0.0.1:7942")) as client:
-        await client.create_topic("accounts", ordered=True, exist_ok=True)
+        await client.ensure_topic("accounts", ordered=True)
         async with client.producer("accounts") as producer:
             for number in range(20):
                 for account in handled:

@@ -17,7 +17,7 @@ def remind(reminder: narad.Message) -> None:
 
 
 with narad.Client(os.environ.get("NARAD_URL", "http://127.0.0.1:7942")) as client:
-    client.create_topic("reminders", partitions=1, exist_ok=True)
+    client.ensure_topic("reminders", partitions=1)
     reminders = client.producer("reminders")
     start = time.time()
     reminders.send({"text": "take the cake out of the oven", "times": 1}, delay=1)

@@ -27,8 +27,8 @@ def report(letter: narad.Message) -> None:
 
 
 with narad.Client(os.environ.get("NARAD_URL", "http://127.0.0.1:7942")) as client:
-    client.create_topic("resize-dead", exist_ok=True)
-    client.create_topic("resize", dead_letter="resize-dead", max_deliveries=3, exist_ok=True)
+    client.ensure_topic("resize-dead")
+    client.ensure_topic("resize", dead_letter="resize-dead", max_deliveries=3)
     with client.producer("resize") as producer:
         for name in ["cat.png", "busy.png", "broken.png", "secret.txt", "dog.png"]:
             producer.send(name)

@@ -26,8 +26,7 @@ def start(work: Awaitable[Any]) -> concurrent.futures.Future[Any]:
 
 
 def items(iterator: AsyncIterator[Any]) -> Iterator[Any]:
-    while (item := start(anext(iterator, None)).result()) is not None:
-        yield item
+    return iter(lambda: start(anext(iterator, None)).result(), None)
 
 
 class Awaiting:

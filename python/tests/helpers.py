@@ -20,7 +20,7 @@ def stored(client: narad.Client, topic: str) -> list[object]:
 
 
 def is_settled(client: narad.Client, topic: str) -> bool:
-    return all(partition["lag_messages"] == 0 for partition in client.get_topic(topic)["partition_stats"])
+    return all(partition["lag_messages"] == 0 for partition in client.topic(topic)["partition_stats"])
 
 
 def until(holds: Callable[[], object]) -> None:

@@ -151,9 +151,9 @@ def test_a_full_buffer_makes_the_sender_wait(relay: Relay, relayed: narad.Client
     assert len(stored(client, topic)) == 20
 
 
-def test_without_any_answer_the_outcome_is_unknown(relay: Relay, relayed: narad.Client, topic: str) -> None:
+def test_without_any_answer_the_outcome_is_unknown(relay: Relay, connect: Connect, topic: str) -> None:
     relay.answer = lambda _: None
-    producer = relayed.producer(topic, timeout=0.2)
+    producer = connect(relay.url, timeout=0.2).producer(topic)
 
     outcome = producer.send(1)
 
@@ -171,7 +171,7 @@ def test_a_refusal_after_a_lost_answer_leaves_the_outcome_unknown(relay: Relay, 
 
 
 def test_without_a_connection_nothing_is_stored(connect: Connect) -> None:
-    producer = connect(f"http://127.0.0.1:{free_port()}").producer("any", timeout=0.2)
+    producer = connect(f"http://127.0.0.1:{free_port()}", timeout=0.2).producer("any")
 
     outcomes = [producer.send(number) for number in range(1100)]
 
@@ -180,9 +180,10 @@ def test_without_a_connection_nothing_is_stored(connect: Connect) -> None:
     assert all(isinstance(outcome.exception(), narad.Unavailable) for outcome in outcomes)
 
 
-def test_a_full_topic_fails_at_once_if_its_retry_after_outlasts_the_timeout(client: narad.Client, name: str) -> None:
+def test_a_full_topic_fails_at_once_if_its_retry_after_outlasts_the_timeout(connect: Connect, url: str, name: str) -> None:
+    client = connect(url, timeout=30)
     client.create_topic(name, max_bytes=10)
-    producer = client.producer(name, timeout=30)
+    producer = client.producer(name)
 
     producer.send("more than ten bytes")
 
@@ -232,5 +233,3 @@ def test_what_cannot_be_sent_is_refused_at_the_call(client: narad.Client, topic:
         producer.send(1, delay=-1)
     with pytest.raises(TypeError, match="key"):
         producer.send(1, key=7)  # type: ignore[arg-type]
-    with pytest.raises(ValueError, match="timeout"):
-        client.producer(topic, timeout=600)

@@ -37,7 +37,7 @@ def secured(program: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     broker.start()
     try:
         with narad.Client(f"https://{address}", user="admin", password=PASSWORD, ca_file=cert, client_cert=client_cert) as client:
-            client.list_topics()
+            client.topics()
         command = [program, "--server", f"https://{address}", "--ca-file", str(cert), "--client-cert", str(client_cert), "--user", "admin"]
         env = {"NARAD_PASS": PASSWORD, "HOME": str(root), "PATH": os.environ["PATH"]}
         token = subprocess.run([*command, "user", "token", "add", "admin"], env=env, capture_output=True, text=True, check=True).stdout
@@ -81,7 +81,7 @@ def test_a_missing_client_certificate_is_named(connect: Connect, secured: Secure
     client = connect(secured.url, token=secured.token, ca_file=secured.tls["ca_file"], timeout=1)
 
     with pytest.raises(narad.NaradError, match="certificate required"):
-        client.list_topics()
+        client.topics()
 
 
 @pytest.mark.parametrize(
@@ -89,12 +89,13 @@ def test_a_missing_client_certificate_is_named(connect: Connect, secured: Secure
     [
         ("127.0.0.1:1", {}, "http://HOST:PORT"),
         ("http://ada:secret@127.0.0.1:1", {}, "no credentials"),
+        ("http://127.0.0.1:1", {"timeout": 600}, "timeout"),
         ("http://127.0.0.1:1", {"user": "ada"}, "user and password"),
         ("http://127.0.0.1:1", {"token": "a\nb"}, "one line"),
         ("http://127.0.0.1:1", {"ca_file": "ca.pem"}, "https://"),
         ("https://127.0.0.1:1", {"ca_file": "missing.pem"}, "ca_file missing.pem"),
     ],
 )
-def test_wrong_arguments_are_named(connect: Connect, url: str, options: dict[str, str], cause: str) -> None:
+def test_wrong_arguments_are_named(connect: Connect, url: str, options: dict[str, object], cause: str) -> None:
     with pytest.raises(ValueError, match=cause):
         connect(url, **options)

@@ -13,30 +13,30 @@ import narad
 
 def test_the_life_of_a_topic(client: narad.Client, name: str) -> None:
     assert client.create_topic(name, partitions=2)["partitions"] == 2
-    assert client.create_topic(name, partitions=5, exist_ok=True)["partitions"] == 2
+    assert client.ensure_topic(name, partitions=5)["partitions"] == 2
     with pytest.raises(narad.Refused, match="409"):
         client.create_topic(name)
     with pytest.raises(narad.Refused, match="differs only in letter case"):
-        client.create_topic(name.upper(), exist_ok=True)
+        client.ensure_topic(name.upper())
 
     assert client.change_topic(name, partitions=3)["partitions"] == 3
     with pytest.raises(narad.Refused, match="partitons"):
         client.change_topic(name, partitons=4)
-    assert len(client.get_topic(name)["partition_stats"]) == 3
-    assert name in [topic["name"] for topic in client.list_topics()]
+    assert len(client.topic(name)["partition_stats"]) == 3
+    assert name in [topic["name"] for topic in client.topics()]
 
     client.delete_topic(name)
     with pytest.raises(narad.Refused, match="404"):
-        client.get_topic(name)
+        client.topic(name)
 
 
 def test_the_list_has_all_pages(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
     client.create_topic(f"{topic}-2", partitions=1)
-    expected = client.list_topics()
+    expected = client.topics()
     limit = f"limit={len(expected) - 1}"
     relay.answer = lambda request: relay.forward(Request("GET", request.path.replace("limit=1000", limit), {}, b""))
 
-    assert (relayed.list_topics(), len(relay.requests)) == (expected, 2)
+    assert (relayed.topics(), len(relay.requests)) == (expected, 2)
 
 
 def test_a_change_whose_answer_is_lost(relay: Relay, relayed: narad.Client, name: str) -> None:
@@ -46,18 +46,18 @@ def test_a_change_whose_answer_is_lost(relay: Relay, relayed: narad.Client, name
 
     relay.answer = lose_first_answers
 
-    assert relayed.create_topic(name, partitions=1, exist_ok=True)["name"] == name
+    assert relayed.ensure_topic(name, partitions=1)["name"] == name
     with pytest.raises(narad.OutcomeUnknown):
         relayed.change_topic(name, partitions=2)
     relayed.delete_topic(name)
-    assert name not in [topic["name"] for topic in relayed.list_topics()]
+    assert name not in [topic["name"] for topic in relayed.topics()]
 
 
 def test_a_name_cannot_reach_another_route(client: narad.Client, topic: str) -> None:
     with pytest.raises(narad.Refused):
         client.delete_topic(f"{topic}/schema")
     with pytest.raises(ValueError, match="name of a topic"):
-        client.get_topic("..")
+        client.topic("..")
 
 
 def test_a_server_that_is_no_broker_is_named(relay: Relay, connect: Connect) -> None:
@@ -112,7 +112,7 @@ def test_a_replay_names_deleted_messages(client: narad.Client, broker: brokers.B
     assert stored(client, topic) == [3, 4]
 
 
-def test_a_replay_names_damage_after_the_messages_before_it(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+def test_a_replay_names_damage_and_can_go_on(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
     def leave_out_offset_1(request: Request) -> Answer | None:
         answer = relay.forward(request)
         if answer and "/consume" in request.path:
@@ -128,6 +128,7 @@ def test_a_replay_names_damage_after_the_messages_before_it(relay: Relay, relaye
     assert next(messages).json() == 0
     with pytest.raises(narad.MessagesMissing, match="offsets 1 to 1"):
         next(messages)
+    assert [message.json() for message in messages] == [2]
 
 
 def test_a_replay_passes_what_compaction_has_removed(client: narad.Client, broker: brokers.Broker, name: str) -> None:
@@ -139,3 +140,14 @@ def test_a_replay_passes_what_compaction_has_removed(client: narad.Client, broke
     brokers.request(broker.port, "POST", f"/v1/topics/{name}/compact")
 
     assert stored(client, name) == [0, 3]
+
+
+def test_none_is_a_tombstone(client: narad.Client, broker: brokers.Broker, name: str) -> None:
+    client.create_topic(name, partitions=1, compaction="tombstones")
+    producer = client.producer(name)
+    producer.send(1, key="gone")
+    producer.send(None, key="gone").result()
+
+    brokers.request(broker.port, "POST", f"/v1/topics/{name}/compact")
+
+    assert [(message.key, message.payload) for message in client.replay(name)] == [(b"gone", b"")]

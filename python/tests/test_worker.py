@@ -169,7 +169,7 @@ def test_a_stop_finishes_what_runs_and_gives_back_the_rest(client: narad.Client,
 
     assert done == list(range(51))
     assert sorted((message["payload"], message["deliveries"]) for message in back) == [(number, 1) for number in range(51, 60)]
-    assert client.get_topic(topic)["partition_stats"][0]["consumer_offset"] == 51
+    assert client.topic(topic)["partition_stats"][0]["consumer_offset"] == 51
 
 
 def test_jobs_do_not_wait_behind_a_slow_one(

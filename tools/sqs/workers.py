@@ -52,7 +52,7 @@ def blocking() -> float:
             worker.stop()
 
     with narad.Client(address) as client:
-        client.get_topic(queue)
+        client.topic(queue)
         worker, begun = client.worker(queue, handle, concurrency=concurrency), time.perf_counter()
         worker.run()
         return time.perf_counter() - begun
@@ -67,7 +67,7 @@ async def with_asyncio() -> float:
             worker.stop()
 
     async with narad.AsyncClient(address) as client:
-        await client.get_topic(queue)
+        await client.topic(queue)
         worker, begun = client.worker(queue, handle, concurrency=concurrency), time.perf_counter()
         await worker.run()
         return time.perf_counter() - begun

@@ -5,7 +5,7 @@ import contextlib
 import datetime
 import functools
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Self
 
 from . import _signals, _topics, _trace
@@ -13,7 +13,7 @@ from ._batcher import Batcher, Batchers
 from ._http import Http
 from ._message import Message
 from ._pools import Tasks
-from ._replay import replay
+from ._replay import Replay
 from ._wire import write_message
 from ._work import Options, Start, Work
 
@@ -87,20 +87,24 @@ class AsyncClient:
         password: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         client_cert: str | os.PathLike[str] | None = None,
-        timeout: float = 30,
+        timeout: float = 120,
     ) -> None:
         self._http = Http(url, token, user, password, ca_file, client_cert, timeout)
         self._batchers = Batchers(self._http)
 
-    async def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Any) -> dict[str, Any]:
-        """Creates a topic with settings of the HTTP API, and returns it. With `exist_ok`, an existing one is returned unchanged."""
-        return await _topics.create(self._http, name, exist_ok, settings)
+    async def create_topic(self, name: str, **settings: Any) -> dict[str, Any]:
+        """Creates a topic with settings of the HTTP API, and returns it. Raises `Refused` if it exists."""
+        return await _topics.create(self._http, name, settings)
 
-    async def get_topic(self, name: str) -> dict[str, Any]:
+    async def ensure_topic(self, name: str, **settings: Any) -> dict[str, Any]:
+        """Like `create_topic`, but returns an existing topic as it is, whatever its settings."""
+        return await _topics.ensure(self._http, name, settings)
+
+    async def topic(self, name: str) -> dict[str, Any]:
         """Returns the settings of a topic, and its `partition_stats`."""
         return await _topics.get(self._http, name)
 
-    async def list_topics(self) -> list[dict[str, Any]]:
+    async def topics(self) -> list[dict[str, Any]]:
         """Returns all topics that the user can see, sorted by name."""
         return await _topics.every(self._http)
 
@@ -112,9 +116,9 @@ class AsyncClient:
         """Deletes a topic with all its messages."""
         await _topics.delete(self._http, name)
 
-    def producer(self, topic: str, *, buffer_bytes: int = 32 << 20, timeout: float = 120) -> AsyncProducer:
-        """Returns a producer that holds about `buffer_bytes` of messages, and repeats a batch for `timeout` seconds, at most 300."""
-        return AsyncProducer(self._batchers.add(topic, buffer_bytes, timeout))
+    def producer(self, topic: str, *, buffer_bytes: int = 8 << 20) -> AsyncProducer:
+        """Returns a producer that holds about `buffer_bytes` of messages that wait for the broker."""
+        return AsyncProducer(self._batchers.add(topic, buffer_bytes))
 
     def worker(
         self,
@@ -137,7 +141,7 @@ class AsyncClient:
         self, topic: str, *, partition: int | None = None, offset: int | None = None, since: datetime.datetime | None = None
     ) -> AsyncIterator[Message]:
         """Reads the messages that a topic has now, as `Client.replay` does."""
-        return _messages(replay(self._http, topic, partition, offset, since))
+        return Replay(self._http, topic, partition, offset, since)
 
     async def close(self) -> None:
         """Closes its producers, which can raise their errors, and then its connections. Stop its workers first."""
@@ -148,9 +152,3 @@ class AsyncClient:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
-
-
-async def _messages(runs: AsyncGenerator[list[Message], None]) -> AsyncIterator[Message]:
-    async for run in runs:
-        for message in run:
-            yield message

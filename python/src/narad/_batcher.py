@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
-from ._http import LONGEST_TIMEOUT, Http, log, now, topic_path
+from ._http import Http, log, now, topic_path
 
 Outcome = asyncio.Future[None] | concurrent.futures.Future[None]
 BATCH_MESSAGES = 1000
@@ -38,11 +38,10 @@ class Entry(NamedTuple):
 class Batcher:
     """Any thread may call `offer`. Everything else runs on the client's event loop."""
 
-    def __init__(self, http: Http, topic: str, buffer_bytes: int, timeout: float, on_failure: Callable[["Batcher"], None]) -> None:
+    def __init__(self, http: Http, topic: str, buffer_bytes: int, on_failure: Callable[["Batcher"], None]) -> None:
         check_range("buffer_bytes", buffer_bytes, 1, 1 << 40)
-        check_range("timeout", timeout, 0.1, LONGEST_TIMEOUT)
         self._http, self._topic, self._path = http, topic, topic_path(topic, "produce/batch")
-        self._buffer_bytes, self._timeout, self._on_failure = buffer_bytes, timeout, on_failure
+        self._buffer_bytes, self._on_failure = buffer_bytes, on_failure
         self._lock = threading.Lock()
         self._waiting = collections.deque[Entry]()
         self._used_bytes = self._offered = self._decided = 0
@@ -111,7 +110,7 @@ class Batcher:
             part = parts.pop()
             body = b'{"messages":[%b]}' % b",".join([entry.written for entry in part])
             try:
-                await self._http.request("POST", self._path, None, body, key=uuid.uuid4().hex, timeout=self._timeout, decisive=_SPLITS)
+                await self._http.request("POST", self._path, None, body, key=uuid.uuid4().hex, decisive=_SPLITS)
             except Refused as refusal:
                 if refusal.status in _SPLITS and len(part) > 1:
                     parts += [part[len(part) // 2 :], part[: len(part) // 2]]
@@ -133,7 +132,7 @@ class Batcher:
             for part in parts:
                 self._waiting.extendleft(reversed(part))
             overdue = list[Entry]()
-            while self._waiting and now() - self._waiting[0].offered_at >= self._timeout:
+            while self._waiting and now() - self._waiting[0].offered_at >= self._http.timeout:
                 overdue.append(self._waiting.popleft())
         if overdue:
             self._decide(overdue, Unavailable(f"the message was not sent, because an earlier one has failed: {cause}"))
@@ -168,8 +167,8 @@ class Batchers:
         # Keeps one producer with an error that no flush has raised, so that `close` can raise it.
         self._failed: Batcher | None = None
 
-    def add(self, topic: str, buffer_bytes: int, timeout: float) -> Batcher:
-        batcher = Batcher(self._http, topic, buffer_bytes, timeout, self._keep)
+    def add(self, topic: str, buffer_bytes: int) -> Batcher:
+        batcher = Batcher(self._http, topic, buffer_bytes, self._keep)
         self._all.add(batcher)
         return batcher
 

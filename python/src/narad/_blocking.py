@@ -6,7 +6,7 @@ import contextlib
 import datetime
 import functools
 import os
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Self
 
 from . import _signals, _topics, _trace
@@ -15,7 +15,7 @@ from ._http import Http
 from ._loop import LoopThread
 from ._message import Message
 from ._pools import Threads
-from ._replay import replay
+from ._replay import Replay
 from ._wire import write_message
 from ._work import Options, Start, Work
 
@@ -37,8 +37,8 @@ class Producer:
     ) -> concurrent.futures.Future[None]:
         """Puts a message into the buffer, and waits only while that is full.
 
-        `bytes` are sent as they are, a `str` as UTF-8, and any other payload as JSON. Consumers get it after `delay` seconds.
-        The future is done when the message is on the broker's disk. Otherwise it has a `NaradError`.
+        `bytes` are sent as they are, a `str` as UTF-8, `None` as a tombstone, and any other payload as JSON.
+        Consumers get it after `delay` seconds. The future is done when the message is on the broker's disk. Otherwise it has a `NaradError`.
         """
         written = write_message(payload, key, _trace.with_current(headers), delay, partition)
         outcome = concurrent.futures.Future[None]()
@@ -87,7 +87,8 @@ class Client:
     """The connections to a broker. Threads may share it. Close it, or use it in a `with`.
 
     Log in with `token`, or with `user` and `password`. For `https://`, `ca_file` replaces the authorities of the system, and
-    `client_cert` is a file with a certificate and its key, both PEM. Calls for topics and replays are repeated for `timeout` seconds.
+    `client_cert` is a file with a certificate and its key, both PEM.
+    While the broker is away or busy, a request is repeated for `timeout` seconds, at most 480. A worker waits for ever.
     """
 
     def __init__(
@@ -99,22 +100,26 @@ class Client:
         password: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         client_cert: str | os.PathLike[str] | None = None,
-        timeout: float = 30,
+        timeout: float = 120,
     ) -> None:
         self._http = Http(url, token, user, password, ca_file, client_cert, timeout)
         self._thread = LoopThread()
         self._batchers = Batchers(self._http)
         atexit.register(self.close)
 
-    def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Any) -> dict[str, Any]:
-        """Creates a topic with settings of the HTTP API, and returns it. With `exist_ok`, an existing one is returned unchanged."""
-        return self._thread.run(lambda: _topics.create(self._http, name, exist_ok, settings))
+    def create_topic(self, name: str, **settings: Any) -> dict[str, Any]:
+        """Creates a topic with settings of the HTTP API, and returns it. Raises `Refused` if it exists."""
+        return self._thread.run(lambda: _topics.create(self._http, name, settings))
 
-    def get_topic(self, name: str) -> dict[str, Any]:
+    def ensure_topic(self, name: str, **settings: Any) -> dict[str, Any]:
+        """Like `create_topic`, but returns an existing topic as it is, whatever its settings."""
+        return self._thread.run(lambda: _topics.ensure(self._http, name, settings))
+
+    def topic(self, name: str) -> dict[str, Any]:
         """Returns the settings of a topic, and its `partition_stats`."""
         return self._thread.run(lambda: _topics.get(self._http, name))
 
-    def list_topics(self) -> list[dict[str, Any]]:
+    def topics(self) -> list[dict[str, Any]]:
         """Returns all topics that the user can see, sorted by name."""
         return self._thread.run(lambda: _topics.every(self._http))
 
@@ -126,9 +131,9 @@ class Client:
         """Deletes a topic with all its messages."""
         self._thread.run(lambda: _topics.delete(self._http, name))
 
-    def producer(self, topic: str, *, buffer_bytes: int = 32 << 20, timeout: float = 120) -> Producer:
-        """Returns a producer that holds about `buffer_bytes` of messages, and repeats a batch for `timeout` seconds, at most 300."""
-        return Producer(self._batchers.add(topic, buffer_bytes, timeout), self._thread)
+    def producer(self, topic: str, *, buffer_bytes: int = 8 << 20) -> Producer:
+        """Returns a producer that holds about `buffer_bytes` of messages that wait for the broker."""
+        return Producer(self._batchers.add(topic, buffer_bytes), self._thread)
 
     def worker(
         self,
@@ -160,14 +165,14 @@ class Client:
         It begins at the oldest message, at the time `since`, or at the `offset` of one `partition`.
         It raises `MessagesMissing` at offsets that are deleted or damaged, but not at those that compaction has removed.
         """
-        return self._messages(replay(self._http, topic, partition, offset, since))
+        replay = Replay(self._http, topic, partition, offset, since)
 
-    def _messages(self, runs: AsyncGenerator[list[Message], None]) -> Iterator[Message]:
-        async def next_run() -> list[Message] | None:
-            return await anext(runs, None)
+        def next_message() -> Message:
+            if not replay.fetched:
+                self._thread.run(replay.fetch)
+            return replay.take(StopIteration)
 
-        while (run := self._thread.run(next_run)) is not None:
-            yield from run
+        return iter(next_message, None)
 
     def close(self) -> None:
         """Closes its producers, which can raise their errors, and then its connections. Stop its workers first."""

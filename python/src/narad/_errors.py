@@ -31,7 +31,7 @@ class OutcomeUnknown(NaradError):
 
 
 class MessagesMissing(NaradError):
-    """A replay has met offsets that are deleted or damaged. To go on, replay `partition` from `next_offset`."""
+    """A replay has met offsets that are deleted or damaged. The same iterator can go on behind them."""
 
     def __init__(self, topic: str, partition: int, offset: int, next_offset: int) -> None:
         super().__init__(topic, partition, offset, next_offset)

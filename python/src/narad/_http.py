@@ -21,8 +21,8 @@ from ._wire import not_a_broker
 
 log = logging.getLogger("narad")
 Query = Mapping[str, str | int]
-# All in seconds. The broker keeps an idempotency key for twice the longest timeout.
-LONGEST_TIMEOUT = 300
+# All in seconds. The broker keeps an idempotency key for 600, which is more than the longest timeout and two tries.
+LONGEST_TIMEOUT = 480
 TRY_TIMEOUT = 30.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
 
@@ -103,14 +103,13 @@ class Http:
         body: bytes | None = None,
         *,
         key: str | None = None,
-        timeout: float | None = None,
         decisive: tuple[int, ...] = (),
     ) -> bytes:
-        """Repeats a request until it has an answer, for `timeout` seconds. `key` is its idempotency key.
+        """Repeats a request until it has an answer, for the client's timeout. `key` is its idempotency key.
 
         A refusal says nothing about an earlier try that got no answer, unless its status is among `decisive`.
         """
-        timeout = timeout or self.timeout
+        timeout = self.timeout
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
         while True:
             try:

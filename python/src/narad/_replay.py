@@ -1,30 +1,58 @@
 """Reads stored messages without leases. It never skips an offset in silence, unless compaction has removed it."""
 
+import collections
 import datetime
-from collections.abc import AsyncGenerator
-from typing import Any
+from collections.abc import AsyncIterator
+from typing import Any, Self
 
 from . import _topics
-from ._errors import MessagesMissing, Unavailable
+from ._errors import MessagesMissing, NaradError, Unavailable
 from ._http import Http, Query, topic_path
 from ._message import Message
 from ._wire import read_messages, read_object, unix_ms
 
 RUN = 1000
+Run = collections.deque[Message | MessagesMissing]
 
 
-def replay(
-    http: Http, topic: str, partition: int | None, offset: int | None, since: datetime.datetime | None
-) -> AsyncGenerator[list[Message], None]:
-    """Checks the arguments at once, and returns the messages in runs."""
-    if offset is not None and (partition is None or since is not None):
-        raise ValueError("offset needs a partition, and excludes since")
-    return _runs(http, topic, partition, offset, None if since is None else unix_ms(since))
+class Replay:
+    """The messages, for `async for`. Unlike a generator, it goes on after it has raised `MessagesMissing`."""
+
+    def __init__(self, http: Http, topic: str, partition: int | None, offset: int | None, since: datetime.datetime | None) -> None:
+        if offset is not None and (partition is None or since is not None):
+            raise ValueError("offset needs a partition, and excludes since")
+        self._runs = _runs(http, topic, partition, offset, None if since is None else unix_ms(since))
+        self._failure: BaseException | None = None
+        self.fetched = Run()
+
+    async def fetch(self) -> None:
+        """Fills `fetched`, unless the replay is at its end."""
+        # A generator that has raised looks as if it had ended.
+        if self._failure:
+            raise NaradError(f"the replay has failed before: {self._failure!r}")
+        try:
+            while not self.fetched and (run := await anext(self._runs, None)) is not None:
+                self.fetched = run
+        except BaseException as error:
+            self._failure = error
+            raise
+
+    def take(self, at_end: type[Exception]) -> Message:
+        if not self.fetched:
+            raise at_end
+        if isinstance(item := self.fetched.popleft(), MessagesMissing):
+            raise item
+        return item
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Message:
+        await self.fetch()
+        return self.take(StopAsyncIteration)
 
 
-async def _runs(
-    http: Http, topic: str, partition: int | None, offset: int | None, since_ms: int | None
-) -> AsyncGenerator[list[Message], None]:
+async def _runs(http: Http, topic: str, partition: int | None, offset: int | None, since_ms: int | None) -> AsyncIterator[Run]:
     selected = {} if partition is None else {"partition": partition}
     for stats in (await _topics.get(http, topic, **selected))["partition_stats"]:
         index, end = stats["index"], _end(topic, stats)
@@ -32,17 +60,15 @@ async def _runs(
         while at < end:
             query: Query = {"partition": index, "offset": at, "max": min(RUN, end - at), "wait": "1s"}
             leased, rest = read_messages(await http.request("GET", topic_path(topic, "consume"), query))
-            run = list[Message]()
-            for message in [*(message for message, _ in leased), None]:
-                found = message.offset if message else rest["next_offset"]
-                if found > at and not rest.get("compacted"):
-                    yield run
-                    raise MessagesMissing(topic, index, at, found)
-                if message:
-                    run.append(message)
-                at = found + 1 if message else found
-            if not run:
-                break
+            run, is_compacted = Run(), rest.get("compacted")
+            for message, _ in leased:
+                if message.offset > at and not is_compacted:
+                    run.append(MessagesMissing(topic, index, at, message.offset))
+                run.append(message)
+                at = message.offset + 1
+            if rest["next_offset"] > at and not is_compacted:
+                run.append(MessagesMissing(topic, index, at, rest["next_offset"]))
+            at = rest["next_offset"] if leased else end
             yield run
 
 

@@ -7,17 +7,21 @@ from ._http import Http, json_body, topic_path
 from ._wire import read_object
 
 
-async def create(http: Http, name: str, exist_ok: bool, settings: dict[str, Any]) -> dict[str, Any]:
+async def create(http: Http, name: str, settings: dict[str, Any], decisive: tuple[int, ...] = ()) -> dict[str, Any]:
+    return read_object(await http.request("POST", "topics", None, json_body({**settings, "name": name}), decisive=decisive))
+
+
+async def ensure(http: Http, name: str, settings: dict[str, Any]) -> dict[str, Any]:
     try:
-        body = json_body({**settings, "name": name})
-        return read_object(await http.request("POST", "topics", None, body, decisive=(409,) if exist_ok else ()))
+        return await create(http, name, settings, decisive=(403, 409))
     except Refused as refusal:
-        if refusal.status != 409 or not exist_ok:
+        # A user who may not create topics can still use one that exists.
+        if refusal.status not in (403, 409):
             raise
         try:
             return await get(http, name)
         except Refused:
-            # The conflict has another cause, such as a name that differs only in case.
+            # The refusal has another cause, such as a name that differs only in case.
             raise refusal from None
 
 

@@ -37,6 +37,8 @@ def write_message(
         fields = {"payload": _base64(payload.encode()), "payload_encoding": "base64"}
     elif isinstance(payload, bytes | bytearray | memoryview):
         fields = {"payload": _base64(payload), "payload_encoding": "base64"}
+    elif payload is None:
+        fields = {"payload": None, "tombstone": True}
     else:
         fields = {"payload": payload}
     if isinstance(key, str):
