@@ -1,5 +1,6 @@
 """The producer stores each message once and in order, or says why not."""
 
+import asyncio
 import concurrent.futures
 import json
 import threading
@@ -233,3 +234,20 @@ def test_what_cannot_be_sent_is_refused_at_the_call(client: narad.Client, topic:
         producer.send(1, delay=-1)
     with pytest.raises(TypeError, match="key"):
         producer.send(1, key=7)  # type: ignore[arg-type]
+
+
+def test_messages_that_outlast_their_event_loop_are_logged(relay: Relay, topic: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def forget_to_flush() -> None:
+        await producer.send(1)
+        await asyncio.to_thread(until, lambda: relay.requests)
+        await producer.send(2)
+
+    go_on, client = hold_answers(relay), narad.AsyncClient(relay.url)
+    producer = client.producer(topic)
+
+    asyncio.run(forget_to_flush())
+
+    assert f"2 messages for {topic} have failed" in caplog.text
+    with pytest.raises(narad.OutcomeUnknown):
+        asyncio.run(client.close())
+    go_on.set()

@@ -78,9 +78,9 @@ def test_an_unknown_certificate_ends_a_worker(connect: Connect, secured: Secured
 
 
 def test_a_missing_client_certificate_is_named(connect: Connect, secured: Secured) -> None:
-    client = connect(secured.url, token=secured.token, ca_file=secured.tls["ca_file"], timeout=1)
+    client = connect(secured.url, token=secured.token, ca_file=secured.tls["ca_file"])
 
-    with pytest.raises(narad.NaradError, match="certificate required"):
+    with pytest.raises(narad.NaradError, match="demands another client_cert.*certificate required"):
         client.topics()
 
 

@@ -31,7 +31,7 @@ def test_each_message_is_handled_once_and_acked_in_batches(relay: Relay, relayed
     assert max(len(json.loads(request.body)["receipt_handles"]) for request in relay.requests if request.method == "POST") > 1
 
 
-def test_slow_handlers_run_at_once_and_no_more_is_taken(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+def test_slow_handlers_run_at_once_and_no_more_is_taken(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
     def handle(message: narad.Message) -> None:
         begun.append(message)
         go_on.wait(60)
@@ -39,9 +39,9 @@ def test_slow_handlers_run_at_once_and_no_more_is_taken(relay: Relay, relayed: n
     fill(client, topic, range(10))
     begun, go_on = list[narad.Message](), threading.Event()
 
-    with running(relayed.worker(topic, handle, concurrency=4)):
+    with running(client.worker(topic, handle, concurrency=4)):
         until(lambda: len(begun) == 4)
-        left = brokers.request(int(relay.server_port), "GET", f"/v1/topics/{topic}/consume?max=100")
+        left = brokers.request(broker.port, "GET", f"/v1/topics/{topic}/consume?max=100")
         go_on.set()
 
     assert [message["payload"] for message in left["messages"]] == [4, 5, 6, 7, 8, 9]
@@ -172,9 +172,7 @@ def test_a_stop_finishes_what_runs_and_gives_back_the_rest(client: narad.Client,
     assert client.topic(topic)["partition_stats"][0]["consumer_offset"] == 51
 
 
-def test_jobs_do_not_wait_behind_a_slow_one(
-    client: narad.Client, broker: brokers.Broker, topic: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_jobs_do_not_wait_behind_a_slow_one(client: narad.Client, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def handle(message: narad.Message) -> None:
         if message.json() == 50:
             is_stuck.set()

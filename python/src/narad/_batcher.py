@@ -91,7 +91,15 @@ class Batcher:
 
     async def _send_all(self) -> None:
         while batch := self._next_batch():
-            await self._send(batch)
+            decided = self._decided
+            try:
+                await self._send(batch)
+            except asyncio.CancelledError:
+                with self._lock:
+                    rest, self._is_sending = [*batch[self._decided - decided :], *self._waiting], False
+                    self._waiting.clear()
+                self._decide(rest, OutcomeUnknown("the event loop has ended before the producer was flushed"))
+                raise
 
     def _next_batch(self) -> list[Entry]:
         batch, size = list[Entry](), 0

@@ -23,7 +23,7 @@ log = logging.getLogger("narad")
 Query = Mapping[str, str | int]
 # All in seconds. The broker keeps an idempotency key for 600, which is more than the longest timeout and two tries.
 LONGEST_TIMEOUT = 480
-TRY_TIMEOUT = 30.0
+CONNECT_TIMEOUT, LAST_TRY_TIMEOUT, TRY_TIMEOUT = 4.0, 5.0, 30.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
 
 
@@ -113,12 +113,11 @@ class Http:
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
         while True:
             try:
-                # The last try has time for an answer too.
-                limit = min(max(deadline - now(), min(timeout, 1)), TRY_TIMEOUT)
+                limit = min(max(deadline - now(), LAST_TRY_TIMEOUT), TRY_TIMEOUT)
                 return await self.once(method, path, query, body, key=key, timeout=limit)
-            except Refused as refusal:
-                if may_be_done and refusal.status not in decisive:
-                    raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat was refused: {refusal}") from refusal
+            except NaradError as error:
+                if may_be_done and not (isinstance(error, Refused) and error.status in decisive):
+                    raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat has failed: {error}") from error
                 raise
             except Transient as failure:
                 may_be_done |= failure.may_be_done and method != "GET"
@@ -139,7 +138,10 @@ class Http:
         if not self._session:
             connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0)
             self._session = aiohttp.ClientSession(
-                connector=connector, headers=self._headers, cookie_jar=aiohttp.DummyCookieJar(), timeout=aiohttp.ClientTimeout()
+                connector=connector,
+                headers=self._headers,
+                cookie_jar=aiohttp.DummyCookieJar(),
+                timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             )
         url, headers = f"{self._url}/v1/{path}", {"Idempotency-Key": key} if key else None
         try:
@@ -150,13 +152,15 @@ class Http:
                 text = await answer.read()
         except aiohttp.ClientSSLError as error:
             raise NaradError(f"{method} {url}: TLS has failed: {error.__cause__ or error}") from error
-        except aiohttp.ClientConnectorError as error:
+        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             # aiohttp itself repeats a DELETE whose connection breaks, so this may not be the first try.
-            raise Transient(f"{method} {url}: {error.os_error}", may_be_done=method == "DELETE") from error
+            raise Transient(f"{method} {url}: {error}", may_be_done=method == "DELETE") from error
         except TimeoutError as error:
             raise Transient(f"{method} {url}: no answer within {timeout:.1f} s", may_be_done=True) from error
         except (aiohttp.ClientError, OSError) as error:
-            raise Transient(f"{method} {url}: {error or type(error).__name__}", may_be_done=True) from error
+            if _is_certificate_refused(error):
+                raise NaradError(f"{method} {url}: the broker demands another client_cert: {error}") from error
+            raise Transient(f"{method} {url}: {str(error) or type(error).__name__}", may_be_done=True) from error
         if answer.status < 300:
             if text and not text.startswith(b"{"):
                 raise not_a_broker(text)
@@ -203,6 +207,13 @@ def _tls(ca_file: str | os.PathLike[str] | None, client_cert: str | os.PathLike[
     except OSError as error:
         raise ValueError(f"client_cert {client_cert}: {error}") from error
     return context
+
+
+def _is_certificate_refused(error: BaseException | None) -> bool:
+    """With TLS 1.3, the broker's refusal of a client's certificate comes after the handshake, as an alert."""
+    while error and not isinstance(error, ssl.SSLError):
+        error = error.__cause__
+    return any(word in (getattr(error, "reason", None) or "") for word in ("CERTIFICATE", "UNKNOWN_CA"))
 
 
 def _error_of(body: bytes) -> str | None:

@@ -199,7 +199,7 @@ class Work:
             await asyncio.sleep(STALE / 2)
             waiting = list(self._in_pool)[self._options.concurrency :]
             if waiting and now() - waiting[0].taken_at >= STALE:
-                self._job_seconds = STALE
+                self._job_seconds = None
                 self._give_back()
 
     def _give_back(self) -> None:
