@@ -152,15 +152,18 @@ def test_consumes_and_acks_outlive_the_errors_of_a_proxy(relay: Relay, relayed: 
     assert [message.deliveries for message in seen] == [1]
 
 
-def test_a_stop_finishes_what_runs_and_gives_back_the_rest(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
+def test_a_stop_finishes_what_runs_and_gives_back_the_rest(
+    client: narad.Client, broker: brokers.Broker, topic: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def handle(message: narad.Message) -> None:
         if message.json() == 50:
             worker.stop()
             # The others are back while this handler still runs.
-            while len(back) < 9:
-                back.extend(brokers.request(broker.port, "GET", consume)["messages"])
+            while len(back) < 9 and (answer := brokers.request(broker.port, "GET", consume)):
+                back.extend(answer["messages"])
         done.append(message.json())
 
+    monkeypatch.setattr("narad._work.STALE", 3600)
     fill(client, topic, range(60))
     done, back, consume = list[int](), list[dict[str, int]](), f"/v1/topics/{topic}/consume?max=100&wait=10s"
     worker = client.worker(topic, handle, concurrency=1, lease=3600, grace=90)
