@@ -1,8 +1,11 @@
 //! Reads certificates and keys from PEM text.
 
-use std::{io, path::Path};
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
 
-use narad_core::units::text;
 use rustls::{
     RootCertStore,
     crypto::ring::sign::any_supported_type,
@@ -11,9 +14,12 @@ use rustls::{
         pem::{self, PemObject},
     },
 };
+use zeroize::Zeroizing;
 
 /// The largest PEM file. The authorities of an operating system take a twentieth of it.
 const MAX_FILE_BYTES: usize = 4 << 20;
+/// Room for any key with its certificates.
+const USUAL_FILE_BYTES: usize = 64 << 10;
 /// The end of one section and the start of the next on one line.
 const JOINT: &[u8] = b"----------BEGIN ";
 
@@ -22,10 +28,17 @@ const JOINT: &[u8] = b"----------BEGIN ";
 /// # Errors
 /// The file cannot be read, or has more than 4 MiB.
 pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
-    let saved = text::read_file(path, MAX_FILE_BYTES)?;
     // A buffer that grows would leave copies of a key in memory.
+    let mut saved = Zeroizing::new(Vec::with_capacity(USUAL_FILE_BYTES));
+    File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut saved)?;
+    if saved.len() > MAX_FILE_BYTES {
+        let reason = format!("it has more than {MAX_FILE_BYTES} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+    }
+    // PEM is ASCII. This removes byte order marks, and the zeros of UTF-16.
+    saved.retain(|byte| matches!(byte, 1..=0x7F));
     let mut pem = Vec::with_capacity(saved.len() + saved.len() / JOINT.len() + 1);
-    for mut line in saved.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
+    for mut line in saved.split(|byte| *byte == b'\n').flat_map(lines) {
         while let Some(at) = line.windows(JOINT.len()).position(|part| part == JOINT) {
             let (end, rest) = line.split_at(at + "-----".len());
             pem.extend(end.iter().chain(b"\n"));
@@ -34,6 +47,11 @@ pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
         pem.extend(line.iter().chain(b"\n"));
     }
     Ok(pem)
+}
+
+/// Splits `text` at carriage returns, with which classic Mac OS ends a line. Trims each line.
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.trim_ascii().split(|byte| *byte == b'\r').map(<[u8]>::trim_ascii)
 }
 
 /// Returns the cause if `pem` has a key with a passphrase.
