@@ -6,7 +6,6 @@
 mod access_key;
 mod backup;
 mod bench;
-mod client;
 mod cluster;
 mod command;
 mod compaction;
@@ -22,13 +21,11 @@ mod log;
 mod output;
 mod password;
 mod peek;
-mod produce;
 mod publish;
 mod quotas;
 mod renewal;
 mod replay;
 mod restore;
-mod retry;
 mod schema;
 mod server;
 mod settle;
@@ -41,6 +38,8 @@ mod topic;
 mod topic_text;
 mod trim;
 mod user;
+
+use narad_client::internal::{self as client, produce, retry};
 
 pub use cluster::ClusterCommand;
 pub use command::{Command, adopt, broker_with_topic, run, run_cluster, run_server};

@@ -102,12 +102,12 @@ impl Target {
 
     fn credentials(&self, context: Option<&Context>) -> Result<Option<Credentials>, CliError> {
         if let Some(token) = password::of_environment(TOKEN_VARIABLE)? {
-            return Ok(Some(Credentials::Token(password::trimmed(&token))));
+            return Ok(Some(Credentials::Token(password::trimmed(&token).expose().into())));
         }
         if let (None, Some(token)) =
             (given(&self.acting_user), context.and_then(|context| context.token.as_deref()))
         {
-            return Ok(Some(Credentials::Token(token.as_str().into())));
+            return Ok(Some(Credentials::Token(token.as_bytes().into())));
         }
         let of_context = context.and_then(|context| context.user.as_deref());
         let Some(user) = given(&self.acting_user).or(of_context) else { return Ok(None) };
@@ -118,7 +118,7 @@ impl Target {
             (None, Some(kept)) => Secret::from(kept.as_str()),
             (None, None) => password::typed(&format!("password of {user}"), || PASSWORD_VARIABLE.to_owned())?,
         };
-        Ok(Some(Credentials::Password(user.to_owned(), password)))
+        Ok(Some(Credentials::Password(user.to_owned(), password.expose().into())))
     }
 }
 

@@ -105,7 +105,9 @@ pub(super) async fn run(
             let password =
                 args.password.read_new(NEW_PASSWORD_VARIABLE, &format!("new password of {}", args.name))?;
             show(
-                &client.create_user(&args.name, &password, &args.grants, &args.limits).await?,
+                &client
+                    .create_user(&args.name, &password.expose().into(), &args.grants, &args.limits)
+                    .await?,
                 "created",
                 out,
             )?;
@@ -126,7 +128,7 @@ pub(super) async fn run(
         UserCommand::Passwd(args) => {
             let password =
                 args.password.read_new(NEW_PASSWORD_VARIABLE, &format!("new password of {}", args.name))?;
-            client.set_password(&args.name, &password).await?;
+            client.set_password(&args.name, &password.expose().into()).await?;
             confirm(&args.name, "changed", out)?;
         }
     }

@@ -8,7 +8,6 @@ mod batch;
 mod failed;
 mod report;
 mod send;
-mod sizes;
 mod source;
 
 pub(super) use self::{

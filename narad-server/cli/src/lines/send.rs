@@ -13,11 +13,13 @@ use super::{
     backlog::Backlog,
     batch::Envelope,
     report::{Progress, Stop, Tally},
-    sizes::{Sizes, Went},
     source::Line,
 };
 use crate::{
-    client::{Client, ClientError, Target},
+    client::{
+        Client, ClientError, Target,
+        sizes::{Sizes, Went},
+    },
     error::{CliError, Outcome},
     output::Output,
     produce,

@@ -10,7 +10,7 @@ use super::{
 
 impl Client {
     /// Creates an API token for a user.
-    pub(crate) async fn create_token(
+    pub async fn create_token(
         &self,
         user: &str,
         description: &str,
@@ -21,17 +21,17 @@ impl Client {
     }
 
     /// Returns the API tokens of a user, oldest first.
-    pub(crate) async fn tokens(&self, user: &str) -> Result<Vec<Token>> {
+    pub async fn tokens(&self, user: &str) -> Result<Vec<Token>> {
         self.json(self.request(Method::GET, &["users", user, "tokens"])?).await
     }
 
     /// Deletes an API token.
-    pub(crate) async fn delete_token(&self, user: &str, id: &str) -> Result<()> {
+    pub async fn delete_token(&self, user: &str, id: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["users", user, "tokens", id])?).await.map(drop)
     }
 
     /// Creates an access key for a user.
-    pub(crate) async fn create_access_key(
+    pub async fn create_access_key(
         &self,
         user: &str,
         description: &str,
@@ -42,12 +42,12 @@ impl Client {
     }
 
     /// Returns the access keys of a user, oldest first.
-    pub(crate) async fn access_keys(&self, user: &str) -> Result<Vec<AccessKey>> {
+    pub async fn access_keys(&self, user: &str) -> Result<Vec<AccessKey>> {
         self.json(self.request(Method::GET, &["users", user, "keys"])?).await
     }
 
     /// Deletes an access key.
-    pub(crate) async fn delete_access_key(&self, user: &str, id: &str) -> Result<()> {
+    pub async fn delete_access_key(&self, user: &str, id: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["users", user, "keys", id])?).await.map(drop)
     }
 }

@@ -19,14 +19,13 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use narad_core::units::secret::Secret;
 use narad_tls::innermost;
 use rustls::{CertificateError, ClientConfig};
 use serde::Serialize;
 use tokio::time::{error::Elapsed, timeout};
 use url::{Position, Url};
 
-use super::ClientError;
+use super::{ClientError, Secret};
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

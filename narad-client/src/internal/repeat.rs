@@ -29,7 +29,7 @@ type Stream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 
 /// A produce that is ready to be sent. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Prepared {
+pub struct Prepared {
     bytes: Bytes,
     /// The number of messages, if it is a batch.
     batch: Option<u64>,
@@ -37,12 +37,12 @@ pub(crate) struct Prepared {
 
 impl Client {
     /// Prepares the request of [`produce`](Self::produce).
-    pub(crate) fn prepare_produce(&self, target: &Target, payload: Bytes) -> Result<Prepared> {
+    pub fn prepare_produce(&self, target: &Target, payload: Bytes) -> Result<Prepared> {
         self.prepare(self.produce_request(target, payload)?, None)
     }
 
     /// Prepares the request of [`produce_batch`](Self::produce_batch).
-    pub(crate) fn prepare_batch(&self, topic: &str, messages: u64, body: Bytes) -> Result<Prepared> {
+    pub fn prepare_batch(&self, topic: &str, messages: u64, body: Bytes) -> Result<Prepared> {
         self.prepare(self.batch_request(topic, body)?, Some(messages))
     }
 
@@ -52,7 +52,7 @@ impl Client {
 }
 
 /// One connection to the server of a client. It is opened again when a request needs it.
-pub(crate) struct Repeater<'a> {
+pub struct Repeater<'a> {
     client: &'a Client,
     /// The connection, if it can take another request.
     idle: Option<Box<Stream>>,
@@ -61,26 +61,26 @@ pub(crate) struct Repeater<'a> {
 
 impl<'a> Repeater<'a> {
     /// Opens the connection. If that fails, the first request tries again and reports the error.
-    pub(crate) async fn open(client: &'a Client) -> Self {
+    pub async fn open(client: &'a Client) -> Self {
         let idle = timeout(CONNECT_TIMEOUT, connect(client)).await.ok().and_then(|connected| connected.ok());
         Self { client, idle, received: Vec::new() }
     }
 
     /// Returns once the server has answered on this connection, or the connection has failed.
-    pub(crate) async fn greet(&mut self) {
+    pub async fn greet(&mut self) {
         if let Ok(request) = self.client.outside_v1(Method::GET, "healthz") {
             _ = self.call(request).await;
         }
     }
 
     /// Sends `request` once. When this returns, its messages are synced to disk.
-    pub(crate) async fn send(&mut self, request: &Prepared) -> Result<()> {
+    pub async fn send(&mut self, request: &Prepared) -> Result<()> {
         let Answer { body, .. } = self.ask(&request.bytes).await?;
         request.batch.map_or(Ok(()), |messages| self.client.check_accepted(&body, messages))
     }
 
     /// Like [`Client::consume`], for the default group.
-    pub(crate) async fn consume(&mut self, topic: &str, poll: Poll) -> Result<Leased> {
+    pub async fn consume(&mut self, topic: &str, poll: Poll) -> Result<Leased> {
         let Answer { status, body, .. } =
             self.call(self.client.consume_request(topic, &Group::default(), poll)?).await?;
         let path = "GET consume".to_owned();
@@ -94,7 +94,7 @@ impl<'a> Repeater<'a> {
     }
 
     /// Acks messages of the default group, as [`Client::settle`] does.
-    pub(crate) async fn ack(&mut self, topic: &str, receipts: &[&str]) -> Result<Vec<Settled>> {
+    pub async fn ack(&mut self, topic: &str, receipts: &[&str]) -> Result<Vec<Settled>> {
         let request = self.client.settle_request(topic, &Group::default(), Settle::Ack, receipts)?;
         let Answer { body, .. } = self.call(request).await?;
         self.client.settled(&body, receipts.len())

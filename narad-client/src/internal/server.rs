@@ -10,7 +10,7 @@ use super::{
 
 impl Client {
     /// Returns true if the broker is alive, and false while it shuts down.
-    pub(crate) async fn is_alive(&self) -> Result<bool> {
+    pub async fn is_alive(&self) -> Result<bool> {
         match self.send(self.outside_v1(Method::GET, "healthz")?).await {
             Ok(_) => Ok(true),
             Err(ClientError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => Ok(false),
@@ -19,43 +19,38 @@ impl Client {
     }
 
     /// Returns the broker's readiness. If it is not ready, the error says why.
-    pub(crate) async fn readiness(&self) -> Result<Readiness> {
+    pub async fn readiness(&self) -> Result<Readiness> {
         self.json(self.outside_v1(Method::GET, "readyz")?).await
     }
 
     /// Returns the nodes of the cluster.
-    pub(crate) async fn members(&self) -> Result<Members> {
+    pub async fn members(&self) -> Result<Members> {
         self.json(self.request(Method::GET, &["cluster", "members"])?).await
     }
 
     /// Begins a backup.
-    pub(crate) async fn begin_backup(&self, to: &str) -> Result<Backup> {
+    pub async fn begin_backup(&self, to: &str) -> Result<Backup> {
         self.json(self.request(Method::POST, &["backups"])?.json(&json!({ "to": to }))).await
     }
 
     /// Returns the progress of a backup.
-    pub(crate) async fn backup(&self, id: &str) -> Result<Backup> {
+    pub async fn backup(&self, id: &str) -> Result<Backup> {
         self.json(self.request(Method::GET, &["backups", id])?).await
     }
 
     /// Begins to restore a topic of the backup `from`.
-    pub(crate) async fn begin_restore(
-        &self,
-        from: &str,
-        topic: &str,
-        new_name: Option<&str>,
-    ) -> Result<Restore> {
+    pub async fn begin_restore(&self, from: &str, topic: &str, new_name: Option<&str>) -> Result<Restore> {
         let body = json!({ "from": from, "topic": topic, "as": new_name });
         self.json(self.request(Method::POST, &["restores"])?.json(&body)).await
     }
 
     /// Returns the status of a restore.
-    pub(crate) async fn restore(&self, id: &str) -> Result<Restore> {
+    pub async fn restore(&self, id: &str) -> Result<Restore> {
         self.json(self.request(Method::GET, &["restores", id])?).await
     }
 
     /// Cancels the backup that runs, and returns it. `None` if none runs.
-    pub(crate) async fn cancel_backup(&self) -> Result<Option<Backup>> {
+    pub async fn cancel_backup(&self) -> Result<Option<Backup>> {
         #[derive(serde::Deserialize)]
         struct List {
             backups: Vec<Backup>,
@@ -66,7 +61,7 @@ impl Client {
     }
 
     /// Returns the metrics as Prometheus text.
-    pub(crate) async fn metrics(&self) -> Result<String> {
+    pub async fn metrics(&self) -> Result<String> {
         let response = self.send(self.outside_v1(Method::GET, "metrics")?).await?;
         self.text(response).map(|(text, _)| text)
     }

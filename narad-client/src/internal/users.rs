@@ -1,15 +1,13 @@
 //! Requests about users.
 
 use hyper::Method;
-use narad_core::units::secret::Secret;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::{
-    Client, ClientError, Credentials, Result,
+    Client, ClientError, Credentials, Result, Secret,
     model::{Grant, User},
 };
-use crate::quotas::UserLimits;
 
 #[derive(Serialize)]
 struct NewUser<'a> {
@@ -30,12 +28,12 @@ struct NewPassword<'a> {
 
 impl Client {
     /// Creates a user.
-    pub(crate) async fn create_user(
+    pub async fn create_user(
         &self,
         name: &str,
         password: &Secret,
         grants: &[Grant],
-        limits: &UserLimits,
+        limits: &impl Serialize,
     ) -> Result<User> {
         let limits = match serde_json::to_value(limits) {
             Ok(Value::Object(limits)) => limits,
@@ -46,28 +44,28 @@ impl Client {
     }
 
     /// Returns all users in name order.
-    pub(crate) async fn users(&self) -> Result<Vec<User>> {
+    pub async fn users(&self) -> Result<Vec<User>> {
         self.json(self.request(Method::GET, &["users"])?).await
     }
 
     /// Deletes a user.
-    pub(crate) async fn delete_user(&self, name: &str) -> Result<()> {
+    pub async fn delete_user(&self, name: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["users", name])?).await.map(drop)
     }
 
     /// Replaces all grants of a user.
-    pub(crate) async fn set_grants(&self, name: &str, grants: &[Grant]) -> Result<User> {
+    pub async fn set_grants(&self, name: &str, grants: &[Grant]) -> Result<User> {
         let body = serde_json::json!({ "grants": grants });
         self.json(self.request(Method::PUT, &["users", name, "grants"])?.json(&body)).await
     }
 
     /// Changes the limits of a user.
-    pub(crate) async fn set_limits(&self, name: &str, limits: &UserLimits) -> Result<User> {
+    pub async fn set_limits(&self, name: &str, limits: &impl Serialize) -> Result<User> {
         self.json(self.request(Method::PATCH, &["users", name, "limits"])?.json(limits)).await
     }
 
     /// Changes a user's password. For the client's own user, also sends the current one.
-    pub(crate) async fn set_password(&self, name: &str, password: &Secret) -> Result<()> {
+    pub async fn set_password(&self, name: &str, password: &Secret) -> Result<()> {
         let current_password = match &self.credentials {
             Some(Credentials::Password(user, current)) if user == name => Some(text(current)?),
             _ => None,

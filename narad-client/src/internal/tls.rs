@@ -7,11 +7,11 @@ use rustls::ClientConfig;
 
 /// The client's TLS files. Both are optional.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct TlsFiles {
+pub struct TlsFiles {
     /// The CA certificates to trust instead of the system's.
-    pub(crate) ca: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     /// The certificate to show to the broker, and its key.
-    pub(crate) client: Option<PathBuf>,
+    pub client: Option<PathBuf>,
 }
 
 impl TlsFiles {

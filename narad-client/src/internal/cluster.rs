@@ -8,64 +8,64 @@ use super::{Client, Result, model::Member};
 
 /// A shard of a cluster.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Shard {
-    pub(crate) shard: u32,
-    pub(crate) owner_node: Option<String>,
-    pub(crate) partitions: u64,
+pub struct Shard {
+    pub shard: u32,
+    pub owner_node: Option<String>,
+    pub partitions: u64,
 }
 
 /// A node with what it says about itself.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct DetailedMember {
+pub struct DetailedMember {
     #[serde(flatten)]
-    pub(crate) member: Member,
-    pub(crate) node_status: Option<NodeStatus>,
-    pub(crate) status_error: Option<String>,
+    pub member: Member,
+    pub node_status: Option<NodeStatus>,
+    pub status_error: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct NodeStatus {
-    pub(crate) dispatch_backlog: u64,
-    pub(crate) degraded: Vec<String>,
+pub struct NodeStatus {
+    pub dispatch_backlog: u64,
+    pub degraded: Vec<String>,
 }
 
 /// What a drain would do.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Trial {
-    pub(crate) would_decommission: bool,
-    pub(crate) reasons: Vec<Reason>,
+pub struct Trial {
+    pub would_decommission: bool,
+    pub reasons: Vec<Reason>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Reason {
-    pub(crate) code: String,
-    pub(crate) message: String,
+pub struct Reason {
+    pub code: String,
+    pub message: String,
 }
 
 /// The move of a partition to another shard.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct PartitionMove {
-    pub(crate) topic: String,
-    pub(crate) partition: u32,
-    pub(crate) from_shard: Option<u32>,
-    pub(crate) to_shard: Option<u32>,
-    pub(crate) from: Option<String>,
-    pub(crate) to: Option<String>,
-    pub(crate) state: String,
-    pub(crate) blocked: Option<String>,
+pub struct PartitionMove {
+    pub topic: String,
+    pub partition: u32,
+    pub from_shard: Option<u32>,
+    pub to_shard: Option<u32>,
+    pub from: Option<String>,
+    pub to: Option<String>,
+    pub state: String,
+    pub blocked: Option<String>,
 }
 
 /// A node that was forgotten.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Forgotten {
-    pub(crate) id: String,
-    pub(crate) lost_partitions: Vec<LostPartition>,
+pub struct Forgotten {
+    pub id: String,
+    pub lost_partitions: Vec<LostPartition>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LostPartition {
-    pub(crate) topic: String,
-    pub(crate) partition: u32,
+pub struct LostPartition {
+    pub topic: String,
+    pub partition: u32,
 }
 
 #[derive(Deserialize)]
@@ -74,7 +74,7 @@ struct Moves {
 }
 
 impl Client {
-    pub(crate) async fn detailed_members(&self) -> Result<Vec<DetailedMember>> {
+    pub async fn detailed_members(&self) -> Result<Vec<DetailedMember>> {
         #[derive(Deserialize)]
         struct List {
             members: Vec<DetailedMember>,
@@ -83,23 +83,23 @@ impl Client {
         Ok(self.json::<List>(request).await?.members)
     }
 
-    pub(crate) async fn moves(&self) -> Result<Vec<PartitionMove>> {
+    pub async fn moves(&self) -> Result<Vec<PartitionMove>> {
         Ok(self.json::<Moves>(self.request(Method::GET, &["cluster", "moves"])?).await?.moves)
     }
 
     /// Orders a partition to move to another shard.
-    pub(crate) async fn move_partition(&self, topic: &str, partition: u32, shard: u32) -> Result<()> {
+    pub async fn move_partition(&self, topic: &str, partition: u32, shard: u32) -> Result<()> {
         let body = json!({ "topic": topic, "partition": partition, "shard": shard });
         self.send(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await.map(drop)
     }
 
     /// Orders the moves that spread one topic or all. Returns all moves that are not finished.
-    pub(crate) async fn spread(&self, topic: Option<&str>) -> Result<Vec<PartitionMove>> {
+    pub async fn spread(&self, topic: Option<&str>) -> Result<Vec<PartitionMove>> {
         let request = self.request(Method::POST, &["cluster", "spread"])?.json(&json!({ "topic": topic }));
         Ok(self.json::<Moves>(request).await?.moves)
     }
 
-    pub(crate) async fn shards(&self) -> Result<Vec<Shard>> {
+    pub async fn shards(&self) -> Result<Vec<Shard>> {
         #[derive(Deserialize)]
         struct List {
             shards: Vec<Shard>,
@@ -108,23 +108,23 @@ impl Client {
     }
 
     /// Begins the drain of a node, or cancels it.
-    pub(crate) async fn set_draining(&self, node: &str, is_draining: bool) -> Result<()> {
+    pub async fn set_draining(&self, node: &str, is_draining: bool) -> Result<()> {
         let method = if is_draining { Method::POST } else { Method::DELETE };
         self.send(self.request(method, &["cluster", "members", node, "decommission"])?).await.map(drop)
     }
 
-    pub(crate) async fn try_drain(&self, node: &str) -> Result<Trial> {
+    pub async fn try_drain(&self, node: &str) -> Result<Trial> {
         let request = self.request(Method::POST, &["cluster", "members", node, "decommission"])?;
         self.json(request.query(&[("dry_run", true)])).await
     }
 
-    pub(crate) async fn forget(&self, node: &str, accepts_loss: bool) -> Result<Forgotten> {
+    pub async fn forget(&self, node: &str, accepts_loss: bool) -> Result<Forgotten> {
         let request = self.request(Method::POST, &["cluster", "members", node, "forget"])?;
         self.json(request.query(&[("accept_loss", accepts_loss)])).await
     }
 
     /// Hands the shard of a partition over to a node, and returns the shard. A local partition has none, and moves.
-    pub(crate) async fn begin_move(&self, topic: &str, partition: u32, to: &str) -> Result<Option<u32>> {
+    pub async fn begin_move(&self, topic: &str, partition: u32, to: &str) -> Result<Option<u32>> {
         #[derive(Deserialize)]
         struct Move {
             shard: Option<u32>,

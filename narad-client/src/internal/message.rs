@@ -10,7 +10,7 @@ use serde_json::{Map, Number, Value, value::RawValue};
 /// The type of a payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum PayloadType {
+pub enum PayloadType {
     /// Valid JSON.
     Json,
     /// Other UTF-8 text.
@@ -23,27 +23,27 @@ pub(crate) enum PayloadType {
 
 /// A message as it was produced.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Message {
+pub struct Message {
     /// The topic.
-    pub(crate) topic: String,
+    pub topic: String,
     /// The partition.
-    pub(crate) partition: u32,
+    pub partition: u32,
     /// The message's offset in the partition.
-    pub(crate) offset: u64,
+    pub offset: u64,
     /// The key; empty if there is none.
-    pub(crate) key: Vec<u8>,
+    pub key: Vec<u8>,
     /// The message, byte for byte.
-    pub(crate) payload: Vec<u8>,
+    pub payload: Vec<u8>,
     /// The type of the payload.
-    pub(crate) payload_type: PayloadType,
+    pub payload_type: PayloadType,
     /// The commit time in Unix seconds.
-    pub(crate) timestamp: Number,
+    pub timestamp: Number,
     /// The headers as the server states them; `None` if there are none.
-    pub(crate) headers: Option<Map<String, Value>>,
+    pub headers: Option<Map<String, Value>>,
     /// The receipt that settles the lease; `None` on replay.
-    pub(crate) receipt: Option<String>,
+    pub receipt: Option<String>,
     /// How often the message was delivered; `None` on replay.
-    pub(crate) deliveries: Option<u32>,
+    pub deliveries: Option<u32>,
 }
 
 /// The message object of `/v1`.
@@ -76,29 +76,29 @@ struct WireBatch<'a> {
 
 /// Consecutive messages of a partition, without those that were deleted or cannot be read.
 #[derive(Debug)]
-pub(crate) struct Run {
+pub struct Run {
     /// The messages, by offset. Empty only at the end of the partition.
-    pub(crate) messages: Vec<Message>,
+    pub messages: Vec<Message>,
     /// Where the next read begins.
-    pub(crate) next_offset: u64,
+    pub next_offset: u64,
     /// True if compaction has removed all offsets that are missing.
-    pub(crate) is_compacted: bool,
+    pub is_compacted: bool,
 }
 
 /// Parses the answer to a replay request. The error says what is wrong with the answer.
-pub(crate) fn parse_single(body: &str) -> Result<Message, String> {
+pub(super) fn parse_single(body: &str) -> Result<Message, String> {
     let wire: Wire<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
     decode(body, wire)
 }
 
 /// Parses the answer to a batch consume request. The error says what is wrong with the answer.
-pub(crate) fn parse_batch(body: &str) -> Result<Vec<Message>, String> {
+pub(super) fn parse_batch(body: &str) -> Result<Vec<Message>, String> {
     let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
     batch.messages.into_iter().map(|wire| decode(body, wire)).collect()
 }
 
 /// Parses the answer to a request for consecutive messages. The error says what is wrong with the answer.
-pub(crate) fn parse_run(body: &str) -> Result<Run, String> {
+pub(super) fn parse_run(body: &str) -> Result<Run, String> {
     let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
     let next_offset = batch.next_offset.ok_or("it has no next_offset")?;
     let messages = batch.messages.into_iter().map(|wire| decode(body, wire)).collect::<Result<_, _>>()?;

@@ -1,7 +1,7 @@
 //! Retries requests that a busy broker refused, or that a restarting broker did not answer.
 //!
 //! If an answer was lost, or came from a proxy, the request may have been carried out. So use this only for requests
-//! that may run twice. [`crate::produce`] makes a produce one of them.
+//! that may run twice. [`super::produce`] makes a produce one of them.
 
 use std::{
     future::pending,
@@ -14,14 +14,14 @@ use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::client::ClientError;
+use super::ClientError;
 
 /// How often to ask a busy broker again: about six seconds of pauses if it does not request others.
 const BUSY_RETRIES: u32 = 6;
 /// How long to wait for a broker that is away. A proxy needs some seconds more than the restart takes.
 const OUTAGE: Duration = Duration::from_secs(30);
 /// How long a consumer keeps trying, even with a shorter `--wait`. Unacked messages would be delivered again.
-pub(crate) const SHORT_OUTAGE: Duration = Duration::from_secs(10);
+pub const SHORT_OUTAGE: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
 /// The longest `Retry-After` to wait for. A longer one means that an operator has to act first.
@@ -32,26 +32,26 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often and how long to retry.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Retry {
+pub struct Retry {
     /// The most retries. Without it, a busy broker gets a few, and one that is away as many as fit the time.
     limit: Option<u32>,
     /// How long all attempts and pauses may take together. `None` for no such limit.
-    pub(crate) within: Option<Duration>,
+    pub within: Option<Duration>,
     /// How long to wait for a broker that is away, even beyond `within`.
     outage: Duration,
     /// True if the server has answered before. Until then, a failed connection is taken for a wrong address.
-    pub(crate) has_answered: bool,
+    pub has_answered: bool,
 }
 
 impl Retry {
     /// For the first request of a command.
-    pub(crate) const FIRST: Self = Self { limit: None, within: None, outage: OUTAGE, has_answered: false };
+    pub const FIRST: Self = Self { limit: None, within: None, outage: OUTAGE, has_answered: false };
 
     /// For a request to a server that has answered before.
-    pub(crate) const LATER: Self = Self { has_answered: true, ..Self::FIRST };
+    pub const LATER: Self = Self { has_answered: true, ..Self::FIRST };
 
     /// For a producer, with the user's `--retries` and `--wait`. Either replaces the default limits.
-    pub(crate) fn of_producer(retries: Option<u32>, wait: Option<Duration>) -> Self {
+    pub fn of_producer(retries: Option<u32>, wait: Option<Duration>) -> Self {
         match (retries, wait) {
             (None, None) => Self::FIRST,
             (limit, None) => Self { limit, outage: Duration::MAX, ..Self::FIRST },
@@ -62,12 +62,12 @@ impl Retry {
     }
 
     /// For a consumer, with what is left of the user's `--wait`.
-    pub(crate) fn of_consumer(wait: Option<Duration>) -> Self {
+    pub fn of_consumer(wait: Option<Duration>) -> Self {
         Self { within: wait, outage: if wait.is_some() { SHORT_OUTAGE } else { OUTAGE }, ..Self::LATER }
     }
 
     /// Runs `call` until it succeeds, fails for good, or reaches a limit. Also returns the number of retries.
-    pub(crate) async fn run<T, F: Future<Output = Result<T, ClientError>>>(
+    pub async fn run<T, F: Future<Output = Result<T, ClientError>>>(
         self,
         call: impl FnMut() -> F,
     ) -> (Result<T, ClientError>, u32) {
@@ -75,7 +75,7 @@ impl Retry {
     }
 
     /// Like [`run`](Self::run), but begins no further attempt once `stop` has resolved.
-    pub(crate) async fn run_until<T, F: Future<Output = Result<T, ClientError>>>(
+    pub async fn run_until<T, F: Future<Output = Result<T, ClientError>>>(
         mut self,
         stop: impl Future<Output = ()>,
         mut call: impl FnMut() -> F,

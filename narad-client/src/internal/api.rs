@@ -3,20 +3,19 @@
 use std::time::Duration;
 
 use hyper::{Method, StatusCode, header::RETRY_AFTER};
-use narad_core::units::{secret::Secret, text::escaped};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use url::Url;
 
 use super::{
-    ClientError, TlsFiles,
+    ClientError, Secret, TlsFiles,
     http::{self, Connections, Connector, Failure, Request, Response},
     model::{Attach, Children, Directories, Groups, Schemas, Topic, TopicPage},
 };
 
 /// The server's address if none is given.
-pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:7942";
+pub const DEFAULT_SERVER: &str = "http://127.0.0.1:7942";
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum timeout of a request, even with a shorter `--wait`. A healthy but busy broker can take this long.
@@ -26,7 +25,7 @@ pub(super) type Result<T> = std::result::Result<T, ClientError>;
 
 /// What the client logs in with.
 #[derive(Debug, Clone)]
-pub(crate) enum Credentials {
+pub enum Credentials {
     /// A user and its password.
     Password(String, Secret),
     /// An API token.
@@ -35,18 +34,18 @@ pub(crate) enum Credentials {
 
 /// A connection pool for one server. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Client {
+pub struct Client {
     pub(super) connections: Connections,
     pub(super) connector: Connector,
     server: Url,
     pub(super) credentials: Option<Credentials>,
     /// How long to wait for an answer.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
 }
 
 impl Client {
     /// Creates a client for the server at `address`: `HOST:PORT` or a URL. Does not connect yet.
-    pub(crate) fn new(address: &str, tls: &TlsFiles) -> Result<Self> {
+    pub fn new(address: &str, tls: &TlsFiles) -> Result<Self> {
         let mut server = parse_server(address)?;
         let tls = tls.config(server.scheme() == "https").map_err(ClientError::Tls)?;
         let credentials = credentials_of(&mut server);
@@ -56,17 +55,17 @@ impl Client {
     }
 
     /// Returns the client with these credentials.
-    pub(crate) fn with_credentials(self, credentials: Credentials) -> Self {
+    pub fn with_credentials(self, credentials: Credentials) -> Self {
         Self { credentials: Some(credentials), ..self }
     }
 
     /// Returns a client with a pool of its own, whose connections close when it is dropped.
-    pub(crate) fn with_own_pool(&self) -> Self {
+    pub fn with_own_pool(&self) -> Self {
         Self { connections: http::connections(self.connector.clone()), ..self.clone() }
     }
 
     /// Returns a client that gives up on an answer after the user's `--wait`, if there is one.
-    pub(crate) fn within(&self, wait: Option<Duration>) -> Self {
+    pub fn within(&self, wait: Option<Duration>) -> Self {
         let timeout = wait.map_or(self.timeout, |wait| wait.clamp(SHORTEST_TIMEOUT, ANSWER_TIMEOUT));
         Self { timeout, ..self.clone() }
     }
@@ -77,18 +76,18 @@ impl Client {
     }
 
     /// Creates a topic with the fields of `topic`.
-    pub(crate) async fn create_topic(&self, topic: &impl Serialize) -> Result<Topic> {
+    pub async fn create_topic(&self, topic: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::POST, &["topics"])?.json(topic);
         self.json(request).await
     }
 
     /// Returns the directories that belong to no topic.
-    pub(crate) async fn directories(&self) -> Result<Directories> {
+    pub async fn directories(&self) -> Result<Directories> {
         self.json(self.request(Method::GET, &["directories"])?).await
     }
 
     /// Turns a directory without a topic into a topic.
-    pub(crate) async fn adopt(&self, directory: &str, settings: &impl Serialize) -> Result<Topic> {
+    pub async fn adopt(&self, directory: &str, settings: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::POST, &["directories", directory, "adopt"])?.json(settings);
         self.json(request).await
     }
@@ -101,7 +100,7 @@ impl Client {
     }
 
     /// Returns all topics in name order.
-    pub(crate) async fn all_topics(&self) -> Result<Vec<Topic>> {
+    pub async fn all_topics(&self) -> Result<Vec<Topic>> {
         let (mut topics, mut page_token) = (Vec::new(), String::new());
         loop {
             let page = self.topics(&page_token).await?;
@@ -115,12 +114,12 @@ impl Client {
     }
 
     /// Returns a topic with statistics of all its partitions, or only of `partition`.
-    pub(crate) async fn topic(&self, name: &str, partition: Option<u32>) -> Result<Topic> {
+    pub async fn topic(&self, name: &str, partition: Option<u32>) -> Result<Topic> {
         self.topic_of_group(name, partition, None).await
     }
 
     /// Like [`topic`](Self::topic), with the positions of a consumer group.
-    pub(crate) async fn topic_of_group(
+    pub async fn topic_of_group(
         &self,
         name: &str,
         partition: Option<u32>,
@@ -131,43 +130,43 @@ impl Client {
     }
 
     /// Changes the topic fields that are set in `change`.
-    pub(crate) async fn edit_topic(&self, name: &str, change: &impl Serialize) -> Result<Topic> {
+    pub async fn edit_topic(&self, name: &str, change: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::PATCH, &["topics", name])?.json(change);
         self.json(request).await
     }
 
     /// Accepts the loss of the messages in partitions whose files are missing.
-    pub(crate) async fn accept_loss(&self, name: &str) -> Result<Topic> {
+    pub async fn accept_loss(&self, name: &str) -> Result<Topic> {
         self.json(self.request(Method::POST, &["topics", name, "accept-loss"])?).await
     }
 
     /// Returns the versions of a topic's schema.
-    pub(crate) async fn schemas(&self, topic: &str) -> Result<Schemas> {
+    pub async fn schemas(&self, topic: &str) -> Result<Schemas> {
         self.json(self.request(Method::GET, &["topics", topic, "schema"])?).await
     }
 
     /// Removes a topic's schema with all its versions.
-    pub(crate) async fn remove_schema(&self, topic: &str) -> Result<()> {
+    pub async fn remove_schema(&self, topic: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["topics", topic, "schema"])?).await.map(drop)
     }
 
     /// Deletes a topic with all its messages.
-    pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
+    pub async fn delete_topic(&self, name: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["topics", name])?).await.map(drop)
     }
 
     /// Returns the consumer groups of a topic.
-    pub(crate) async fn groups(&self, topic: &str) -> Result<Groups> {
+    pub async fn groups(&self, topic: &str) -> Result<Groups> {
         self.json(self.request(Method::GET, &["topics", topic, "groups"])?).await
     }
 
     /// Deletes a consumer group with its position.
-    pub(crate) async fn delete_group(&self, topic: &str, name: &str) -> Result<()> {
+    pub async fn delete_group(&self, topic: &str, name: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["topics", topic, "groups", name])?).await.map(drop)
     }
 
     /// Creates a consumer group that begins at `start`. Returns false if it already exists.
-    pub(crate) async fn create_group(&self, topic: &str, name: &str, start: Option<&str>) -> Result<bool> {
+    pub async fn create_group(&self, topic: &str, name: &str, start: Option<&str>) -> Result<bool> {
         let start = start.map(|start| start.parse::<u64>().map_or_else(|_| start.into(), Value::from));
         let request = self.request(Method::PUT, &["topics", topic, "groups", name])?;
         let answer = self.send(request.json(&json!({ "start": start }))).await?;
@@ -175,7 +174,7 @@ impl Client {
     }
 
     /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved.
-    pub(crate) async fn redrive(
+    pub async fn redrive(
         &self,
         topic: &str,
         to: Option<&str>,
@@ -195,17 +194,17 @@ impl Client {
     }
 
     /// Makes a topic the child of another, and returns the parent.
-    pub(crate) async fn attach(&self, parent: &str, link: &Attach) -> Result<Topic> {
+    pub async fn attach(&self, parent: &str, link: &Attach) -> Result<Topic> {
         self.json(self.request(Method::POST, &["topics", parent, "children"])?.json(link)).await
     }
 
     /// Removes the link between a parent and a child topic.
-    pub(crate) async fn detach(&self, parent: &str, child: &str) -> Result<()> {
+    pub async fn detach(&self, parent: &str, child: &str) -> Result<()> {
         self.send(self.request(Method::DELETE, &["topics", parent, "children", child])?).await.map(drop)
     }
 
     /// Returns the children of a topic.
-    pub(crate) async fn children(&self, parent: &str) -> Result<Children> {
+    pub async fn children(&self, parent: &str) -> Result<Children> {
         self.json(self.request(Method::GET, &["topics", parent, "children"])?).await
     }
 
@@ -282,7 +281,7 @@ impl Client {
     }
 
     /// Returns the server's address.
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         self.server.as_str().trim_end_matches('/').to_owned()
     }
 }
@@ -312,7 +311,7 @@ pub(super) fn present<T: Copy>((name, value): (&'static str, Option<T>)) -> Vec<
 pub(super) fn refusal(status: StatusCode, body: &[u8], retry_after: Option<Duration>) -> ClientError {
     let body = String::from_utf8_lossy(body);
     // The message may quote other users, for example their schema.
-    let message = escaped(&error_message(&body, status)).into_owned();
+    let message = escaped(&error_message(&body, status));
     let is_of_proxy = match status {
         StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => true,
         StatusCode::SERVICE_UNAVAILABLE => brokers_message(&body).is_none(),
@@ -325,6 +324,19 @@ pub(super) fn refusal(status: StatusCode, body: &[u8], retry_after: Option<Durat
     let has_text = !body.trim().is_empty() && !message.starts_with('<');
     let message = if has_text { message } else { "a proxy has no answer from the broker".to_owned() };
     ClientError::Proxy { status, message }
+}
+
+/// Returns `text` as one line that is safe on a terminal and in a log.
+fn escaped(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
 }
 
 /// Returns the message of a refusal, or the meaning of the status if there is none.
@@ -352,7 +364,7 @@ fn credentials_of(server: &mut Url) -> Option<Credentials> {
     // These fail only for a URL without a host, which `parse_server` refuses.
     _ = server.set_password(None);
     _ = server.set_username("");
-    (!user.is_empty()).then(|| Credentials::Password(user, Secret::from(password)))
+    (!user.is_empty()).then(|| Credentials::Password(user, password.as_bytes().into()))
 }
 
 #[cfg(test)]

@@ -17,30 +17,30 @@ const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// The destination of a produced message.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Target {
+pub struct Target {
     /// The topic.
-    pub(crate) topic: String,
+    pub topic: String,
     /// The key. It determines the partition if none is given.
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// True for a message with a null payload.
-    pub(crate) is_tombstone: bool,
+    pub is_tombstone: bool,
     /// The partition.
-    pub(crate) partition: Option<u32>,
+    pub partition: Option<u32>,
     /// The headers of the message: name and value.
-    pub(crate) headers: Vec<(String, String)>,
+    pub headers: Vec<(String, String)>,
     /// How long consumers have to wait for the message.
-    pub(crate) deliver_after: Option<Duration>,
+    pub deliver_after: Option<Duration>,
     /// When consumers get the message, in Unix milliseconds.
-    pub(crate) deliver_at: Option<u64>,
+    pub deliver_at: Option<u64>,
 }
 
 /// The group that a consumer belongs to.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Group {
+pub struct Group {
     /// Its name; `None` for the default group.
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
     /// The start position, if the group must be created.
-    pub(crate) start: Option<String>,
+    pub start: Option<String>,
 }
 
 impl Group {
@@ -58,26 +58,26 @@ impl Group {
 
 /// The parameters of a consume request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Poll {
+pub struct Poll {
     /// How long the server may wait for a message. The server limits this.
-    pub(crate) wait: Duration,
+    pub wait: Duration,
     /// Consume only from this partition.
-    pub(crate) partition: Option<u32>,
+    pub partition: Option<u32>,
     /// The maximum number of messages to return, 1 to 100.
-    pub(crate) max: usize,
+    pub max: usize,
 }
 
 /// The answer to a consume.
 #[derive(Debug)]
-pub(crate) struct Leased {
-    pub(crate) batch: Vec<Message>,
+pub struct Leased {
+    pub batch: Vec<Message>,
     /// When the answer began to arrive. Its leases run during the download.
-    pub(crate) since: Instant,
+    pub since: Instant,
 }
 
 /// The result of a replay request for one offset.
 #[derive(Debug)]
-pub(crate) enum Replayed {
+pub enum Replayed {
     /// The record.
     Record(Message),
     /// The partition ends before this offset.
@@ -88,17 +88,17 @@ pub(crate) enum Replayed {
 
 /// The result for one receipt of a batch.
 #[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Settled {
+pub struct Settled {
     /// The status that a single ack would return: 204 for success.
-    pub(crate) status: u16,
+    pub status: u16,
     /// The reason for a failure.
     #[serde(default)]
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
 }
 
 /// How to settle messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Settle {
+pub enum Settle {
     /// The messages are done.
     Ack,
     /// Give the messages back at once, for another consumer.
@@ -112,7 +112,7 @@ pub(crate) enum Settle {
 impl Client {
     /// Produces one message. When this returns, the message is synced to disk. A repeat with the same idempotency
     /// `key` stores nothing.
-    pub(crate) async fn produce(&self, target: &Target, key: &str, payload: Bytes) -> Result<()> {
+    pub async fn produce(&self, target: &Target, key: &str, payload: Bytes) -> Result<()> {
         self.send(self.produce_request(target, payload)?.header(IDEMPOTENCY_KEY, key)).await.map(drop)
     }
 
@@ -135,13 +135,7 @@ impl Client {
 
     /// Produces a batch, all messages or none. `body` is its JSON and `messages` their number. When this returns, they
     /// are synced to disk. A repeat with the same idempotency `key` stores nothing.
-    pub(crate) async fn produce_batch(
-        &self,
-        topic: &str,
-        key: &str,
-        messages: u64,
-        body: Bytes,
-    ) -> Result<()> {
+    pub async fn produce_batch(&self, topic: &str, key: &str, messages: u64, body: Bytes) -> Result<()> {
         let response = self.send(self.batch_request(topic, body)?.header(IDEMPOTENCY_KEY, key)).await?;
         self.check_accepted(&response.body, messages)
     }
@@ -166,7 +160,7 @@ impl Client {
     }
 
     /// Leases up to `poll.max` messages. Returns none if the wait ended without one.
-    pub(crate) async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Leased> {
+    pub async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Leased> {
         self.leased(self.send(self.consume_request(topic, group, poll)?).await?)
     }
 
@@ -192,7 +186,7 @@ impl Client {
     }
 
     /// Reads one record, without a lease.
-    pub(crate) async fn replay(&self, topic: &str, partition: u32, offset: u64) -> Result<Replayed> {
+    pub async fn replay(&self, topic: &str, partition: u32, offset: u64) -> Result<Replayed> {
         let request = self
             .request(Method::GET, &["topics", topic, "consume"])?
             .query(&[("partition", u64::from(partition)), ("offset", offset)]);
@@ -210,7 +204,7 @@ impl Client {
     }
 
     /// Reads up to `max` consecutive messages, without leases. `max` is 1 to 1000.
-    pub(crate) async fn read_run(&self, topic: &str, partition: u32, offset: u64, max: u64) -> Result<Run> {
+    pub async fn read_run(&self, topic: &str, partition: u32, offset: u64, max: u64) -> Result<Run> {
         let request = self.request(Method::GET, &["topics", topic, "consume"])?.query(&[
             ("partition", u64::from(partition)),
             ("offset", offset),
@@ -221,7 +215,7 @@ impl Client {
     }
 
     /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.
-    pub(crate) async fn offset_at(&self, topic: &str, partition: u32, unix_ms: u64) -> Result<u64> {
+    pub async fn offset_at(&self, topic: &str, partition: u32, unix_ms: u64) -> Result<u64> {
         #[derive(Deserialize)]
         struct Found {
             offset: u64,
@@ -233,7 +227,7 @@ impl Client {
     }
 
     /// Settles up to 100 receipts independently. The results are in the order of `receipts`.
-    pub(crate) async fn settle(
+    pub async fn settle(
         &self,
         topic: &str,
         group: &Group,

@@ -9,7 +9,7 @@ use super::{Client, Result};
 
 impl Client {
     /// Produces a batch that has `expected_offset`, and checks that its messages begin there.
-    pub(crate) async fn append(&self, topic: &str, expected: u64, body: Bytes) -> Result<()> {
+    pub async fn append(&self, topic: &str, expected: u64, body: Bytes) -> Result<()> {
         #[derive(Deserialize)]
         struct Appended {
             offset: u64,
@@ -22,7 +22,7 @@ impl Client {
     }
 
     /// Deletes the messages of a partition below `before`. Returns its oldest offset.
-    pub(crate) async fn trim(&self, topic: &str, partition: u32, before: u64) -> Result<u64> {
+    pub async fn trim(&self, topic: &str, partition: u32, before: u64) -> Result<u64> {
         #[derive(Deserialize)]
         struct Trimmed {
             oldest_offset: u64,

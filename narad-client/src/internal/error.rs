@@ -124,22 +124,22 @@ fn hint(status: StatusCode) -> &'static str {
 
 impl ClientError {
     /// Returns true if the connection failed and nothing was sent.
-    pub(crate) fn is_unreachable(&self) -> bool {
+    pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable { .. })
     }
 
     /// Returns true if the connection ended before the answer.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub fn is_lost(&self) -> bool {
         matches!(self, Self::Lost { .. })
     }
 
     /// Returns true if a proxy answered in place of the broker.
-    pub(crate) fn is_of_proxy(&self) -> bool {
+    pub fn is_of_proxy(&self) -> bool {
         matches!(self, Self::Proxy { .. })
     }
 
     /// Returns true if the broker did nothing but may accept a retry: 429 and 503.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub fn is_busy(&self) -> bool {
         matches!(
             self,
             Self::Refused { status: StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, .. }
@@ -147,7 +147,7 @@ impl ClientError {
     }
 
     /// Returns the status of a refusal.
-    pub(crate) fn status(&self) -> Option<StatusCode> {
+    pub fn status(&self) -> Option<StatusCode> {
         if let Self::Refused { status, .. } | Self::Proxy { status, .. } = self {
             Some(*status)
         } else {
@@ -156,12 +156,12 @@ impl ClientError {
     }
 
     /// Returns how long the server asks to wait before a retry, if it says so.
-    pub(crate) fn retry_after(&self) -> Option<Duration> {
+    pub fn retry_after(&self) -> Option<Duration> {
         if let Self::Refused { retry_after, .. } = self { *retry_after } else { None }
     }
 
     /// Returns true if the request may have been carried out despite the error.
-    pub(crate) fn outcome_is_unknown(&self) -> bool {
+    pub fn outcome_is_unknown(&self) -> bool {
         match self {
             Self::Lost { .. } | Self::Proxy { .. } | Self::InDoubt(_) | Self::InvalidResponse { .. } => true,
             Self::Refused { status, .. } => status.is_server_error() && !self.is_busy(),

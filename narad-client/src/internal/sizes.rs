@@ -11,7 +11,7 @@ const FIRST_BATCH: usize = 64;
 
 /// How the request for some lines has ended.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Went {
+pub enum Went {
     Well,
     /// Twice as many lines might run into the timeout.
     Slowly,
@@ -19,7 +19,7 @@ pub(super) enum Went {
     Badly,
 }
 
-pub(super) struct Sizes {
+pub struct Sizes {
     usual: usize,
     largest: usize,
     /// How many lines come before the one that the broker has named.
@@ -27,22 +27,22 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    pub(super) fn up_to(most: usize) -> Self {
+    pub fn up_to(most: usize) -> Self {
         let largest = most.clamp(1, MAX_BATCH);
         Self { usual: FIRST_BATCH.min(largest), largest, before_named: None }
     }
 
-    pub(super) fn next(&self) -> usize {
+    pub fn next(&self) -> usize {
         self.before_named.unwrap_or(self.usual).max(1)
     }
 
     /// Notes that `count` lines must be sent again in parts. `named` is the index of the line at fault.
-    pub(super) fn split(&mut self, count: usize, named: Option<usize>) {
+    pub fn split(&mut self, count: usize, named: Option<usize>) {
         (self.usual, self.before_named) = (count / 2, named);
     }
 
     /// Notes that `count` lines are done with.
-    pub(super) fn settled(&mut self, count: usize, went: Went) {
+    pub fn settled(&mut self, count: usize, went: Went) {
         match went {
             Went::Well => self.usual = self.usual.max(2 * count).min(self.largest),
             Went::Badly if self.before_named != Some(0) => self.usual = count / 2,

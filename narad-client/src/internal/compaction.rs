@@ -13,23 +13,23 @@ const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// What compaction has done.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Compacted {
-    pub(crate) removed_messages: u64,
-    pub(crate) replaced_bytes: u64,
-    pub(crate) written_bytes: u64,
+pub struct Compacted {
+    pub removed_messages: u64,
+    pub replaced_bytes: u64,
+    pub written_bytes: u64,
     /// After an erase: the topics that may have copies of the key's messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) other_topics: Option<Vec<String>>,
+    pub other_topics: Option<Vec<String>>,
 }
 
 impl Client {
     /// Compacts all messages that a topic has accepted.
-    pub(crate) async fn compact(&self, topic: &str) -> Result<Compacted> {
+    pub async fn compact(&self, topic: &str) -> Result<Compacted> {
         self.json(self.patient().request(Method::POST, &["topics", topic, "compact"])?).await
     }
 
     /// Removes all messages of the key that `body` names.
-    pub(crate) async fn erase(&self, topic: &str, body: &Value) -> Result<Compacted> {
+    pub async fn erase(&self, topic: &str, body: &Value) -> Result<Compacted> {
         self.json(self.patient().request(Method::POST, &["topics", topic, "erase"])?.json(body)).await
     }
 

@@ -5,14 +5,11 @@ use std::cell::Cell;
 
 use tokio::time::Instant;
 
-use crate::{
-    client::{Client, ClientError},
-    retry::Retry,
-};
+use super::{Client, ClientError, retry::Retry};
 
 /// Runs `call` with an idempotency key, as [`Retry::run_until`] does. The key is `given`, or else random. Each attempt
 /// gets a client that waits for its answer only for the time that is left.
-pub(crate) async fn once<F: Future<Output = Result<(), ClientError>>>(
+pub async fn once<F: Future<Output = Result<(), ClientError>>>(
     client: &Client,
     retry: Retry,
     given: Option<&str>,

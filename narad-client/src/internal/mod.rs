@@ -1,0 +1,36 @@
+//! For Narad's own crates. Not promised: any release can change or remove these items.
+//!
+//! A thin typed client of `/v1`, with one method per route and one error type. It never retries a request by itself.
+//! The command `narad` and the public types of this crate are built on it.
+
+mod answer;
+mod api;
+pub mod cluster;
+mod compaction;
+mod error;
+mod http;
+mod message;
+mod messages;
+pub mod model;
+mod offsets;
+pub mod produce;
+mod repeat;
+pub mod retry;
+mod secret;
+mod server;
+pub mod sizes;
+mod tls;
+mod tokens;
+mod users;
+
+use self::api::{Result, present};
+pub use self::{
+    api::{Client, Credentials, DEFAULT_SERVER},
+    compaction::Compacted,
+    error::ClientError,
+    message::{Message, PayloadType, Run},
+    messages::{Group, Leased, Poll, Replayed, Settle, Settled, Target},
+    repeat::{Prepared, Repeater},
+    secret::Secret,
+    tls::TlsFiles,
+};

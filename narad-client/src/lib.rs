@@ -1,0 +1,4 @@
+//! A client of the Narad message broker.
+
+#[doc(hidden)]
+pub mod internal;
