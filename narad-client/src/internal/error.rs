@@ -155,6 +155,13 @@ impl ClientError {
         }
     }
 
+    /// Returns the index and the reason in the refusal of a batch, such as `message 3: too large`.
+    pub fn named_message(&self) -> Option<(usize, &str)> {
+        let Self::Refused { message, .. } = self else { return None };
+        let (index, reason) = message.strip_prefix("message ")?.split_once(':')?;
+        Some((index.parse().ok()?, reason.trim_start()))
+    }
+
     /// Returns how long the server asks to wait before a retry, if it says so.
     pub fn retry_after(&self) -> Option<Duration> {
         if let Self::Refused { retry_after, .. } = self { *retry_after } else { None }

@@ -6,16 +6,13 @@ use clap::Args;
 use narad_core::units::{duration, time};
 
 use crate::{
-    client::{Client, model::PartitionStats},
+    client::{Client, cursor::MAX_RUN, model::PartitionStats},
     cursor::Cursor,
     error::{CliError, Outcome},
     output::Output,
     retry::Retry,
     style::Style,
 };
-
-/// How many messages to ask for at once.
-const MAX_RUN: u64 = 1000;
 
 /// What to read.
 #[derive(Debug, Args)]

@@ -2,10 +2,8 @@
 
 use std::{future::Future, io::IsTerminal};
 
-use tokio::{
-    runtime::Builder,
-    signal::unix::{SignalKind, signal},
-};
+pub(crate) use narad_client::internal::signals::{asked_to_stop, interrupted};
+use tokio::runtime::Builder;
 
 use crate::error::CliError;
 
@@ -27,23 +25,6 @@ fn run<T>(mut runtime: Builder, command: impl Future<Output = Result<T, CliError
     // A hanging disk call must not delay the exit beyond the shutdown's grace period.
     runtime.shutdown_background();
     outcome
-}
-
-/// Resolves when the user presses Ctrl-C. After the first poll, Ctrl-C no longer ends the process by itself.
-pub(crate) async fn interrupted() {
-    if tokio::signal::ctrl_c().await.is_err() {
-        // Without a handler, Ctrl-C still ends the process, so there is nothing to wait for.
-        std::future::pending().await
-    }
-}
-
-/// Like [`interrupted`], but also resolves on SIGTERM, with which service managers stop a program.
-pub(crate) async fn asked_to_stop() {
-    let Ok(mut terminated) = signal(SignalKind::terminate()) else { return interrupted().await };
-    tokio::select! {
-        () = interrupted() => {}
-        _ = terminated.recv() => {}
-    }
 }
 
 /// Returns true if standard input is a terminal.

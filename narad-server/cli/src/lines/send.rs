@@ -29,8 +29,6 @@ use crate::{
 
 /// The largest message that `/v1` accepts.
 pub(crate) const MAX_MESSAGE: usize = 1 << 20;
-/// If a body of this size is slow, the cause is the broker and not the link.
-const SMALL_BODY: usize = 64 << 10;
 
 /// How to publish lines.
 #[derive(Debug, Clone, Copy)]
@@ -135,13 +133,7 @@ impl Publisher<'_> {
 
     fn judge(&self, sent: &Sent, payloads: &[&Bytes]) -> Went {
         let bytes: usize = payloads.iter().map(|payload| self.envelope.size_of(payload)).sum();
-        if sent.result.is_err() || sent.repeated > 0 {
-            Went::Badly
-        } else if bytes > SMALL_BODY && sent.took > self.client.timeout / 4 {
-            Went::Slowly
-        } else {
-            Went::Well
-        }
+        Went::of(sent.result.is_ok() && sent.repeated == 0, bytes, sent.took, self.client.timeout)
     }
 
     /// Records the outcome of `lines`, whose messages were the request `sent`.
@@ -194,8 +186,7 @@ fn may_pass_in_parts(error: &ClientError) -> bool {
 
 /// Returns the index of the line that a refusal such as `message 3: too large` names. Not every line is a message.
 fn named_line(error: &ClientError, lines: &[Line]) -> Option<usize> {
-    let ClientError::Refused { message, .. } = error else { return None };
-    let named = message.strip_prefix("message ")?.split_once(':')?.0.parse().ok()?;
+    let (named, _) = error.named_message()?;
     lines.iter().enumerate().filter_map(|(index, line)| line.payload().and(Some(index))).nth(named)
 }
 
