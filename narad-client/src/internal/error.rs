@@ -146,6 +146,30 @@ impl ClientError {
         )
     }
 
+    /// Returns true if the cause can go away by itself: the broker is away, busy or has failed.
+    pub(crate) fn may_pass(&self) -> bool {
+        match self {
+            Self::Unreachable { .. } | Self::Lost { .. } | Self::Proxy { .. } => true,
+            Self::Refused { status, .. } => matches!(status.as_u16(), 408 | 429 | 500 | 503),
+            Self::InDoubt(last) => last.may_pass(),
+            _ => false,
+        }
+    }
+
+    /// Returns the text of the error without the advice that names options of the command.
+    pub(crate) fn without_advice(&self) -> String {
+        match self {
+            Self::Untrusted { server, reason } => format!("{server} is not trusted: {reason}"),
+            Self::TlsHandshake { server, reason } => format!("{server} refused the TLS connection: {reason}"),
+            Self::Unreachable { server, reason } => format!("cannot reach {server}: {reason}"),
+            Self::Refused { status, message, .. } => format!("{message} ({status})"),
+            Self::InDoubt(last) => {
+                format!("{}; an earlier attempt may have been carried out", last.without_advice())
+            }
+            other => other.to_string(),
+        }
+    }
+
     /// Returns the status of a refusal.
     pub fn status(&self) -> Option<StatusCode> {
         if let Self::Refused { status, .. } | Self::Proxy { status, .. } = self {

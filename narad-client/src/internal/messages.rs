@@ -97,7 +97,7 @@ pub struct Settled {
 }
 
 /// How to settle messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Settle {
     /// The messages are done.
     Ack,
@@ -105,6 +105,10 @@ pub enum Settle {
     Release,
     /// Like `Release`, but the delivery does not count.
     Untouched,
+    /// Like `Release`, but consumers get the messages only after this time.
+    ReleaseAfter(Duration),
+    /// Move the messages to the dead-letter topic, for this reason.
+    Reject(String),
     /// Start the leases anew.
     Extend,
 }
@@ -164,6 +168,18 @@ impl Client {
         self.leased(self.send(self.consume_request(topic, group, poll)?).await?)
     }
 
+    /// Like [`consume`](Self::consume), with leases of this `length`.
+    pub(crate) async fn consume_for(
+        &self,
+        topic: &str,
+        group: &Group,
+        poll: Poll,
+        length: Duration,
+    ) -> Result<Leased> {
+        let request = self.consume_request(topic, group, poll)?;
+        self.leased(self.send(request.query(&[("visibility", format!("{}ms", length.as_millis()))])).await?)
+    }
+
     pub(super) fn consume_request(&self, topic: &str, group: &Group, poll: Poll) -> Result<Request> {
         Ok(self
             .request(Method::GET, &["topics", topic, "consume"])?
@@ -214,6 +230,21 @@ impl Client {
         message::parse_run(&text).map_err(|reason| self.not_understood(asked, reason))
     }
 
+    /// Waits up to `wait` until a partition has reached `offset`.
+    pub(crate) async fn wait_for_offset(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: u64,
+        wait: Duration,
+    ) -> Result<()> {
+        let request = self
+            .request(Method::GET, &["topics", topic, "consume"])?
+            .query(&[("partition", u64::from(partition)), ("offset", offset), ("max", 1)])
+            .query(&[("wait", format!("{}ms", wait.as_millis()))]);
+        self.send(request).await.map(drop)
+    }
+
     /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.
     pub async fn offset_at(&self, topic: &str, partition: u32, unix_ms: u64) -> Result<u64> {
         #[derive(Deserialize)]
@@ -255,6 +286,11 @@ impl Client {
             Settle::Ack => {}
             Settle::Release => request = request.query(&[("extend", "0")]),
             Settle::Untouched => request = request.query(&[("extend", "0"), ("untouched", "true")]),
+            Settle::ReleaseAfter(delay) => {
+                request =
+                    request.query(&[("extend", "0"), ("retry_after", &format!("{}ms", delay.as_millis()))]);
+            }
+            Settle::Reject(reason) => request = request.query(&[("reject", "true"), ("reason", &reason)]),
             Settle::Extend => request = request.query(&[("extend", "true")]),
         }
         Ok(request.json(&Receipts { receipt_handles: receipts }))

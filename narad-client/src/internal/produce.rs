@@ -1,8 +1,9 @@
 //! Repeats a produce without storing its messages twice: all attempts that may have been carried out share an
 //! idempotency key.
 
-use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Client, ClientError, retry::Retry};
@@ -17,21 +18,21 @@ pub async fn once<F: Future<Output = Result<(), ClientError>>>(
     call: impl Fn(Client, String) -> F,
 ) -> (Result<(), ClientError>, u32) {
     let begun = Instant::now();
-    let random = Cell::new(rand::random::<u128>());
-    let may_be_stored = Cell::new(false);
+    let random = Mutex::new(rand::random::<u128>());
+    let may_be_stored = AtomicBool::new(false);
     let attempt = || async {
-        let key = given.map_or_else(|| format!("narad-{:032x}", random.get()), str::to_owned);
+        let key = given.map_or_else(|| format!("narad-{:032x}", *random.lock()), str::to_owned);
         let client = client.within(retry.within.map(|within| within.saturating_sub(begun.elapsed())));
         call(client, key).await.inspect_err(|error| {
-            may_be_stored.set(may_be_stored.get() || error.outcome_is_unknown());
+            may_be_stored.fetch_or(error.outcome_is_unknown(), Relaxed);
             // In a cluster the key picks the partition. Another key can avoid one that is away.
-            if error.retry_after().is_some() && !may_be_stored.get() {
-                random.set(rand::random());
+            if error.retry_after().is_some() && !may_be_stored.load(Relaxed) {
+                *random.lock() = rand::random();
             }
         })
     };
     match retry.run_until(stop, attempt).await {
-        (Err(error), repeated) if may_be_stored.get() && !speaks_for_all_attempts(&error) => {
+        (Err(error), repeated) if may_be_stored.load(Relaxed) && !speaks_for_all_attempts(&error) => {
             (Err(ClientError::InDoubt(Box::new(error))), repeated)
         }
         ended => ended,

@@ -41,11 +41,14 @@ pub struct Retry {
     outage: Duration,
     /// True if the server has answered before. Until then, a failed connection is taken for a wrong address.
     pub has_answered: bool,
+    /// True for the public types. No user watches them, so they repeat more, and write to the log.
+    is_service: bool,
 }
 
 impl Retry {
     /// For the first request of a command.
-    pub const FIRST: Self = Self { limit: None, within: None, outage: OUTAGE, has_answered: false };
+    pub const FIRST: Self =
+        Self { limit: None, within: None, outage: OUTAGE, has_answered: false, is_service: false };
 
     /// For a request to a server that has answered before.
     pub const LATER: Self = Self { has_answered: true, ..Self::FIRST };
@@ -64,6 +67,11 @@ impl Retry {
     /// For a consumer, with what is left of the user's `--wait`.
     pub fn of_consumer(wait: Option<Duration>) -> Self {
         Self { within: wait, outage: if wait.is_some() { SHORT_OUTAGE } else { OUTAGE }, ..Self::LATER }
+    }
+
+    /// For the public types: repeats after each error that may pass, for as long as `within` allows.
+    pub(crate) fn of_service(within: Duration) -> Self {
+        Self { is_service: true, has_answered: true, ..Self::of_producer(None, Some(within)) }
     }
 
     /// Runs `call` until it succeeds, fails for good, or reaches a limit. Also returns the number of retries.
@@ -101,7 +109,11 @@ impl Retry {
             if !has_time || self.limit == Some(repeated) {
                 return (Err(error), repeated);
             }
-            report(&error);
+            if self.is_service {
+                tracing::warn!("{}; trying again", error.without_advice());
+            } else {
+                report(&error);
+            }
             tokio::select! {
                 biased;
                 () = &mut stop => return (Err(error), repeated),
@@ -112,12 +124,19 @@ impl Retry {
 
     /// Returns how long to wait before a retry after `error`, or `None` if a retry would be useless.
     fn pause(self, error: &ClientError, repeated: u32) -> Option<Duration> {
+        let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
+        if self.is_service {
+            // Many clients wait for the same restart. They should not all come back at once.
+            let pause = error
+                .retry_after()
+                .map_or(backoff.mul_f64(rand::random_range(0.5..1.0)), |asked| asked.max(FIRST_PAUSE));
+            return error.may_pass().then_some(pause);
+        }
         let is_away =
             error.is_of_proxy() || (self.has_answered && (error.is_unreachable() || error.is_lost()));
         if !is_away && !error.is_busy() {
             return None;
         }
-        let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
         // A quota recovers with time, so only the user's `--wait` limits the pause.
         let is_worth_it = self.within.is_some() && error.status() == Some(StatusCode::TOO_MANY_REQUESTS);
         Some(error.retry_after().unwrap_or(backoff))

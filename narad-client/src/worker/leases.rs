@@ -1,0 +1,196 @@
+//! Renews the leases that a worker holds, and settles them in batches.
+//!
+//! A lease is renewed until the broker has answered its ack. No error here ends the worker: a message whose lease is
+//! lost comes again, and the next consume reports a wrong login or a missing topic.
+
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::join_all;
+use hyper::StatusCode;
+use parking_lot::Mutex;
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+use tracing::warn;
+
+use crate::internal::{Client, ClientError, Group, Settle, Settled};
+
+/// The most receipts in one request.
+const MAX_RECEIPTS: usize = 100;
+/// How long to wait before a failed request is repeated.
+const PAUSE: Duration = Duration::from_millis(500);
+/// A busy broker can take this long for a renewal, however short the lease is.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) type Receipt = Arc<str>;
+
+pub(super) struct Leases {
+    pub(super) api: Client,
+    pub(super) topic: String,
+    pub(super) group: Group,
+    /// How long a lease lasts without a renewal.
+    pub(super) length: Duration,
+    /// When a rejected message comes again if there is no dead-letter topic.
+    instead_of_reject: Duration,
+    held: Mutex<HashMap<Receipt, Lease>>,
+    /// Wakes the task that settles.
+    decided: Notify,
+    /// Wakes the worker when leases have ended.
+    pub(super) ended: Notify,
+}
+
+struct Lease {
+    renewed: Instant,
+    /// How to settle the lease, and the earliest time to send that.
+    verdict: Option<(Settle, Instant)>,
+}
+
+impl Leases {
+    pub(super) fn new(
+        api: Client,
+        topic: String,
+        group: Group,
+        length: Duration,
+        instead_of_reject: Duration,
+    ) -> Self {
+        Self {
+            api,
+            topic,
+            group,
+            length,
+            instead_of_reject,
+            held: Mutex::default(),
+            decided: Notify::new(),
+            ended: Notify::new(),
+        }
+    }
+
+    /// Begins to renew a lease that began at `since`.
+    pub(super) fn hold(&self, receipt: Receipt, since: Instant) {
+        self.held.lock().insert(receipt, Lease { renewed: since, verdict: None });
+    }
+
+    /// Returns false if the lease is known to be lost.
+    pub(super) fn is_held(&self, receipt: &str) -> bool {
+        self.held.lock().contains_key(receipt)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.held.lock().len()
+    }
+
+    /// Settles a lease with the next batch.
+    pub(super) fn settle(&self, receipt: &str, how: Settle) {
+        if let Some(lease) = self.held.lock().get_mut(receipt) {
+            lease.verdict = Some((how, Instant::now()));
+            self.decided.notify_one();
+        }
+    }
+
+    /// Renews each lease when a third of it has passed. Never returns.
+    pub(super) async fn keep_renewing(self: Arc<Self>) {
+        let third = self.length / 3;
+        let mut api = self.api.clone();
+        // A request that hangs must leave time for another.
+        api.timeout = api.timeout.min(third.max(SHORTEST_TIMEOUT));
+        loop {
+            sleep(PAUSE.min(third / 2)).await;
+            let due: Vec<Receipt> = {
+                let held = self.held.lock();
+                let due = held.iter().filter(|(_, lease)| lease.renewed.elapsed() >= third);
+                due.map(|(receipt, _)| Arc::clone(receipt)).collect()
+            };
+            join_all(due.chunks(MAX_RECEIPTS).map(|receipts| self.renew(&api, receipts))).await;
+        }
+    }
+
+    async fn renew(&self, api: &Client, receipts: &[Receipt]) {
+        let asked = Instant::now();
+        let results = match self.request(api, Settle::Extend, receipts).await {
+            Ok(results) => results,
+            Err(error) => {
+                return warn!(topic = self.topic, "cannot renew leases: {}", error.without_advice());
+            }
+        };
+        let mut held = self.held.lock();
+        for (receipt, Settled { status, .. }) in receipts.iter().zip(results) {
+            let Entry::Occupied(mut lease) = held.entry(Arc::clone(receipt)) else { continue };
+            if status == StatusCode::NO_CONTENT {
+                lease.get_mut().renewed = asked;
+            // With a verdict, its own request may have ended the lease.
+            } else if status == StatusCode::GONE && lease.get().verdict.is_none() {
+                lease.remove();
+                warn!(topic = self.topic, "a lease is lost, so its message is delivered again");
+                self.ended.notify_one();
+            }
+        }
+    }
+
+    /// Sends the verdicts. Those that come during a request share the next one. Never returns.
+    pub(super) async fn keep_settling(self: Arc<Self>) {
+        loop {
+            let now = Instant::now();
+            let mut due: HashMap<Settle, Vec<Receipt>> = HashMap::new();
+            for (receipt, lease) in self.held.lock().iter() {
+                if let Some((how, _)) = lease.verdict.as_ref().filter(|(_, earliest)| *earliest <= now) {
+                    due.entry(how.clone()).or_default().push(Arc::clone(receipt));
+                }
+            }
+            if due.is_empty() {
+                _ = timeout(PAUSE / 2, self.decided.notified()).await;
+            }
+            let mut requests = Vec::new();
+            for (how, receipts) in &due {
+                requests.extend(receipts.chunks(MAX_RECEIPTS).map(|receipts| self.send(how, receipts)));
+            }
+            join_all(requests).await;
+        }
+    }
+
+    async fn send(&self, how: &Settle, receipts: &[Receipt]) {
+        let answer = self.request(&self.api, how.clone(), receipts).await;
+        let topic = &self.topic;
+        if let Err(error) = &answer {
+            warn!(topic, "cannot settle {} leases: {}", receipts.len(), error.without_advice());
+        }
+        let again = |how: &Settle, pause: Duration| Some((how.clone(), Instant::now().checked_add(pause)?));
+        let mut held = self.held.lock();
+        for (index, receipt) in receipts.iter().enumerate() {
+            let next = match answer.as_ref().map(|results| results.get(index)) {
+                Err(error) if error.may_pass() => {
+                    again(how, error.retry_after().unwrap_or_default().max(PAUSE))
+                }
+                Err(_) | Ok(None | Some(Settled { status: 204, .. })) => None,
+                Ok(Some(Settled { status: 429 | 500.., .. })) => again(how, PAUSE),
+                Ok(Some(Settled { status: 409, error })) if matches!(how, Settle::Reject(_)) => {
+                    warn!(topic, error, "cannot reject a message, so it is delivered again");
+                    again(&Settle::ReleaseAfter(self.instead_of_reject), Duration::ZERO)
+                }
+                Ok(Some(Settled { error, .. })) => {
+                    warn!(topic, error, "cannot settle a lease, so its message may be delivered again");
+                    None
+                }
+            };
+            match (next, held.get_mut(receipt)) {
+                (Some(verdict), Some(lease)) => lease.verdict = Some(verdict),
+                _ => drop(held.remove(receipt)),
+            }
+        }
+        self.ended.notify_one();
+    }
+
+    async fn request(
+        &self,
+        api: &Client,
+        how: Settle,
+        receipts: &[Receipt],
+    ) -> Result<Vec<Settled>, ClientError> {
+        let receipts: Vec<&str> = receipts.iter().map(|receipt| &**receipt).collect();
+        api.settle(&self.topic, &self.group, how, &receipts).await
+    }
+}

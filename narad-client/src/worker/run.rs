@@ -1,0 +1,251 @@
+//! The loop of a worker: takes messages, starts handlers, and stops in order.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{
+    FutureExt,
+    future::{Fuse, FusedFuture},
+};
+use tokio::{
+    sync::Notify,
+    task::{Id, JoinError, JoinSet},
+    time::{sleep, timeout},
+};
+use tracing::warn;
+
+use super::{
+    Failure, Worker,
+    failure::Cause,
+    intake::Intake,
+    leases::{Leases, Receipt},
+};
+use crate::{
+    Error, ErrorKind, Message,
+    internal::{ClientError, Leased, Poll, Settle, retry::Retry},
+    trace,
+};
+
+/// How long the broker may hold a consume. A stop waits for its answer, because messages in an answer that nobody reads
+/// would stay leased. No proxy has a shorter timeout.
+const POLL_WAIT: Duration = Duration::from_secs(1);
+/// The pause after an empty answer that came early, for example while the broker shuts down.
+const PAUSE: Duration = Duration::from_millis(100);
+/// A message that has waited this long for a handler goes back, so that another worker can have it.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// The worker takes nothing new while this many of its acks are not answered.
+const MOST_UNSETTLED: usize = 1000;
+/// How long a stop waits for an answer of the broker.
+const LAST_ANSWER: Duration = Duration::from_secs(5);
+/// The lengths of a lease that a consume can ask for.
+const SHORTEST_LEASE: Duration = Duration::from_secs(1);
+const LONGEST_LEASE: Duration = Duration::from_secs(12 * 3600);
+
+/// The messages that a worker has taken and not finished.
+struct Jobs<'a> {
+    worker: &'a Worker,
+    leases: &'a Leases,
+    waiting: VecDeque<Waiting>,
+    tasks: JoinSet<Result<(), Failure>>,
+    running: HashMap<Id, Running>,
+    intake: Intake,
+}
+
+struct Waiting {
+    receipt: Receipt,
+    message: Message,
+    since: Instant,
+}
+
+struct Running {
+    receipt: Receipt,
+    partition: u32,
+    offset: u64,
+    deliveries: u32,
+}
+
+/// Runs `worker` until `stop` resolves or the broker refuses a consume.
+pub(super) async fn until(worker: Worker, stop: impl Future<Output = ()>) -> Result<(), Error> {
+    if worker.concurrency == 0 {
+        return Err(Error::new(ErrorKind::Invalid, "concurrency: at least 1"));
+    }
+    let mut stop = pin!(stop);
+    let leases = tokio::select! {
+        biased;
+        () = &mut stop => return Ok(()),
+        leases = leases_of(&worker) => Arc::new(leases.map_err(Error::of_read)?),
+    };
+    // These tasks end when the set is dropped.
+    let mut keepers = JoinSet::new();
+    keepers.spawn(Arc::clone(&leases).keep_renewing());
+    keepers.spawn(Arc::clone(&leases).keep_settling());
+
+    let mut jobs = Jobs::new(&worker, &leases);
+    let stopping = Notify::new();
+    let mut taking = pin!(Fuse::terminated());
+    let result = loop {
+        jobs.start_handlers();
+        if taking.is_terminated()
+            && let Some(max) = jobs.wanted()
+        {
+            taking.set(take(&leases, max, &stopping).fuse());
+        }
+        tokio::select! {
+            biased;
+            () = &mut stop => break Ok(()),
+            taken = &mut taking => match taken {
+                Ok(leased) => jobs.waiting.extend(hold(&leases, leased)),
+                Err(error) => break Err(Error::of_read(error)),
+            },
+            Some(ended) = jobs.tasks.join_next_with_id() => jobs.finish(ended),
+            () = leases.ended.notified() => {}
+            () = sleep(LONGEST_WAIT / 4), if !jobs.waiting.is_empty() => {}
+        }
+        jobs.give_back_older_than(LONGEST_WAIT);
+    };
+
+    stopping.notify_one();
+    jobs.give_back_older_than(Duration::ZERO);
+    let last_answer = async {
+        if !taking.is_terminated()
+            && let Ok(Ok(leased)) = timeout(LAST_ANSWER, taking).await
+        {
+            hold(&leases, leased).for_each(|late| leases.settle(&late.receipt, Settle::Untouched));
+        }
+    };
+    tokio::join!(last_answer, jobs.finish_running());
+    let all_settled = async {
+        while leases.count() > 0 {
+            leases.ended.notified().await;
+        }
+    };
+    if timeout(LAST_ANSWER, all_settled).await.is_err() {
+        warn!(
+            topic = worker.topic,
+            "{} leases are not settled, so their messages come again",
+            leases.count()
+        );
+    }
+    result
+}
+
+/// Asks the broker how long the topic's leases last.
+async fn leases_of(worker: &Worker) -> Result<Leases, ClientError> {
+    let api = &worker.client.api;
+    let (described, _) = Retry::of_service(Duration::MAX).run(|| api.topic(&worker.topic, Some(0))).await;
+    let length = Duration::from_millis(described?.visibility_timeout_ms).clamp(SHORTEST_LEASE, LONGEST_LEASE);
+    Ok(Leases::new(api.clone(), worker.topic.clone(), worker.group.clone(), length, worker.backoff.longest))
+}
+
+/// Leases up to `max` messages. Repeats a failed request until the worker is `stopping`.
+async fn take(leases: &Leases, max: usize, stopping: &Notify) -> Result<Leased, ClientError> {
+    let Leases { api, topic, group, length, .. } = leases;
+    let poll = Poll { wait: POLL_WAIT, partition: None, max };
+    let asked = Instant::now();
+    // The request names the length, because a client of SQS can change that of the topic.
+    let attempt = || api.consume_for(topic, group, poll, *length);
+    let leased = Retry::of_service(Duration::MAX).run_until(stopping.notified(), attempt).await.0?;
+    if leased.batch.is_empty() {
+        sleep(PAUSE.saturating_sub(asked.elapsed())).await;
+    }
+    Ok(leased)
+}
+
+/// Begins to renew the leases of an answer.
+fn hold(leases: &Leases, Leased { batch, since }: Leased) -> impl Iterator<Item = Waiting> {
+    let arrived = Instant::now();
+    batch.into_iter().map(move |mut message| {
+        let receipt = Receipt::from(message.receipt.take().unwrap_or_default());
+        leases.hold(Arc::clone(&receipt), since);
+        Waiting { receipt, message: Message::of(message), since: arrived }
+    })
+}
+
+impl<'a> Jobs<'a> {
+    fn new(worker: &'a Worker, leases: &'a Leases) -> Self {
+        Self {
+            worker,
+            leases,
+            waiting: VecDeque::new(),
+            tasks: JoinSet::new(),
+            running: HashMap::new(),
+            intake: Intake::default(),
+        }
+    }
+
+    fn free(&self) -> usize {
+        self.worker.concurrency.saturating_sub(self.running.len())
+    }
+
+    /// Returns how many messages to ask for, if any.
+    fn wanted(&mut self) -> Option<usize> {
+        let unsettled = self.leases.count().saturating_sub(self.running.len() + self.waiting.len());
+        self.intake
+            .wanted(Instant::now(), self.free(), self.waiting.len())
+            .filter(|_| unsettled < MOST_UNSETTLED)
+    }
+
+    fn start_handlers(&mut self) {
+        while self.free() > 0
+            && let Some(Waiting { receipt, message, .. }) = self.waiting.pop_front()
+        {
+            if !self.leases.is_held(&receipt) {
+                continue;
+            }
+            let Message { partition, offset, deliveries, .. } = message;
+            let handler = Arc::clone(&self.worker.handler);
+            let context = trace::of_message(&message);
+            // The handler is called in the task, which also catches a panic before its first await.
+            let task = self.tasks.spawn(trace::within(context, async move { handler(message).await }));
+            self.running.insert(task.id(), Running { receipt, partition, offset, deliveries });
+        }
+    }
+
+    fn give_back_older_than(&mut self, age: Duration) {
+        while let Some(stale) = self.waiting.pop_front_if(|waiting| waiting.since.elapsed() >= age) {
+            self.leases.settle(&stale.receipt, Settle::Untouched);
+        }
+    }
+
+    /// Settles the message of a handler that has ended.
+    fn finish(&mut self, ended: Result<(Id, Result<(), Failure>), JoinError>) {
+        let (id, result) = ended.unwrap_or_else(|panic| (panic.id(), Err(panic.to_string().into())));
+        let Some(Running { receipt, partition, offset, deliveries }) = self.running.remove(&id) else {
+            return;
+        };
+        self.intake.note_finished(Instant::now());
+        let how = match result {
+            Ok(()) => Settle::Ack,
+            Err(Failure(Cause::RetryAfter(delay))) => Settle::ReleaseAfter(delay),
+            Err(Failure(Cause::Reject(reason))) => Settle::Reject(reason),
+            Err(Failure(Cause::Error(error))) => {
+                warn!(
+                    topic = self.worker.topic,
+                    partition, offset, deliveries, "the handler failed: {error}"
+                );
+                Settle::ReleaseAfter(self.worker.backoff.after(deliveries))
+            }
+        };
+        self.leases.settle(&receipt, how);
+    }
+
+    /// Waits for the running handlers. Cancels those that outlast the timeout, and gives their messages back.
+    async fn finish_running(&mut self) {
+        let grace = self.worker.grace;
+        let all_ended = async {
+            while let Some(ended) = self.tasks.join_next_with_id().await {
+                self.finish(ended);
+            }
+        };
+        _ = timeout(grace, all_ended).await;
+        self.tasks.abort_all();
+        for (_, Running { receipt, partition, offset, .. }) in self.running.drain() {
+            warn!(topic = self.worker.topic, partition, offset, "the handler is cancelled by the stop");
+            self.leases.settle(&receipt, Settle::Release);
+        }
+    }
+}
