@@ -28,6 +28,7 @@ mod bucket_damage;
 #[cfg(feature = "bucket")]
 mod bucket_troubles;
 mod cli;
+mod client;
 mod crash_children;
 mod crash_kill9;
 mod damaged_directory;

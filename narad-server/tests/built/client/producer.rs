@@ -1,0 +1,224 @@
+//! The producer stores each message once and unchanged, and tells its outcome.
+
+use std::{
+    iter::repeat_n,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use futures_util::{FutureExt, future::join_all};
+use narad_client::{Client, ErrorKind, NewMessage};
+use serde_json::json;
+use tokio::sync::Notify;
+
+use super::{
+    broker_with,
+    proxy::{
+        Proxy,
+        Step::{Hold, Limit, LoseAnswer, Refuse},
+    },
+    stored, texts, until,
+};
+use crate::real_broker::Broker;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeats_store_nothing_twice_and_keep_the_order_of_each_key() {
+    let (broker, client) = broker_with(|topic| topic.partitions(3)).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("produce", [LoseAnswer, Refuse(502), LoseAnswer, Refuse(500), Refuse(503), LoseAnswer]);
+    let producer = proxy.client().producer("t");
+
+    for number in 0..3000 {
+        let key = format!("k{}", number % 7);
+        producer.send(NewMessage::json(&number).unwrap().key(&key)).await.unwrap();
+    }
+    producer.close().await.unwrap();
+
+    let messages = stored(&client, "t").await;
+    for key in 0..7 {
+        let of_key = messages.iter().filter(|message| message.key == format!("k{key}").as_bytes());
+        let numbers: Vec<u32> = of_key.map(|message| message.json().unwrap()).collect();
+        assert_eq!(numbers, (key..3000).step_by(7).collect::<Vec<_>>());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_after_a_crash_of_the_broker_stores_nothing_twice() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = Broker::start(dir.path()).await;
+    broker.create_topic("t").await;
+    let proxy = Proxy::start(broker.url()).await;
+    proxy.script("produce", repeat_n(LoseAnswer, 1000));
+    let client = proxy.client();
+    let sent = client.producer("t").send("once").await.unwrap();
+    until(async || stored(&client, "t").await.len() == 1).await;
+
+    broker.kill();
+    let broker = Broker::start(dir.path()).await;
+    proxy.pass_all_to(broker.url());
+
+    sent.await.unwrap();
+    assert_eq!(texts(&stored(&client, "t").await), ["once"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_waits_as_long_as_retry_after_says() {
+    let (broker, _) = broker_with(|topic| topic).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("produce", [Limit(1)]);
+
+    proxy.client().producer("t").send("a").await.unwrap().await.unwrap();
+
+    let asked = proxy.asked("produce");
+    assert_eq!(asked.len(), 2);
+    assert!(asked[1].arrived - asked[0].arrived >= Duration::from_secs(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_timeout_the_error_says_whether_the_message_can_be_stored() {
+    let (broker, _) = broker_with(|topic| topic).await;
+    for (steps, kind) in [
+        (vec![Limit(3600)], ErrorKind::Unavailable),
+        (vec![LoseAnswer, Limit(3600)], ErrorKind::OutcomeUnknown),
+    ] {
+        let proxy = Proxy::start(broker.url("")).await;
+        proxy.script("produce", steps);
+        // Even this client gives up before the broker forgets the idempotency key.
+        let producer = Client::builder(&proxy.url).timeout(Duration::MAX).build().unwrap().producer("t");
+
+        let sent = producer.send("a").await.unwrap();
+
+        assert_eq!(sent.await.unwrap_err().kind(), kind);
+        assert_eq!(producer.flush().await.unwrap_err().kind(), kind);
+        producer.flush().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_message_of_a_batch_fails_alone() {
+    let (broker, client) = broker_with(|topic| topic.set("schema", json!({"type": "integer"}))).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let gate = Arc::new(Notify::new());
+    proxy.script("produce", [Hold(Arc::clone(&gate))]);
+    let producer = proxy.client().producer("t");
+    let mut sent = Vec::new();
+    for payload in ["0", "1", "2", "\"three\"", "4", "", "6"] {
+        sent.push(producer.send(NewMessage::new(payload).key("k")).await.unwrap());
+    }
+
+    gate.notify_one();
+    let outcomes = join_all(sent).await;
+
+    let failed: Vec<usize> = (0..7).filter(|index| outcomes[*index].is_err()).collect();
+    assert_eq!(failed, [3, 5]);
+    let error = outcomes[3].as_ref().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert!(error.to_string().starts_with("payload: not what version 1 of the schema"), "{error}");
+    assert_eq!(texts(&stored(&client, "t").await), ["0", "1", "2", "4", "6"]);
+    assert!(proxy.asked("produce").iter().any(|asked| asked.body.matches("\"key\"").count() > 1), "no batch");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_is_too_large_for_a_proxy_goes_in_parts() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let gate = Arc::new(Notify::new());
+    proxy.script("produce", [Hold(Arc::clone(&gate)), Refuse(413)]);
+    let producer = proxy.client().producer("t");
+    let payloads: Vec<String> = (0..200).map(|number| number.to_string()).collect();
+    for payload in &payloads {
+        producer.send(NewMessage::new(payload).key("k")).await.unwrap();
+    }
+
+    gate.notify_one();
+    producer.close().await.unwrap();
+
+    assert_eq!(texts(&stored(&client, "t").await), payloads);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payloads_keys_and_headers_arrive_byte_for_byte() {
+    let (_broker, client) = broker_with(|topic| topic).await;
+    let all_bytes: Vec<u8> = (0..=255).collect();
+    let largest = vec![0xFF; 1 << 20];
+    let payloads: [&[u8]; 10] = [
+        &all_bytes,
+        &largest,
+        b"{\"a\": 1.0,\n\"a\":2}",
+        b" [1]\n",
+        b"\"quoted\"",
+        b"null",
+        b"plain \"text\"",
+        b"1},{\"payload\":2",
+        b"\"\xFF\"",
+        b"\"\\ud800\"",
+    ];
+    let producer = client.producer("t");
+
+    for payload in payloads {
+        let message = NewMessage::new(payload).key(b"\xFF\0").header("Raw", b"\xFE").header("n", "\"1\"");
+        producer.send(message.header("n", "2")).await.unwrap();
+    }
+    producer.flush().await.unwrap();
+
+    let messages = stored(&client, "t").await;
+    assert!(messages.iter().map(|message| &*message.payload).eq(payloads));
+    let header = |name: &str, value: &[u8]| (name.to_owned(), Some(value.to_vec()));
+    assert_eq!(messages[0].headers, [header("Raw", b"\xFE"), header("n", b"\"1\""), header("n", b"2")]);
+    assert_eq!(messages[0].key, b"\xFF\0");
+    let too_large = producer.send(&vec![0; (1 << 20) + 1]).await.unwrap_err();
+    assert_eq!(too_large.kind(), ErrorKind::Invalid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_can_have_a_time_or_be_a_tombstone() {
+    let (broker, client) = broker_with(|topic| topic.set("compaction", "tombstones")).await;
+    let producer = client.producer("t");
+    let at_ms = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000 + 3_600_000;
+
+    producer.send(NewMessage::new("a").key("a").delay(Duration::from_secs(3600))).await.unwrap();
+    producer.flush().await.unwrap();
+    let at = UNIX_EPOCH + Duration::from_millis(at_ms);
+    producer.send(NewMessage::new("b").key("b").deliver_at(at)).await.unwrap();
+    producer.flush().await.unwrap();
+    producer.send(NewMessage::tombstone("c")).await.unwrap();
+    producer.close().await.unwrap();
+
+    let messages = stored(&client, "t").await;
+    assert_eq!(messages[1].header("narad-deliver-at"), Some(&*at_ms.to_string()));
+    assert!(messages[2].is_tombstone && !messages[1].is_tombstone);
+    assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.json()["key"], "c");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_buffer_makes_the_sender_wait() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let gate = Arc::new(Notify::new());
+    proxy.script("produce", [Hold(Arc::clone(&gate))]);
+    let producer = proxy.client().producer("t").buffer_bytes(1);
+    producer.send("a").await.unwrap();
+
+    assert!(tokio::task::unconstrained(producer.send("dropped")).now_or_never().is_none());
+    gate.notify_one();
+    producer.send("b").await.unwrap();
+
+    producer.close().await.unwrap();
+    assert_eq!(texts(&stored(&client, "t").await), ["a", "b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_for_a_missing_topic_fails_with_its_name() {
+    let (_broker, client) = broker_with(|topic| topic).await;
+    let producer = client.producer("missing");
+    let mut sent = Vec::new();
+
+    for _ in 0..500 {
+        sent.push(producer.send("a").await.unwrap());
+    }
+
+    for outcome in join_all(sent).await {
+        let error = outcome.unwrap_err();
+        assert!(error.kind() == ErrorKind::NotFound && error.to_string().contains("missing"), "{error}");
+    }
+}

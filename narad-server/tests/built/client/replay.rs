@@ -1,0 +1,60 @@
+//! A replay begins at an offset or a time, and reports what it passes over.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use narad_client::{ErrorKind, Replay};
+
+use super::{
+    broker_with, produce,
+    proxy::{
+        Proxy,
+        Step::{LoseAnswer, Refuse},
+    },
+    stored, text, until,
+};
+
+async fn read(mut replay: Replay) -> Vec<String> {
+    let mut payloads = Vec::new();
+    while let Some(message) = replay.next().await.unwrap() {
+        payloads.push(text(&message).to_owned());
+    }
+    payloads
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_begins_at_an_offset_or_a_time() {
+    let (broker, client) = broker_with(|topic| topic.partitions(2)).await;
+    produce(&client, &["a", "b"]).await;
+    let last = stored(&client, "t").await.remove(1);
+    let between = SystemTime::now() + Duration::from_millis(20);
+    until(async || SystemTime::now() > between + Duration::from_millis(20)).await;
+    produce(&client, &["c"]).await;
+    broker.post("/v1/topics/t/produce?partition=1", "d").await.is(202);
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("consume", [Refuse(502), LoseAnswer]);
+    let replay = || proxy.client().replay("t");
+
+    assert_eq!(read(replay()).await, ["a", "b", "c", "d"]);
+    assert_eq!(read(replay().partition(0).offset(1)).await, ["b", "c"]);
+    assert_eq!(read(replay().partition(1).offset(9)).await, [""; 0]);
+    assert_eq!(read(replay().since(between)).await, ["c", "d"]);
+    assert_eq!(read(replay().since(UNIX_EPOCH)).await, ["a", "b", "c", "d"]);
+    assert!(between.duration_since(last.timestamp).unwrap() < super::DEADLINE);
+    assert_eq!(replay().partition(2).next().await.unwrap_err().kind(), ErrorKind::Invalid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_messages_are_an_error_after_which_the_replay_goes_on() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    produce(&client, &["a", "b", "c"]).await;
+    stored(&client, "t").await;
+    broker.post("/v1/topics/t/trim", r#"{"partition":0,"before":2}"#).await.is(200);
+    let mut replay = client.replay("t").offset(0);
+
+    let error = replay.next().await.unwrap_err();
+
+    assert_eq!(error.kind(), ErrorKind::Skipped);
+    assert!(error.to_string().starts_with("partition 0, offsets 0 to 1: "), "{error}");
+    assert_eq!(read(replay).await, ["c"]);
+    assert_eq!(read(client.replay("t")).await, ["c"]);
+}
