@@ -3,7 +3,7 @@
 use std::{
     iter::repeat_n,
     sync::Arc,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use futures_util::{FutureExt, future::join_all};
@@ -20,6 +20,11 @@ use super::{
     stored, texts, until,
 };
 use crate::real_broker::Broker;
+
+/// Returns a payload that fills a batch, so that the next message begins another one.
+fn whole_batch() -> String {
+    "x".repeat(1 << 20)
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeats_store_nothing_twice_and_keep_the_order_of_each_key() {
@@ -95,6 +100,30 @@ async fn after_the_timeout_the_error_says_whether_the_message_can_be_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn batches_that_wait_through_an_outage_fail_with_the_first_and_later_ones_go_on() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    let failing = Proxy::start(broker.url("")).await;
+    failing.script("produce", [Refuse(502)]);
+    let holding = Proxy::start(failing.url.clone()).await;
+    let gate = Arc::new(Notify::new());
+    holding.script("produce", [Hold(Arc::clone(&gate))]);
+    let timeout = Duration::from_millis(40);
+    let producer = Client::builder(&holding.url).timeout(timeout).build().unwrap().producer("t");
+    let first = producer.send(NewMessage::new(&whole_batch()).key("k")).await.unwrap();
+    let behind = producer.send(NewMessage::new("behind").key("k")).await.unwrap();
+    let queued = Instant::now();
+
+    until(async || queued.elapsed() > timeout).await;
+    gate.notify_one();
+
+    assert_eq!(first.await.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
+    assert_eq!(behind.await.unwrap_err().kind(), ErrorKind::Unavailable);
+    let later = async || producer.send(NewMessage::new("later").key("k")).await.unwrap().await.is_ok();
+    until(later).await;
+    assert_eq!(texts(&stored(&client, "t").await), ["later"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bad_message_of_a_batch_fails_alone() {
     let (broker, client) = broker_with(|topic| topic.set("schema", json!({"type": "integer"}))).await;
     let proxy = Proxy::start(broker.url("")).await;
@@ -125,7 +154,8 @@ async fn a_batch_that_is_too_large_for_a_proxy_goes_in_parts() {
     let gate = Arc::new(Notify::new());
     proxy.script("produce", [Hold(Arc::clone(&gate)), Refuse(413)]);
     let producer = proxy.client().producer("t");
-    let payloads: Vec<String> = (0..200).map(|number| number.to_string()).collect();
+    let mut payloads = vec![whole_batch()];
+    payloads.extend((0..50).map(|number| number.to_string()));
     for payload in &payloads {
         producer.send(NewMessage::new(payload).key("k")).await.unwrap();
     }
@@ -133,7 +163,7 @@ async fn a_batch_that_is_too_large_for_a_proxy_goes_in_parts() {
     gate.notify_one();
     producer.close().await.unwrap();
 
-    assert_eq!(texts(&stored(&client, "t").await), payloads);
+    assert!(texts(&stored(&client, "t").await) == payloads);
 }
 
 #[tokio::test(flavor = "multi_thread")]

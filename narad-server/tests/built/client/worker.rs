@@ -189,8 +189,6 @@ async fn a_lost_lease_is_no_error_and_its_message_comes_again() {
 
     let again = working.next().await;
     assert_eq!((&taken["deliveries"], again.message.deliveries), (&2.into(), 3));
-    again.end(Ok(()));
-    working.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
