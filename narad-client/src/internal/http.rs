@@ -1,0 +1,214 @@
+//! Sends requests over HTTP and HTTPS. Connects directly and ignores proxy environment variables.
+
+use std::{
+    error::Error,
+    fmt::Display,
+    time::{Duration, Instant},
+};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full};
+use hyper::{
+    HeaderMap, Method, StatusCode,
+    body::Incoming,
+    header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT},
+};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::{
+    client::legacy::{self, connect::HttpConnector},
+    rt::TokioExecutor,
+};
+use narad_tls::innermost;
+use rustls::{CertificateError, ClientConfig};
+use serde::Serialize;
+use tokio::time::{error::Elapsed, timeout};
+use url::{Position, Url};
+
+use super::{ClientError, Secret};
+
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) type Connector = HttpsConnector<HttpConnector>;
+pub(super) type Connections = legacy::Client<Connector, Full<Bytes>>;
+
+/// Creates what opens connections.
+pub(super) fn connector(tls: ClientConfig) -> Connector {
+    let mut tcp = HttpConnector::new();
+    // Nagle's algorithm would delay small requests.
+    tcp.set_nodelay(true);
+    tcp.enforce_http(false);
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(tcp)
+}
+
+/// Creates a pool of connections.
+pub(super) fn connections(connector: Connector) -> Connections {
+    legacy::Client::builder(TokioExecutor::new()).build(connector)
+}
+
+/// Why a request got no response.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The request cannot be sent to any server.
+    Invalid(String),
+    /// There is no connection.
+    Unreachable(String),
+    /// The certificate of the server is not trusted.
+    Untrusted(String),
+    /// The server refuses the TLS connection.
+    TlsHandshake(String),
+    /// The connection ended before the answer.
+    Lost(String),
+}
+
+/// A request that is being built. A part that is not valid is reported by [`send`](Self::send).
+#[derive(Debug)]
+pub(super) struct Request {
+    connections: Connections,
+    method: Method,
+    url: Url,
+    headers: HeaderMap,
+    body: Result<Bytes, String>,
+    time: Duration,
+}
+
+/// A complete answer.
+#[derive(Debug)]
+pub(super) struct Response {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+    /// The path that was asked for.
+    pub(super) path: String,
+    /// When its head arrived.
+    pub(super) began: Instant,
+}
+
+impl Request {
+    /// Begins a request whose answer must begin within `time`, and must not pause for longer.
+    pub(super) fn new(connections: &Connections, method: Method, url: Url, time: Duration) -> Self {
+        let agent = HeaderValue::from_static(concat!("narad/", env!("CARGO_PKG_VERSION")));
+        let headers = HeaderMap::from_iter([(USER_AGENT, agent)]);
+        Self { connections: connections.clone(), method, url, headers, body: Ok(Bytes::new()), time }
+    }
+
+    pub(super) fn timeout(self, time: Duration) -> Self {
+        Self { time, ..self }
+    }
+
+    pub(super) fn basic_auth(self, user: &str, password: &str) -> Self {
+        let credentials = BASE64_STANDARD.encode(format!("{user}:{password}"));
+        // Base64 is always valid in a header.
+        match HeaderValue::try_from(format!("Basic {credentials}")) {
+            Ok(value) => self.authorization(value),
+            Err(_) => self,
+        }
+    }
+
+    pub(super) fn bearer_auth(self, token: &Secret) -> Result<Self, ClientError> {
+        match HeaderValue::from_bytes(&[b"Bearer ", token.expose()].concat()) {
+            Ok(value) => Ok(self.authorization(value)),
+            Err(_) => Err(ClientError::Request("the token has a character that no token has".to_owned())),
+        }
+    }
+
+    fn authorization(mut self, mut value: HeaderValue) -> Self {
+        value.set_sensitive(true);
+        self.headers.insert(AUTHORIZATION, value);
+        self
+    }
+
+    /// Adds parameters to the URL.
+    pub(super) fn query<T: Display>(mut self, parameters: &[(&str, T)]) -> Self {
+        for (name, value) in parameters {
+            self.url.query_pairs_mut().append_pair(name, &value.to_string());
+        }
+        self
+    }
+
+    pub(super) fn header(mut self, name: &str, value: &str) -> Self {
+        match (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) {
+            (Ok(name), Ok(value)) => drop(self.headers.append(name, value)),
+            _ => self.body = Err(format!("the header {name:?} is not valid")),
+        }
+        self
+    }
+
+    pub(super) fn body(mut self, body: Bytes) -> Self {
+        self.body = self.body.map(|_| body);
+        self
+    }
+
+    pub(super) fn json(self, body: &impl Serialize) -> Self {
+        let mut request = self.header(CONTENT_TYPE.as_str(), "application/json");
+        let encoded = serde_json::to_vec(body).map_err(|error| error.to_string());
+        request.body = request.body.and(encoded.map(Bytes::from));
+        request
+    }
+
+    #[cfg(test)]
+    pub(super) fn url(&self) -> &Url {
+        &self.url
+    }
+
+    /// Returns the request as the bytes of HTTP/1.1.
+    pub(super) fn encode(self) -> Result<Bytes, Failure> {
+        let body = self.body.map_err(Failure::Invalid)?;
+        let (method, path) = (self.method, &self.url[Position::BeforePath..Position::AfterQuery]);
+        let (host, length) = (self.url.authority(), body.len());
+        let mut bytes =
+            format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n").into_bytes();
+        for (name, value) in &self.headers {
+            bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+        }
+        Ok([&bytes, &b"\r\n"[..], &body].concat().into())
+    }
+
+    /// Sends the request, and waits for the complete answer.
+    pub(super) async fn send(self) -> Result<Response, Failure> {
+        let mut request = hyper::Request::new(Full::new(self.body.map_err(Failure::Invalid)?));
+        *request.method_mut() = self.method;
+        *request.uri_mut() =
+            self.url.as_str().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
+        *request.headers_mut() = self.headers;
+        let answer = timeout(self.time, self.connections.request(request)).await.map_err(timed_out)?;
+        let (head, body) = answer.map_err(|error| failure(&error, error.is_connect()))?.into_parts();
+        let began = Instant::now();
+        let body = match download(body, self.time).await {
+            // The status says enough.
+            Err(_) if !head.status.is_success() => Bytes::new(),
+            body => body?,
+        };
+        let path = self.url.path().to_owned();
+        Ok(Response { status: head.status, headers: head.headers, body, path, began })
+    }
+}
+
+/// Reads a whole body. Fails if nothing arrives for `silence`.
+async fn download(mut body: Incoming, silence: Duration) -> Result<Bytes, Failure> {
+    let mut parts = Vec::new();
+    while let Some(frame) = timeout(silence, body.frame()).await.map_err(timed_out)? {
+        parts.extend(frame.map_err(|error| Failure::Lost(innermost(&error).to_string()))?.into_data());
+    }
+    Ok(parts.concat().into())
+}
+
+fn timed_out(_: Elapsed) -> Failure {
+    Failure::Lost("timed out".to_owned())
+}
+
+/// Classifies an error of a connection. `connecting` says that nothing was sent yet.
+pub(super) fn failure(error: &(dyn Error + 'static), connecting: bool) -> Failure {
+    let cause = innermost(error);
+    match cause.downcast_ref() {
+        // rustls would show this reason in its debug form.
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(reason))) => {
+            Failure::Untrusted(reason.to_string())
+        }
+        Some(rustls::Error::InvalidCertificate(_)) => Failure::Untrusted(cause.to_string()),
+        Some(rustls::Error::AlertReceived(_)) => Failure::TlsHandshake(cause.to_string()),
+        _ if connecting => Failure::Unreachable(cause.to_string()),
+        _ => Failure::Lost(cause.to_string()),
+    }
+}

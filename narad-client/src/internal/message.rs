@@ -1,0 +1,285 @@
+//! A consumed message. Converts the JSON of `/v1` back to exactly the bytes that were produced, and writes messages as
+//! JSON.
+//!
+//! A JSON payload is never parsed and written again, because that would change white space and number formats.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Number, Value, value::RawValue};
+
+/// The type of a payload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PayloadType {
+    /// Valid JSON.
+    Json,
+    /// Other UTF-8 text.
+    Text,
+    /// Anything else.
+    Binary,
+    /// The message has no payload.
+    Null,
+}
+
+/// A message as it was produced.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Message {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// The message's offset in the partition.
+    pub offset: u64,
+    /// The key; empty if there is none.
+    pub key: Vec<u8>,
+    /// The message, byte for byte.
+    pub payload: Vec<u8>,
+    /// The type of the payload.
+    pub payload_type: PayloadType,
+    /// The commit time in Unix seconds.
+    pub timestamp: Number,
+    /// The headers as the server states them; `None` if there are none.
+    pub headers: Option<Map<String, Value>>,
+    /// The receipt that settles the lease; `None` on replay.
+    pub receipt: Option<String>,
+    /// How often the message was delivered; `None` on replay.
+    pub deliveries: Option<u32>,
+}
+
+/// The message object of `/v1`.
+#[derive(Deserialize)]
+struct Wire<'a> {
+    topic: String,
+    partition: u32,
+    offset: u64,
+    #[serde(default)]
+    key: String,
+    key_encoding: Option<String>,
+    #[serde(borrow)]
+    payload: &'a RawValue,
+    payload_encoding: Option<String>,
+    payload_type: Option<PayloadType>,
+    timestamp: Number,
+    headers: Option<Map<String, Value>>,
+    receipt_handle: Option<String>,
+    deliveries: Option<u32>,
+}
+
+#[derive(Deserialize)]
+struct WireBatch<'a> {
+    #[serde(borrow)]
+    messages: Vec<Wire<'a>>,
+    next_offset: Option<u64>,
+    #[serde(default)]
+    compacted: bool,
+}
+
+/// Consecutive messages of a partition, without those that were deleted or cannot be read.
+#[derive(Debug)]
+pub struct Run {
+    /// The messages, by offset. Empty only at the end of the partition.
+    pub messages: Vec<Message>,
+    /// Where the next read begins.
+    pub next_offset: u64,
+    /// True if compaction has removed all offsets that are missing.
+    pub is_compacted: bool,
+}
+
+/// Parses the answer to a replay request. The error says what is wrong with the answer.
+pub(super) fn parse_single(body: &str) -> Result<Message, String> {
+    let wire: Wire<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
+    decode(body, wire)
+}
+
+/// Parses the answer to a batch consume request. The error says what is wrong with the answer.
+pub(super) fn parse_batch(body: &str) -> Result<Vec<Message>, String> {
+    let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
+    batch.messages.into_iter().map(|wire| decode(body, wire)).collect()
+}
+
+/// Parses the answer to a request for consecutive messages. The error says what is wrong with the answer.
+pub(super) fn parse_run(body: &str) -> Result<Run, String> {
+    let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
+    let next_offset = batch.next_offset.ok_or("it has no next_offset")?;
+    let messages = batch.messages.into_iter().map(|wire| decode(body, wire)).collect::<Result<_, _>>()?;
+    Ok(Run { messages, next_offset, is_compacted: batch.compacted })
+}
+
+fn decode(body: &str, wire: Wire<'_>) -> Result<Message, String> {
+    let binary = |encoding: &Option<String>| match encoding.as_deref() {
+        None => Ok(false),
+        Some("base64") => Ok(true),
+        Some(other) => Err(format!("unknown encoding {other:?}")),
+    };
+    let from_base64 = |text: &str| BASE64_STANDARD.decode(text).map_err(|error| error.to_string());
+    let string = || serde_json::from_str::<String>(wire.payload.get()).map_err(|error| error.to_string());
+
+    let payload_type = match wire.payload_type {
+        Some(stated) => stated,
+        None if binary(&wire.payload_encoding)? => PayloadType::Binary,
+        None if wire.payload.get().starts_with('"') => PayloadType::Text,
+        None => PayloadType::Json,
+    };
+    let payload = match payload_type {
+        PayloadType::Json => with_white_space(body, wire.payload.get()).as_bytes().to_vec(),
+        PayloadType::Text => string()?.into_bytes(),
+        PayloadType::Binary => from_base64(&string()?)?,
+        PayloadType::Null => Vec::new(),
+    };
+    let key = if binary(&wire.key_encoding)? { from_base64(&wire.key)? } else { wire.key.into_bytes() };
+    Ok(Message {
+        topic: wire.topic,
+        partition: wire.partition,
+        offset: wire.offset,
+        key,
+        payload,
+        payload_type,
+        timestamp: wire.timestamp,
+        headers: wire.headers,
+        receipt: wire.receipt_handle,
+        deliveries: wire.deliveries,
+    })
+}
+
+/// Returns `value`, a slice of `body`, with the white space around it.
+///
+/// The server copies a JSON payload unchanged into its answer and adds no white space there. So the surrounding white
+/// space belongs to the payload.
+fn with_white_space<'a>(body: &'a str, value: &'a str) -> &'a str {
+    let blank = |character: char| matches!(character, ' ' | '\t' | '\n' | '\r');
+    let around = || {
+        let start = (value.as_ptr() as usize).checked_sub(body.as_ptr() as usize)?;
+        let (before, after) = (body.get(..start)?, body.get(start.checked_add(value.len())?..)?);
+        let lead = before.len() - before.trim_end_matches(blank).len();
+        let trail = after.len() - after.trim_start_matches(blank).len();
+        body.get(start - lead..start + value.len() + trail)
+    };
+    around().unwrap_or(value)
+}
+
+/// Writes the message as a JSON object on one line. A line break inside a JSON payload becomes a space, which does not
+/// change its value.
+impl Serialize for Message {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Line<'a> {
+            topic: &'a str,
+            partition: u32,
+            offset: u64,
+            #[serde(skip_serializing_if = "str::is_empty")]
+            key: &'a str,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            key_encoding: Option<&'a str>,
+            payload: Box<RawValue>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            payload_encoding: Option<&'a str>,
+            payload_type: PayloadType,
+            timestamp: &'a Number,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            headers: Option<&'a Map<String, Value>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            receipt_handle: Option<&'a str>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            deliveries: Option<u32>,
+        }
+        let base64 = Some("base64");
+        let encoded_key;
+        let (key, key_encoding) = match std::str::from_utf8(&self.key) {
+            Ok(text) => (text, None),
+            Err(_) => {
+                encoded_key = BASE64_STANDARD.encode(&self.key);
+                (encoded_key.as_str(), base64)
+            }
+        };
+        let text = String::from_utf8_lossy(&self.payload);
+        let (payload, payload_encoding) = match self.payload_type {
+            PayloadType::Json => (RawValue::from_string(text.replace(['\n', '\r'], " ")), None),
+            PayloadType::Text => (serde_json::value::to_raw_value(&text), None),
+            PayloadType::Null => (RawValue::from_string("null".to_owned()), None),
+            PayloadType::Binary => {
+                (serde_json::value::to_raw_value(&BASE64_STANDARD.encode(&self.payload)), base64)
+            }
+        };
+        Line {
+            topic: &self.topic,
+            partition: self.partition,
+            offset: self.offset,
+            key,
+            key_encoding,
+            payload: payload.map_err(serde::ser::Error::custom)?,
+            payload_encoding,
+            payload_type: self.payload_type,
+            timestamp: &self.timestamp,
+            headers: self.headers.as_ref(),
+            receipt_handle: self.receipt.as_deref(),
+            deliveries: self.deliveries,
+        }
+        .serialize(serializer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(rest: &str) -> String {
+        format!(r#"{{"topic":"t","partition":1,"offset":7,{rest},"timestamp":1700000000}}"#)
+    }
+
+    fn payload(rest: &str) -> Vec<u8> {
+        parse_single(&answer(rest)).unwrap().payload
+    }
+
+    #[test]
+    fn a_json_payload_comes_back_byte_for_byte() {
+        for json in
+            ["{\"b\": 1.0,\n \"a\":1e3}", " [1 , 2]\t", "\"hello\"", "null", "1.000", "{\"a\":1,\"a\":2}"]
+        {
+            let rest = format!(r#""payload":{json},"payload_type":"json""#);
+            assert_eq!(String::from_utf8(payload(&rest)).unwrap(), json);
+            let last = format!(
+                r#"{{"topic":"t","partition":1,"offset":7,"timestamp":1,"payload_type":"json","payload":{json}}}"#
+            );
+            let batch = parse_batch(&format!(r#"{{"messages":[{last},{last}]}}"#)).unwrap();
+            assert!(
+                batch.iter().all(|message| message.payload == json.as_bytes()),
+                "{json:?} at an object's end"
+            );
+        }
+    }
+
+    #[test]
+    fn text_and_binary_are_unwrapped() {
+        assert_eq!(payload(r#""payload":"a\n\u00fc\"","payload_type":"text""#), "a\nü\"".as_bytes());
+        assert_eq!(
+            payload(r#""payload":"/wA=","payload_encoding":"base64","payload_type":"binary""#),
+            [0xFF, 0]
+        );
+        assert_eq!(payload(r#""payload":"/wA=","payload_encoding":"base64""#), [0xFF, 0]);
+        assert_eq!(payload(r#""payload":"hello""#), b"hello");
+    }
+
+    #[test]
+    fn what_cannot_be_decoded_is_an_error() {
+        assert!(parse_single(&answer(r#""payload":"x","payload_encoding":"rot13""#)).is_err());
+        assert!(parse_single(&answer(r#""payload":"!","payload_type":"binary""#)).is_err());
+        assert!(parse_single(&answer(r#""payload":"x","key":"!","key_encoding":"base64""#)).is_err());
+        assert!(parse_batch("{}").is_err());
+    }
+
+    #[test]
+    fn a_program_gets_one_line_that_parses_back() {
+        for rest in [
+            r#""payload":{"a":1},"payload_type":"json","key":"k","receipt_handle":"1:7:9","deliveries":2,"headers":{"a":"b"}"#,
+            r#""payload":null,"payload_type":"null""#,
+            r#""payload":"line\nbreak","payload_type":"text""#,
+            r#""payload":"/w==","payload_encoding":"base64","payload_type":"binary","key":"/w==","key_encoding":"base64""#,
+        ] {
+            let message = parse_single(&answer(rest)).unwrap();
+            let line = serde_json::to_string(&message).unwrap();
+            assert_eq!(parse_single(&line).unwrap(), message);
+        }
+        let spread = parse_single(&answer("\"payload\":{\"a\":\n1},\"payload_type\":\"json\"")).unwrap();
+        assert!(!serde_json::to_string(&spread).unwrap().contains('\n'));
+    }
+}

@@ -1,0 +1,312 @@
+//! The requests for messages: produce, consume, settle and replay.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hyper::{Method, StatusCode, header::CONTENT_TYPE};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Client, ClientError, Result,
+    http::{Request, Response},
+    message::{self, Message, Run},
+    present,
+};
+
+const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+
+/// The destination of a produced message.
+#[derive(Debug, Clone, Default)]
+pub struct Target {
+    /// The topic.
+    pub topic: String,
+    /// The key. It determines the partition if none is given.
+    pub key: Option<String>,
+    /// True for a message with a null payload.
+    pub is_tombstone: bool,
+    /// The partition.
+    pub partition: Option<u32>,
+    /// The headers of the message: name and value.
+    pub headers: Vec<(String, String)>,
+    /// How long consumers have to wait for the message.
+    pub deliver_after: Option<Duration>,
+    /// When consumers get the message, in Unix milliseconds.
+    pub deliver_at: Option<u64>,
+}
+
+/// The group that a consumer belongs to.
+#[derive(Debug, Clone, Default)]
+pub struct Group {
+    /// Its name; `None` for the default group.
+    pub name: Option<String>,
+    /// The start position, if the group must be created.
+    pub start: Option<String>,
+}
+
+impl Group {
+    /// The parameters of a consume, which creates the group if there is none yet.
+    fn to_consume(&self) -> Vec<(&'static str, &str)> {
+        let start = self.start.as_deref().map(|start| ("start", start));
+        self.to_settle().into_iter().chain(start).collect()
+    }
+
+    /// The parameters of every other request.
+    fn to_settle(&self) -> Option<(&'static str, &str)> {
+        self.name.as_deref().map(|name| ("group", name))
+    }
+}
+
+/// The parameters of a consume request.
+#[derive(Debug, Clone, Copy)]
+pub struct Poll {
+    /// How long the server may wait for a message. The server limits this.
+    pub wait: Duration,
+    /// Consume only from this partition.
+    pub partition: Option<u32>,
+    /// The maximum number of messages to return, 1 to 100.
+    pub max: usize,
+}
+
+/// The answer to a consume.
+#[derive(Debug)]
+pub struct Leased {
+    pub batch: Vec<Message>,
+    /// When the answer began to arrive. Its leases run during the download.
+    pub since: Instant,
+}
+
+/// The result of a replay request for one offset.
+#[derive(Debug)]
+pub enum Replayed {
+    /// The record.
+    Record(Message),
+    /// The partition ends before this offset.
+    End,
+    /// The record was deleted or cannot be read, with the server's explanation.
+    Gone(String),
+}
+
+/// The result for one receipt of a batch.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Settled {
+    /// The status that a single ack would return: 204 for success.
+    pub status: u16,
+    /// The reason for a failure.
+    #[serde(default)]
+    pub error: Option<String>,
+}
+
+/// How to settle messages.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Settle {
+    /// The messages are done.
+    Ack,
+    /// Give the messages back at once, for another consumer.
+    Release,
+    /// Like `Release`, but the delivery does not count.
+    Untouched,
+    /// Like `Release`, but consumers get the messages only after this time.
+    ReleaseAfter(Duration),
+    /// Move the messages to the dead-letter topic, for this reason.
+    Reject(String),
+    /// Start the leases anew.
+    Extend,
+}
+
+impl Client {
+    /// Produces one message. When this returns, the message is synced to disk. A repeat with the same idempotency
+    /// `key` stores nothing.
+    pub async fn produce(&self, target: &Target, key: &str, payload: Bytes) -> Result<()> {
+        self.send(self.produce_request(target, payload)?.header(IDEMPOTENCY_KEY, key)).await.map(drop)
+    }
+
+    pub(super) fn produce_request(&self, target: &Target, payload: Bytes) -> Result<Request> {
+        let mut request = self.request(Method::POST, &["topics", &target.topic, "produce"])?;
+        if let Some(key) = &target.key {
+            request = request.query(&[("key", key)]);
+        }
+        request = request.query(&present(("tombstone", target.is_tombstone.then_some(true))));
+        request = request.query(&present(("partition", target.partition)));
+        if let Some(pause) = target.deliver_after {
+            request = request.query(&[("deliver_after", format!("{}ms", pause.as_millis()))]);
+        }
+        request = request.query(&present(("deliver_at", target.deliver_at)));
+        for (name, value) in &target.headers {
+            request = request.header(&format!("Narad-Header-{name}"), value);
+        }
+        Ok(request.body(payload))
+    }
+
+    /// Produces a batch, all messages or none. `body` is its JSON and `messages` their number. When this returns, they
+    /// are synced to disk. A repeat with the same idempotency `key` stores nothing.
+    pub async fn produce_batch(&self, topic: &str, key: &str, messages: u64, body: Bytes) -> Result<()> {
+        let response = self.send(self.batch_request(topic, body)?.header(IDEMPOTENCY_KEY, key)).await?;
+        self.check_accepted(&response.body, messages)
+    }
+
+    pub(super) fn batch_request(&self, topic: &str, body: Bytes) -> Result<Request> {
+        let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
+        Ok(request.header(CONTENT_TYPE.as_str(), "application/json").body(body))
+    }
+
+    /// Returns an error unless the answer to a batch says that all its `messages` were accepted.
+    pub(super) fn check_accepted(&self, answer: &[u8], messages: u64) -> Result<()> {
+        #[derive(Deserialize)]
+        struct Accepted {
+            accepted: u64,
+        }
+        let reason = match serde_json::from_slice(answer) {
+            Ok(Accepted { accepted }) if accepted == messages => return Ok(()),
+            Ok(Accepted { accepted }) => format!("{accepted} accepted of {messages}"),
+            Err(error) => error.to_string(),
+        };
+        Err(self.not_understood("POST produce/batch".into(), reason))
+    }
+
+    /// Leases up to `poll.max` messages. Returns none if the wait ended without one.
+    pub async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Leased> {
+        self.leased(self.send(self.consume_request(topic, group, poll)?).await?)
+    }
+
+    /// Like [`consume`](Self::consume), with leases of this `length`.
+    pub(crate) async fn consume_for(
+        &self,
+        topic: &str,
+        group: &Group,
+        poll: Poll,
+        length: Duration,
+    ) -> Result<Leased> {
+        let request = self.consume_request(topic, group, poll)?;
+        self.leased(self.send(request.query(&[("visibility", format!("{}ms", length.as_millis()))])).await?)
+    }
+
+    pub(super) fn consume_request(&self, topic: &str, group: &Group, poll: Poll) -> Result<Request> {
+        Ok(self
+            .request(Method::GET, &["topics", topic, "consume"])?
+            .query(&[("wait", format!("{}ms", poll.wait.as_millis()))])
+            .query(&[("max", poll.max)])
+            .query(&group.to_consume())
+            .query(&present(("partition", poll.partition)))
+            .timeout(self.poll_timeout(poll.wait)))
+    }
+
+    /// Reads the answer to a consume.
+    pub(super) fn leased(&self, response: Response) -> Result<Leased> {
+        let since = response.began;
+        if response.status == StatusCode::NO_CONTENT {
+            return Ok(Leased { batch: Vec::new(), since });
+        }
+        let (text, asked) = self.text(response)?;
+        let batch = message::parse_batch(&text).map_err(|reason| self.not_understood(asked, reason))?;
+        Ok(Leased { batch, since })
+    }
+
+    /// Reads one record, without a lease.
+    pub async fn replay(&self, topic: &str, partition: u32, offset: u64) -> Result<Replayed> {
+        let request = self
+            .request(Method::GET, &["topics", topic, "consume"])?
+            .query(&[("partition", u64::from(partition)), ("offset", offset)]);
+        let response = match self.send(request).await {
+            Ok(response) if response.status == StatusCode::NO_CONTENT => return Ok(Replayed::End),
+            Ok(response) => response,
+            Err(ClientError::Refused { status: StatusCode::GONE, message, .. }) => {
+                return Ok(Replayed::Gone(message));
+            }
+            Err(error) => return Err(error),
+        };
+        let (text, asked) = self.text(response)?;
+        let message = message::parse_single(&text).map_err(|reason| self.not_understood(asked, reason))?;
+        Ok(Replayed::Record(message))
+    }
+
+    /// Reads up to `max` consecutive messages, without leases. `max` is 1 to 1000.
+    pub async fn read_run(&self, topic: &str, partition: u32, offset: u64, max: u64) -> Result<Run> {
+        let request = self.request(Method::GET, &["topics", topic, "consume"])?.query(&[
+            ("partition", u64::from(partition)),
+            ("offset", offset),
+            ("max", max),
+        ]);
+        let (text, asked) = self.text(self.send(request).await?)?;
+        message::parse_run(&text).map_err(|reason| self.not_understood(asked, reason))
+    }
+
+    /// Waits up to `wait` until a partition has reached `offset`.
+    pub(crate) async fn wait_for_offset(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: u64,
+        wait: Duration,
+    ) -> Result<()> {
+        let request = self
+            .request(Method::GET, &["topics", topic, "consume"])?
+            .query(&[("partition", u64::from(partition)), ("offset", offset), ("max", 1)])
+            .query(&[("wait", format!("{}ms", wait.as_millis()))]);
+        self.send(request).await.map(drop)
+    }
+
+    /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.
+    pub async fn offset_at(&self, topic: &str, partition: u32, unix_ms: u64) -> Result<u64> {
+        #[derive(Deserialize)]
+        struct Found {
+            offset: u64,
+        }
+        let request = self
+            .request(Method::GET, &["topics", topic, "offsets"])?
+            .query(&[("partition", u64::from(partition)), ("time", unix_ms)]);
+        self.json(request).await.map(|Found { offset }| offset)
+    }
+
+    /// Settles up to 100 receipts independently. The results are in the order of `receipts`.
+    pub async fn settle(
+        &self,
+        topic: &str,
+        group: &Group,
+        how: Settle,
+        receipts: &[&str],
+    ) -> Result<Vec<Settled>> {
+        let response = self.send(self.settle_request(topic, group, how, receipts)?).await?;
+        self.settled(&response.body, receipts.len())
+    }
+
+    pub(super) fn settle_request(
+        &self,
+        topic: &str,
+        group: &Group,
+        how: Settle,
+        receipts: &[&str],
+    ) -> Result<Request> {
+        #[derive(Serialize)]
+        struct Receipts<'a> {
+            receipt_handles: &'a [&'a str],
+        }
+        let mut request =
+            self.request(Method::POST, &["topics", topic, "ack"])?.query(group.to_settle().as_slice());
+        match how {
+            Settle::Ack => {}
+            Settle::Release => request = request.query(&[("extend", "0")]),
+            Settle::Untouched => request = request.query(&[("extend", "0"), ("untouched", "true")]),
+            Settle::ReleaseAfter(delay) => {
+                request =
+                    request.query(&[("extend", "0"), ("retry_after", &format!("{}ms", delay.as_millis()))]);
+            }
+            Settle::Reject(reason) => request = request.query(&[("reject", "true"), ("reason", &reason)]),
+            Settle::Extend => request = request.query(&[("extend", "true")]),
+        }
+        Ok(request.json(&Receipts { receipt_handles: receipts }))
+    }
+
+    /// Reads the answer to a request that settles this many `receipts`.
+    pub(super) fn settled(&self, answer: &[u8], receipts: usize) -> Result<Vec<Settled>> {
+        #[derive(Deserialize)]
+        struct Results {
+            results: Vec<Settled>,
+        }
+        let reason = match serde_json::from_slice(answer) {
+            Ok(Results { results }) if results.len() == receipts => return Ok(results),
+            Ok(Results { results }) => format!("{} results for {receipts} receipts", results.len()),
+            Err(error) => error.to_string(),
+        };
+        Err(self.not_understood("POST ack".into(), reason))
+    }
+}

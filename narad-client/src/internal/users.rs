@@ -1,0 +1,81 @@
+//! Requests about users.
+
+use hyper::Method;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::{
+    Client, ClientError, Credentials, Result, Secret,
+    model::{Grant, User},
+};
+
+#[derive(Serialize)]
+struct NewUser<'a> {
+    username: &'a str,
+    password: &'a str,
+    grants: &'a [Grant],
+    /// Omitted if empty, because brokers that predate limits reject the field.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    limits: Map<String, Value>,
+}
+
+#[derive(Serialize)]
+struct NewPassword<'a> {
+    new_password: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    current_password: Option<&'a str>,
+}
+
+impl Client {
+    /// Creates a user.
+    pub async fn create_user(
+        &self,
+        name: &str,
+        password: &Secret,
+        grants: &[Grant],
+        limits: &impl Serialize,
+    ) -> Result<User> {
+        let limits = match serde_json::to_value(limits) {
+            Ok(Value::Object(limits)) => limits,
+            _ => Map::new(),
+        };
+        let new = NewUser { username: name, password: text(password)?, grants, limits };
+        self.json(self.request(Method::POST, &["users"])?.json(&new)).await
+    }
+
+    /// Returns all users in name order.
+    pub async fn users(&self) -> Result<Vec<User>> {
+        self.json(self.request(Method::GET, &["users"])?).await
+    }
+
+    /// Deletes a user.
+    pub async fn delete_user(&self, name: &str) -> Result<()> {
+        self.send(self.request(Method::DELETE, &["users", name])?).await.map(drop)
+    }
+
+    /// Replaces all grants of a user.
+    pub async fn set_grants(&self, name: &str, grants: &[Grant]) -> Result<User> {
+        let body = serde_json::json!({ "grants": grants });
+        self.json(self.request(Method::PUT, &["users", name, "grants"])?.json(&body)).await
+    }
+
+    /// Changes the limits of a user.
+    pub async fn set_limits(&self, name: &str, limits: &impl Serialize) -> Result<User> {
+        self.json(self.request(Method::PATCH, &["users", name, "limits"])?.json(limits)).await
+    }
+
+    /// Changes a user's password. For the client's own user, also sends the current one.
+    pub async fn set_password(&self, name: &str, password: &Secret) -> Result<()> {
+        let current_password = match &self.credentials {
+            Some(Credentials::Password(user, current)) if user == name => Some(text(current)?),
+            _ => None,
+        };
+        let body = NewPassword { new_password: text(password)?, current_password };
+        self.send(self.request(Method::PUT, &["users", name, "password"])?.json(&body)).await.map(drop)
+    }
+}
+
+/// Returns the password as text, because JSON cannot hold other bytes.
+fn text(password: &Secret) -> Result<&str> {
+    password.expose_text().ok_or(ClientError::PasswordBytes)
+}
