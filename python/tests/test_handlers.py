@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 import pytest
 from helpers import fill, is_settled
@@ -9,15 +10,38 @@ from helpers import fill, is_settled
 import narad
 
 
-def test_a_blocking_worker_refuses_a_coroutine_and_acks_nothing(url: str, topic: str) -> None:
-    async def handle(_: narad.Message) -> None:
+async def coroutine(_: narad.Message) -> None:
+    pass
+
+
+def generator(_: narad.Message) -> Iterator[None]:
+    yield
+
+
+async def async_generator(_: narad.Message) -> AsyncIterator[None]:
+    yield
+
+
+class Awaitable:
+    def __init__(self, _: narad.Message) -> None:
         pass
+
+    def __await__(self) -> Generator[None, None, None]:
+        yield
+
+
+@pytest.mark.parametrize("lazy", [coroutine, generator, async_generator, Awaitable])
+def test_a_blocking_worker_acks_no_work_that_has_not_run(url: str, topic: str, lazy: Callable[[narad.Message], object]) -> None:
+    def handle(message: narad.Message) -> object:
+        worker.stop()
+        return lazy(message)
 
     with narad.Client(url) as client:
         fill(client, topic, [1])
+        worker = client.worker(topic, handle, concurrency=1)
 
         with pytest.raises(TypeError, match="needs an AsyncClient"):
-            client.worker(topic, handle, concurrency=1).run()
+            worker.run()
 
         assert not is_settled(client, topic)
 
@@ -66,3 +90,23 @@ def test_a_cancelled_handler_is_a_retry_and_the_grace_cancels_a_slow_one(url: st
 
     cancelled = list[int]()
     asyncio.run(main())
+
+
+def test_an_exit_in_an_async_handler_is_a_retry(url: str, topic: str) -> None:
+    async def main() -> None:
+        async def handle(message: narad.Message) -> None:
+            deliveries.append(message.deliveries)
+            if message.deliveries == 1:
+                sys.exit(1)
+            worker.stop()
+
+        async with narad.AsyncClient(url) as client:
+            await client.producer(topic).send(1)
+            worker = client.worker(topic, handle, concurrency=1, lease=3600, backoff=0)
+            await worker.run()
+
+    deliveries = list[int]()
+
+    asyncio.run(main())
+
+    assert deliveries == [1, 2]

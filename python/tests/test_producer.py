@@ -2,6 +2,8 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
+import datetime
 import json
 import threading
 import time
@@ -20,6 +22,21 @@ def hold_answers(relay: Relay) -> threading.Event:
     go_on = threading.Event()
     relay.answer = lambda request: relay.forward(request) if go_on.wait(60) else None
     return go_on
+
+
+def send_as_one_batch(url: str, topic: str, payloads: list[object]) -> list[BaseException | None]:
+    """Returns the error of each message."""
+
+    async def main() -> list[BaseException | None]:
+        async with narad.AsyncClient(url) as client:
+            producer = client.producer(topic)
+            # No `send` yields to the event loop while the buffer has room.
+            outcomes = [await producer.send(payload) for payload in payloads]
+            with contextlib.suppress(narad.NaradError):
+                await producer.flush()
+            return [outcome.exception() for outcome in outcomes]
+
+    return asyncio.run(main())
 
 
 def test_single_sends_become_batches(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
@@ -164,11 +181,49 @@ def test_without_any_answer_the_outcome_is_unknown(relay: Relay, connect: Connec
     assert len({request.headers["idempotency-key"] for request in relay.requests}) == 1
 
 
-def test_a_refusal_after_a_lost_answer_leaves_the_outcome_unknown(relay: Relay, relayed: narad.Client, topic: str) -> None:
-    relay.answer = lambda _: None if len(relay.requests) == 1 else Answer(401, b'{"error":"the token has expired"}')
+@pytest.mark.parametrize("status", [400, 401, 413])
+def test_a_refusal_after_a_lost_answer_leaves_the_outcome_unknown(relay: Relay, topic: str, status: int) -> None:
+    relay.answer = lambda _: None if len(relay.requests) == 1 else Answer(status, b'{"error":"message 1: not now"}')
 
-    with pytest.raises(narad.OutcomeUnknown, match="the token has expired"):
-        fill(relayed, topic, [1])
+    errors = send_as_one_batch(relay.url, topic, [1, 2])
+
+    assert [type(error) for error in errors] == [narad.OutcomeUnknown] * 2
+    assert "not now" in str(errors[0])
+    assert len(relay.requests) == 2
+
+
+def test_a_503_brings_a_new_key_unless_a_try_is_in_doubt(relay: Relay, relayed: narad.Client, topic: str) -> None:
+    away = Answer(503, b'{"error":"the partition is away"}')
+    answers = [away, None, away]
+    relay.answer = lambda request: answers.pop(0) if answers else relay.forward(request)
+
+    fill(relayed, topic, [1])
+
+    first, *later = [request.headers["idempotency-key"] for request in relay.requests]
+    assert later == [later[0]] * 3
+    assert first != later[0]
+
+
+def test_a_batch_is_split_at_the_message_that_the_broker_names(relay: Relay, client: narad.Client, topic: str) -> None:
+    errors = send_as_one_batch(relay.url, topic, [b"" if number == 77 else number for number in range(200)])
+
+    assert [number for number, error in enumerate(errors) if error] == [77]
+    assert [len(json.loads(request.body)["messages"]) for request in relay.requests] == [200, 77, 1, 22, 100]
+    assert stored(client, topic) == [number for number in range(200) if number != 77]
+
+
+def test_each_concurrent_flush_raises(url: str) -> None:
+    async def send_and_flush(producer: narad.AsyncProducer) -> None:
+        await producer.send(1)
+        await producer.flush()
+
+    async def main() -> list[type]:
+        async with narad.AsyncClient(url) as client:
+            producer = client.producer("missing")
+            outcomes = await asyncio.gather(send_and_flush(producer), send_and_flush(producer), return_exceptions=True)
+            return [type(outcome) for outcome in outcomes]
+
+    assert asyncio.run(main()) == [narad.Refused, narad.Refused]
 
 
 def test_without_a_connection_nothing_is_stored(connect: Connect) -> None:
@@ -223,6 +278,14 @@ def test_a_message_has_its_delay_and_its_partition(client: narad.Client, name: s
     assert before + 599 <= int(message.headers["narad-deliver-at"]) / 1000 <= time.time() + 601
 
 
+def test_a_message_has_its_time(client: narad.Client, topic: str) -> None:
+    seconds = int(time.time()) + 600
+
+    client.producer(topic).send(1, deliver_at=datetime.datetime.fromtimestamp(seconds, datetime.UTC)).result()
+
+    assert [message.headers["narad-deliver-at"] for message in client.replay(topic)] == [f"{seconds}000"]
+
+
 def test_what_cannot_be_sent_is_refused_at_the_call(client: narad.Client, topic: str) -> None:
     producer = client.producer(topic)
 
@@ -234,6 +297,16 @@ def test_what_cannot_be_sent_is_refused_at_the_call(client: narad.Client, topic:
         producer.send(1, delay=-1)
     with pytest.raises(TypeError, match="key"):
         producer.send(1, key=7)  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match="tombstone=True"):
+        producer.send(None, key="k")
+    with pytest.raises(ValueError, match="None as its payload"):
+        producer.send(1, key="k", tombstone=True)
+    with pytest.raises(ValueError, match="needs a key"):
+        producer.send(None, tombstone=True)
+    with pytest.raises(TypeError, match="must be a datetime"):
+        producer.send(1, deliver_at=time.time())  # type: ignore[arg-type]
+    with pytest.raises(ValueError, match="either delay or deliver_at"):
+        producer.send(1, delay=1, deliver_at=datetime.datetime.now(datetime.UTC))
 
 
 def test_messages_that_outlast_their_event_loop_are_logged(relay: Relay, topic: str, caplog: pytest.LogCaptureFixture) -> None:
@@ -251,3 +324,10 @@ def test_messages_that_outlast_their_event_loop_are_logged(relay: Relay, topic: 
     with pytest.raises(narad.OutcomeUnknown):
         asyncio.run(client.close())
     go_on.set()
+
+
+def test_a_send_as_the_last_step_of_a_program_fails_aloud(url: str, topic: str, caplog: pytest.LogCaptureFixture) -> None:
+    outcome = asyncio.run(narad.AsyncClient(url).producer(topic).send(1))
+
+    assert isinstance(outcome.exception(), narad.OutcomeUnknown)
+    assert f"1 messages for {topic} have failed" in caplog.text

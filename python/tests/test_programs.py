@@ -113,6 +113,47 @@ else:
         assert (stored(client, topic), errors) == ([1, 2], "")
 
 
+def test_an_exit_can_still_look_up_the_host(url: str, topic: str) -> None:
+    program = """
+import atexit, socket, sys, threading, narad
+exiting, look_up = threading.Event(), socket.getaddrinfo
+producer = narad.Client(sys.argv[1]).producer(sys.argv[2])
+atexit.register(exiting.set)
+def fail_before_the_exit(*arguments, **options):
+    if not exiting.is_set():
+        raise socket.gaierror(socket.EAI_AGAIN, "not yet")
+    return look_up(*arguments, **options)
+socket.getaddrinfo = fail_before_the_exit
+producer.send(1)
+"""
+    with started(program, url.replace("127.0.0.1", "localhost"), topic) as process:
+        _, errors = process.communicate(timeout=60)
+
+    with narad.Client(url) as client:
+        assert stored(client, topic) == [1], errors
+
+
+def test_a_process_that_a_handler_forks_ends_on_a_signal(url: str, topic: str) -> None:
+    program = """
+import multiprocessing, sys, time, warnings, narad
+warnings.simplefilter("ignore", DeprecationWarning)
+def handle(message):
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(10,))
+    child.start()
+    child.terminate()
+    child.join()
+    print(child.exitcode, flush=True)
+with narad.Client(sys.argv[1]) as client:
+    client.producer(sys.argv[2]).send(1)
+    client.worker(sys.argv[2], handle).run()
+"""
+    with started(program, url, topic) as process:
+        assert first_line(process) == f"{-signal.SIGTERM}\n"
+        process.terminate()
+
+        assert (process.communicate(timeout=60), process.returncode) == (("", ""), 0)
+
+
 def test_the_examples_run(url: str) -> None:
     def run(example: str) -> list[str]:
         command = [sys.executable, str(PACKAGE.parent / "examples/python" / example)]

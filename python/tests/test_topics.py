@@ -1,6 +1,8 @@
 """Topics are created, read, changed, deleted and replayed."""
 
+import contextlib
 import datetime
+import json
 import time
 
 import brokers
@@ -131,6 +133,38 @@ def test_a_replay_names_damage_and_can_go_on(relay: Relay, relayed: narad.Client
     assert [message.json() for message in messages] == [2]
 
 
+def test_a_replay_goes_on_after_each_request_has_failed(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
+    def fail_every_other(request: Request) -> Answer | None:
+        return Answer(503, headers={"Retry-After": "3600"}) if len(relay.requests) % 2 else relay.forward(request)
+
+    client.create_topic(name, partitions=2)
+    producer = client.producer(name)
+    for number in range(1200):
+        producer.send(number, partition=number // 1100)
+    producer.close()
+    relay.answer = fail_every_other
+    messages = relayed.replay(name)
+    numbers = list[int]()
+
+    for _ in range(20):
+        with contextlib.suppress(narad.Unavailable):
+            numbers.extend(message.json() for message in messages)
+
+    assert numbers == list(range(1200))
+
+
+def test_a_replay_goes_on_when_a_partition_is_back(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    fill(client, topic, [1])
+    relay.answer = lambda _: Answer(200, json.dumps({"partition_stats": [{"index": 0, "reason": "a takeover"}]}).encode())
+    messages = relayed.replay(topic)
+
+    with pytest.raises(narad.Unavailable, match="a takeover"):
+        next(messages)
+    relay.answer = relay.forward
+
+    assert [message.json() for message in messages] == [1]
+
+
 def test_a_replay_passes_what_compaction_has_removed(client: narad.Client, broker: brokers.Broker, name: str) -> None:
     client.create_topic(name, partitions=1, compaction="latest")
     producer = client.producer(name)
@@ -142,12 +176,14 @@ def test_a_replay_passes_what_compaction_has_removed(client: narad.Client, broke
     assert stored(client, name) == [0, 3]
 
 
-def test_none_is_a_tombstone(client: narad.Client, broker: brokers.Broker, name: str) -> None:
+def test_a_tombstone_deletes_its_key(client: narad.Client, broker: brokers.Broker, name: str) -> None:
     client.create_topic(name, partitions=1, compaction="tombstones")
     producer = client.producer(name)
     producer.send(1, key="gone")
-    producer.send(None, key="gone").result()
+    producer.send(b"null", key="kept")
+    producer.send(None, key="gone", tombstone=True).result()
 
     brokers.request(broker.port, "POST", f"/v1/topics/{name}/compact")
 
-    assert [(message.key, message.payload) for message in client.replay(name)] == [(b"gone", b"")]
+    left = [(message.key, message.payload, message.is_tombstone) for message in client.replay(name)]
+    assert left == [(b"kept", b"null", False), (b"gone", b"", True)]

@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 import urllib.parse
 
 import brokers
@@ -106,16 +107,19 @@ def test_a_rejected_message_is_a_dead_letter_with_its_reason(client: narad.Clien
     assert (letter.json(), letter.headers["narad-dead-reason"]) == (1, "a&b=+ " + "ü" * 509)
 
 
-def test_a_reject_without_a_dead_letter_topic_is_a_retry(client: narad.Client, topic: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_reject_without_a_dead_letter_topic_is_a_retry_after_the_longest_pause(
+    relay: Relay, relayed: narad.Client, client: narad.Client, topic: str, caplog: pytest.LogCaptureFixture
+) -> None:
     def handle(message: narad.Message) -> None:
         if message.deliveries == 1:
             raise narad.Reject("hopeless")
 
     fill(client, topic, [1])
 
-    with running(client.worker(topic, handle, lease=3600, backoff=0.01)):
+    with running(relayed.worker(topic, handle, lease=3600, backoff=0.01, max_backoff=0.05)):
         until(lambda: is_settled(client, topic))
 
+    assert sent(relay, "retry_after") == ["50ms"]
     assert "cannot be rejected" in caplog.text
 
 
@@ -150,6 +154,66 @@ def test_consumes_and_acks_outlive_the_errors_of_a_proxy(relay: Relay, relayed: 
         until(lambda: is_settled(client, topic))
 
     assert [message.deliveries for message in seen] == [1]
+
+
+def test_a_refused_ack_ends_no_other(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def refuse_the_first_ack(request: Request) -> Answer | None:
+        if request.method == "POST" and "?" not in request.path:
+            relay.answer = relay.forward
+            return Answer(404, b"<html>Not Found</html>")
+        return relay.forward(request)
+
+    fill(client, topic, [1])
+    relay.answer, seen = refuse_the_first_ack, list[narad.Message]()
+
+    with running(relayed.worker(topic, seen.append, lease=1)) as ended:
+        until(lambda: ended.done() or is_settled(client, topic))
+
+    assert len(seen) >= 2
+
+
+def test_a_refused_renewal_is_repeated(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def handle(_: narad.Message) -> None:
+        until(lambda: sent(relay, "extend").count("true") >= 2)
+
+    fill(client, topic, [1])
+    relay.answer = lambda request: Answer(403) if "extend=true" in request.path else relay.forward(request)
+
+    with running(relayed.worker(topic, handle, concurrency=1, lease=1, grace=0)) as ended:
+        until(lambda: ended.done() or is_settled(client, topic))
+
+    assert is_settled(client, topic)
+
+
+def test_an_ack_that_hangs_delays_no_other(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
+    def hold_the_first_ack(request: Request) -> Answer | None:
+        if request.method == "POST":
+            acks.append(json.loads(request.body)["receipt_handles"])
+            if acks[0][0] in json.loads(request.body)["receipt_handles"]:
+                go_on.wait(90)
+        return relay.forward(request)
+
+    fill(client, topic, [1])
+    relay.answer, acks, go_on = hold_the_first_ack, list[list[str]](), threading.Event()
+
+    with running(relayed.worker(topic, id, lease=3600)):
+        until(lambda: acks)
+        fill(client, topic, [2])
+        until(lambda: any(acks[0][0] not in handles for handles in acks))
+        go_on.set()
+
+    assert is_settled(client, topic)
+
+
+def test_an_early_empty_answer_brings_a_pause(relay: Relay, relayed: narad.Client, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("narad._work.POLL", 1.0)
+    relay.answer = lambda _: Answer(204)
+    begun = time.monotonic()
+
+    with running(relayed.worker(topic, print, lease=3600)):
+        until(lambda: len(relay.requests) >= 4)
+
+    assert len(relay.requests) <= 2 + (time.monotonic() - begun) / 0.1
 
 
 def test_a_stop_finishes_what_runs_and_gives_back_the_rest(

@@ -31,13 +31,15 @@ class AsyncProducer:
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
         delay: float | None = None,
+        deliver_at: datetime.datetime | None = None,
         partition: int | None = None,
+        tombstone: bool = False,
     ) -> asyncio.Future[None]:
         """Puts a message into the buffer, as `Producer.send` does. Await the returned future to know that it is stored.
 
         Cancelling that future does not take the message back.
         """
-        written = write_message(payload, key, _trace.with_current(headers), delay, partition)
+        written = write_message(payload, key, _trace.with_current(headers), delay, deliver_at, partition, tombstone)
         loop = asyncio.get_running_loop()
         outcome = loop.create_future()
         while not self._batcher.offer(written, outcome, loop):

@@ -8,8 +8,9 @@ import collections
 import concurrent.futures
 import contextlib
 import contextvars
+import itertools
+import re
 import threading
-import uuid
 import weakref
 from collections.abc import Callable
 from typing import NamedTuple
@@ -23,8 +24,9 @@ BATCH_MESSAGES = 1000
 BATCH_BYTES = 1000 * 1000
 # What a waiting message takes beside its JSON. Most of it is its future.
 OVERHEAD_BYTES = 1500
-# After these statuses, nothing of the batch is stored, not even by an earlier try, and one message may be the cause.
+# One message may be the cause of these statuses. After a try in doubt they are no `Refused`, so such a batch is never split.
 _SPLITS = (400, 413)
+_NAMED = re.compile(r"^message (\d+): ")
 # An event loop holds its tasks only weakly.
 _tasks = set[asyncio.Task[None]]()
 
@@ -44,9 +46,13 @@ class Batcher:
         self._buffer_bytes, self._on_failure = buffer_bytes, on_failure
         self._lock = threading.Lock()
         self._waiting = collections.deque[Entry]()
+        # What is left of the batch in flight. It has several parts after a split.
+        self._parts = collections.deque[list[Entry]]()
         self._used_bytes = self._offered = self._decided = 0
         self._is_sending = self._is_closed = False
         self._progress = asyncio.Event()
+        self._latest_failure: Exception | None = None
+        # The first error that no flush has raised.
         self.failure: Exception | None = None
 
     def offer(self, written: bytes, outcome: Outcome, loop: asyncio.AbstractEventLoop) -> bool:
@@ -73,11 +79,15 @@ class Batcher:
     async def flush(self) -> None:
         """Waits for the messages that were offered so far, and raises the first error since the last flush."""
         offered = self._offered
+        before = self._latest_failure
         while self._decided < offered:
             await self._progress.wait()
         failure, self.failure = self.failure, None
         if failure:
             raise failure
+        # A concurrent flush has taken the error, which may be that of this caller's message.
+        if self._latest_failure and self._latest_failure is not before:
+            raise self._latest_failure
 
     async def close(self) -> None:
         with self._lock:
@@ -87,19 +97,24 @@ class Batcher:
     def _start(self) -> None:
         task = asyncio.create_task(self._send_all())
         _tasks.add(task)
-        task.add_done_callback(_tasks.discard)
+        task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        """A task that is cancelled before its first step runs none of its code, so the clean-up is here."""
+        _tasks.discard(task)
+        if task.cancelled():
+            with self._lock:
+                self._put_parts_back()
+                rest = list(self._waiting)
+                self._waiting.clear()
+                self._is_sending = False
+            self._decide(rest, OutcomeUnknown("the event loop has ended before the producer was flushed"))
 
     async def _send_all(self) -> None:
         while batch := self._next_batch():
-            decided = self._decided
-            try:
-                await self._send(batch)
-            except asyncio.CancelledError:
-                with self._lock:
-                    rest, self._is_sending = [*batch[self._decided - decided :], *self._waiting], False
-                    self._waiting.clear()
-                self._decide(rest, OutcomeUnknown("the event loop has ended before the producer was flushed"))
-                raise
+            self._parts.append(batch)
+            while self._parts:
+                await self._send_part()
 
     def _next_batch(self) -> list[Entry]:
         batch, size = list[Entry](), 0
@@ -112,33 +127,33 @@ class Batcher:
             self._is_sending = bool(batch)
         return batch
 
-    async def _send(self, batch: list[Entry]) -> None:
-        parts = [batch]
-        while parts:
-            part = parts.pop()
-            body = b'{"messages":[%b]}' % b",".join([entry.written for entry in part])
-            try:
-                await self._http.request("POST", self._path, None, body, key=uuid.uuid4().hex, decisive=_SPLITS)
-            except Refused as refusal:
-                if refusal.status in _SPLITS and len(part) > 1:
-                    parts += [part[len(part) // 2 :], part[: len(part) // 2]]
-                else:
-                    # The number is a place in a batch that the caller has never seen.
-                    self._decide(part, Refused(refusal.status, refusal.reason.removeprefix("message 0: ")))
-            except (Unavailable, OutcomeUnknown) as error:
-                self._decide(part, error)
-                self._give_up_overdue(parts, error)
-                parts = []
-            except Exception as error:  # noqa: BLE001 - The senders get it.
-                self._decide(part, error)
+    async def _send_part(self) -> None:
+        body = b'{"messages":[%b]}' % b",".join([entry.written for entry in self._parts[0]])
+        try:
+            await self._http.request("POST", self._path, None, body, with_key=True)
+        except Refused as refusal:
+            part = self._parts.popleft()
+            if refusal.status in _SPLITS and len(part) > 1:
+                self._parts.extendleft(reversed(_split(part, refusal.reason)))
             else:
-                self._decide(part, None)
+                # The number is a place in a batch that the caller has never seen.
+                self._decide(part, Refused(refusal.status, _NAMED.sub("", refusal.reason)))
+        except (Unavailable, OutcomeUnknown) as error:
+            self._decide(self._parts.popleft(), error)
+            self._give_up_overdue(error)
+        except Exception as error:  # noqa: BLE001 - The senders get it.
+            self._decide(self._parts.popleft(), error)
+        else:
+            self._decide(self._parts.popleft(), None)
 
-    def _give_up_overdue(self, parts: list[list[Entry]], cause: NaradError) -> None:
+    def _put_parts_back(self) -> None:
+        while self._parts:
+            self._waiting.extendleft(reversed(self._parts.pop()))
+
+    def _give_up_overdue(self, cause: NaradError) -> None:
         """Fails what has waited behind a batch for the whole timeout. Otherwise a close would take a timeout for each batch."""
         with self._lock:
-            for part in parts:
-                self._waiting.extendleft(reversed(part))
+            self._put_parts_back()
             overdue = list[Entry]()
             while self._waiting and now() - self._waiting[0].offered_at >= self._http.timeout:
                 overdue.append(self._waiting.popleft())
@@ -149,6 +164,7 @@ class Batcher:
         if failure:
             log.error("%d messages for %s have failed: %s", len(entries), self._topic, failure)
             self.failure = self.failure or failure
+            self._latest_failure = failure
             self._on_failure(self)
         for entry in entries:
             # The sender may have cancelled its future. The message is sent all the same.
@@ -164,6 +180,14 @@ class Batcher:
             self._decided += len(entries)
         self._progress.set()
         self._progress.clear()
+
+
+def _split(batch: list[Entry], reason: str) -> list[list[Entry]]:
+    """Cuts out the message that the broker names. Halving too keeps many bad messages from costing quadratic traffic."""
+    cuts = {0, len(batch) // 2, len(batch)}
+    if (named := _NAMED.match(reason)) and (index := int(named[1])) < len(batch):
+        cuts |= {index, index + 1}
+    return [batch[start:end] for start, end in itertools.pairwise(sorted(cuts))]
 
 
 class Batchers:

@@ -33,14 +33,17 @@ class Producer:
         key: str | bytes | None = None,
         headers: Mapping[str, str | bytes] | None = None,
         delay: float | None = None,
+        deliver_at: datetime.datetime | None = None,
         partition: int | None = None,
+        tombstone: bool = False,
     ) -> concurrent.futures.Future[None]:
         """Puts a message into the buffer, and waits only while that is full.
 
-        `bytes` are sent as they are, a `str` as UTF-8, `None` as a tombstone, and any other payload as JSON.
-        Consumers get it after `delay` seconds. The future is done when the message is on the broker's disk. Otherwise it has a `NaradError`.
+        `bytes` are sent as they are, a `str` as UTF-8, and any other payload as JSON. `None` needs `tombstone`, which deletes `key`.
+        Consumers get the message after `delay` seconds, or at `deliver_at`.
+        The future is done when the message is on the broker's disk. Otherwise it has a `NaradError`.
         """
-        written = write_message(payload, key, _trace.with_current(headers), delay, partition)
+        written = write_message(payload, key, _trace.with_current(headers), delay, deliver_at, partition, tombstone)
         outcome = concurrent.futures.Future[None]()
         # A message in the buffer cannot be cancelled.
         outcome.set_running_or_notify_cancel()
@@ -164,6 +167,7 @@ class Client:
 
         It begins at the oldest message, at the time `since`, or at the `offset` of one `partition`.
         It raises `MessagesMissing` at offsets that are deleted or damaged, but not at those that compaction has removed.
+        After that, and after `Unavailable`, the same iterator can go on.
         """
         replay = Replay(self._http, topic, partition, offset, since)
 

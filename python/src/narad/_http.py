@@ -11,12 +11,14 @@ import random
 import ssl
 import time
 import urllib.parse
+import uuid
 from collections.abc import Mapping
 from typing import Any
 
 import aiohttp
 
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
+from ._resolver import Resolver
 from ._wire import not_a_broker
 
 log = logging.getLogger("narad")
@@ -41,9 +43,10 @@ def topic_path(topic: str, *rest: str) -> str:
 class Transient(Exception):
     """One try has failed, and another may succeed."""
 
-    def __init__(self, cause: str, *, may_be_done: bool, retry_after: float = 0) -> None:
+    def __init__(self, cause: str, *, may_be_done: bool, retry_after: float = 0, status: int | None = None) -> None:
         super().__init__(cause)
         self.may_be_done, self.retry_after = may_be_done, retry_after
+        self.status = status
 
 
 class Pauses:
@@ -102,15 +105,16 @@ class Http:
         query: Query | None = None,
         body: bytes | None = None,
         *,
-        key: str | None = None,
+        with_key: bool = False,
         decisive: tuple[int, ...] = (),
     ) -> bytes:
-        """Repeats a request until it has an answer, for the client's timeout. `key` is its idempotency key.
+        """Repeats a request until it has an answer, for the client's timeout. `with_key` gives it an idempotency key.
 
         A refusal says nothing about an earlier try that got no answer, unless its status is among `decisive`.
         """
         timeout = self.timeout
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
+        key = uuid.uuid4().hex if with_key else None
         while True:
             try:
                 limit = min(max(deadline - now(), LAST_TRY_TIMEOUT), TRY_TIMEOUT)
@@ -121,6 +125,9 @@ class Http:
                 raise
             except Transient as failure:
                 may_be_done |= failure.may_be_done and method != "GET"
+                if key and failure.status == 503 and not may_be_done:
+                    # In a cluster, this key picks the partition of messages without a key. Another can avoid one that is away.
+                    key = uuid.uuid4().hex
                 if now() + failure.retry_after < deadline:
                     await asyncio.sleep(min(pauses.after(failure), deadline - now()))
                     # A process that was paused must not repeat a key that the broker has forgotten.
@@ -136,7 +143,7 @@ class Http:
         """Returns the body of a successful answer. Raises `Transient` if another try may succeed."""
         self.check_open()
         if not self._session:
-            connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0)
+            connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0, resolver=Resolver())
             self._session = aiohttp.ClientSession(
                 connector=connector,
                 headers=self._headers,
@@ -171,9 +178,8 @@ class Http:
             # A 503 of a proxy, unlike that of the broker, does not promise that nothing was stored.
             may_be_done = answer.status >= 500 and not (answer.status == 503 and said)
             retry_after = _seconds(answer.headers.get("Retry-After", ""))
-            raise Transient(
-                f"{method} {url}: HTTP {answer.status}: {said or answer.reason}", may_be_done=may_be_done, retry_after=retry_after
-            )
+            cause = f"{method} {url}: HTTP {answer.status}: {said or answer.reason}"
+            raise Transient(cause, may_be_done=may_be_done, retry_after=retry_after, status=answer.status)
         raise Refused(answer.status, reason)
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import dataclasses
 
-from ._errors import Refused
+from ._errors import NaradError
 from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, is_transient, json_body, log, now, topic_path
 from ._message import Message
 from ._wire import milliseconds, read_object
@@ -16,6 +16,8 @@ UNTOUCHED: Verb = (("extend", "0"), ("untouched", "true"))
 # The broker's limits for a request.
 BATCH = 100
 REASON_BYTES = 1024
+# In seconds: how long new outcomes gather behind a request in flight, and when a first try counts as hung.
+GATHER, FIRST_SETTLE_TIMEOUT = 0.1, 5.0
 
 
 def retry(seconds: float) -> Verb:
@@ -33,8 +35,6 @@ class Job:
     message: Message
     handle: str
     taken_at: float
-    # The pause before the next delivery, if this one fails.
-    backoff: float
     is_lost: bool = False
     is_decided: bool = False
 
@@ -43,27 +43,35 @@ class Job:
 
 
 class Leases:
-    """`keep_renewing` and `keep_settling` run as tasks. They end only with an error that ends the worker."""
+    """`keep_renewing` and `keep_settling` run as tasks. They outlive refusals: the next consume reports a lasting cause."""
 
-    def __init__(self, http: Http, topic: str, group: Query) -> None:
+    def __init__(self, http: Http, topic: str, group: Query, max_backoff: float) -> None:
         self._http, self._path, self._group = http, topic_path(topic, "ack"), group
+        self._max_backoff = max_backoff
         self.held = set[Job]()
         self._outcomes = dict[Verb, list[Job]]()
         self._has_outcomes = asyncio.Event()
-        self._is_settled = asyncio.Event()
-        self._is_settled.set()
+        self._has_released = asyncio.Event()
 
     def settle(self, job: Job, verb: Verb) -> None:
         """Notes the outcome of a job. Only the first one counts."""
         if not job.is_decided and not job.is_lost:
-            self._outcomes.setdefault(verb, []).append(job)
-            self._has_outcomes.set()
-            self._is_settled.clear()
+            self._note(job, verb)
         job.is_decided = True
 
+    def _note(self, job: Job, verb: Verb) -> None:
+        self._outcomes.setdefault(verb, []).append(job)
+        self._has_outcomes.set()
+
+    def _release(self, job: Job) -> None:
+        self.held.discard(job)
+        self._has_released.set()
+
     async def settled(self) -> None:
-        """Waits until the broker has each outcome."""
-        await self._is_settled.wait()
+        """Waits until no lease is held."""
+        while self.held:
+            self._has_released.clear()
+            await self._has_released.wait()
 
     async def keep_renewing(self, seconds: float) -> None:
         """Renews all leases three times in their length. A round that hangs does not delay the next one."""
@@ -81,57 +89,63 @@ class Leases:
                 await asyncio.sleep(pauses.after(failure))
 
     async def keep_settling(self) -> None:
-        pauses = Pauses()
-        while True:
-            await self._has_outcomes.wait()
-            self._has_outcomes.clear()
-            outcomes, self._outcomes = self._outcomes, {}
-            requests = [self._settle(verb, batch) for verb, jobs in outcomes.items() for batch in _batches(jobs)]
-            if failures := [failure for failure in await asyncio.gather(*requests) if failure]:
-                await asyncio.sleep(pauses.after(max(failures, key=lambda failure: failure.retry_after)))
-            else:
-                pauses = Pauses()
-            if self._outcomes:
-                self._has_outcomes.set()
-            else:
-                self._is_settled.set()
+        """Each request is repeated in a task of its own, so one that hangs or fails delays only its jobs."""
+        async with asyncio.TaskGroup() as requests:
+            while True:
+                await self._has_outcomes.wait()
+                self._has_outcomes.clear()
+                outcomes, self._outcomes = self._outcomes, {}
+                begun = [requests.create_task(self._settle(verb, batch)) for verb, jobs in outcomes.items() for batch in _batches(jobs)]
+                await asyncio.wait(begun, timeout=GATHER)
 
-    async def _settle(self, verb: Verb, jobs: list[Job]) -> Transient | None:
-        again, failure = await self._send(verb, jobs, TRY_TIMEOUT)
-        if again:
-            self._outcomes.setdefault(verb, []).extend(again)
-        return failure
+    async def _settle(self, verb: Verb, jobs: list[Job]) -> None:
+        pauses = Pauses()
+        jobs, failure = await self._send(verb, jobs, FIRST_SETTLE_TIMEOUT)
+        while failure:
+            await asyncio.sleep(pauses.after(failure))
+            jobs, failure = await self._send(verb, jobs, TRY_TIMEOUT)
 
     async def _send(self, verb: Verb, jobs: list[Job], timeout: float) -> tuple[list[Job], Transient | None]:
         """Sends one request. Returns the jobs that need another, and why."""
         body = json_body({"receipt_handles": [job.handle for job in jobs]})
         try:
             answer = await self._http.once("POST", self._path, {**self._group, **dict(verb)}, body, timeout=timeout)
+            results = read_object(answer)["results"]
         except Transient as transient:
             return jobs, transient
+        except NaradError as error:
+            self._refused(verb, jobs, str(error))
+            return [], None
         again, lost, failure = list[Job](), list[Job](), None
-        for job, result in zip(jobs, read_object(answer)["results"], strict=True):
+        for job, result in zip(jobs, results, strict=True):
             status = result["status"]
             if status == 204:
                 if verb is not RENEW:
-                    self.held.discard(job)
+                    self._release(job)
             elif status == 410:
                 # A renewal can cross the job's own outcome.
                 if verb is not RENEW or not job.is_decided:
                     job.is_lost = True
-                    self.held.discard(job)
+                    self._release(job)
                     lost.append(job)
             elif status == 409 and "reject" in dict(verb):
-                log.error("%s cannot be rejected, and comes again in %g s: %s", job, job.backoff, result["error"])
-                self._outcomes.setdefault(retry(job.backoff), []).append(job)
+                log.error("%s cannot be rejected, and comes again in %g s: %s", job, self._max_backoff, result["error"])
+                self._note(job, retry(self._max_backoff))
             elif is_transient(status):
                 again.append(job)
                 failure = Transient(f"{job}: HTTP {status}: {result['error']}", may_be_done=True)
             else:
-                raise Refused(status, result["error"])
+                self._refused(verb, [job], f"{result['error']} (HTTP {status})")
         if lost:
             log.warning("%d leases are gone, and their messages may come again; the first is that of %s", len(lost), lost[0])
         return again, failure
+
+    def _refused(self, verb: Verb, jobs: list[Job], cause: str) -> None:
+        """The next round repeats a renewal. After any other refusal, the lease expires."""
+        log.error("%d leases cannot be %s: %s", len(jobs), "renewed" if verb is RENEW else "settled, and will expire", cause)
+        if verb is not RENEW:
+            for job in jobs:
+                self._release(job)
 
 
 def _batches(jobs: list[Job]) -> list[list[Job]]:

@@ -21,6 +21,8 @@ class Message:
     """The commit time, in Unix seconds."""
     deliveries: int = 0
     """How often the group has got the message, this time included. It is 0 in a replay."""
+    is_tombstone: bool = False
+    """True if the message deletes its key from a compacted topic."""
 
     def json(self) -> Any:
         """Parses the payload. Raises `ValueError` if it is not JSON."""

@@ -54,10 +54,14 @@ class Tasks:
     async def _call(self, job: Job) -> None:
         if not job.is_lost:
             with _trace.continued(job.message):
-                work = self._handler(job.message)
-                if not inspect.isawaitable(work):
-                    raise WrongHandler("the handler of an AsyncClient must be an `async def`; a plain function needs a Client")
-                await work
+                try:
+                    work = self._handler(job.message)
+                    if not inspect.isawaitable(work):
+                        raise WrongHandler("an AsyncClient needs an `async def` without `yield`; a plain function needs a Client")
+                    await work
+                except SystemExit as error:
+                    # Out of a task, it would end the event loop.
+                    raise RuntimeError("the handler has called sys.exit") from error
 
     def _finish(self, job: Job, begun: float, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
@@ -112,7 +116,8 @@ class Threads:
             return error
         if inspect.iscoroutine(result):
             result.close()
-            return WrongHandler("the handler of a Client must be a plain function; an `async def` needs an AsyncClient")
+        if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+            return WrongHandler("a Client needs a plain function without `yield`; an `async def` needs an AsyncClient")
         return None
 
     def _report_finished(self) -> None:

@@ -29,16 +29,26 @@ def unix_ms(time: datetime.datetime) -> int:
 
 
 def write_message(
-    payload: object, key: str | bytes | None, headers: Mapping[str, str | bytes] | None, delay: float | None, partition: int | None
+    payload: object,
+    key: str | bytes | None,
+    headers: Mapping[str, str | bytes] | None,
+    delay: float | None,
+    deliver_at: datetime.datetime | None,
+    partition: int | None,
+    tombstone: bool,
 ) -> bytes:
     """Returns one message of a batch."""
     fields: dict[str, object]
-    if isinstance(payload, str):
+    if tombstone:
+        if payload is not None or not key:
+            raise ValueError("a tombstone needs a key, and None as its payload")
+        fields = {"payload": None, "tombstone": True}
+    elif isinstance(payload, str):
         fields = {"payload": _base64(payload.encode()), "payload_encoding": "base64"}
     elif isinstance(payload, bytes | bytearray | memoryview):
         fields = {"payload": _base64(payload), "payload_encoding": "base64"}
     elif payload is None:
-        fields = {"payload": None, "tombstone": True}
+        raise TypeError("payload is None: pass tombstone=True to delete a key, or b'null' for the JSON value")
     else:
         fields = {"payload": payload}
     if isinstance(key, str):
@@ -52,6 +62,12 @@ def write_message(
     if delay is not None:
         check_range("delay", delay, 0, LONGEST_DELAY)
         fields["deliver_after_ms"] = round(delay * 1000)
+    if deliver_at is not None:
+        if not isinstance(deliver_at, datetime.datetime):
+            raise TypeError(f"deliver_at must be a datetime, not {type(deliver_at).__name__}")
+        if delay is not None:
+            raise ValueError("pass either delay or deliver_at")
+        fields["deliver_at_ms"] = unix_ms(deliver_at)
     if partition is not None:
         fields["partition"] = partition
     return _encode(fields).encode()
@@ -149,6 +165,7 @@ def _message(fields: dict[str, Any], written: str) -> Message:
         offset=fields["offset"],
         timestamp=fields["timestamp"],
         deliveries=fields.get("deliveries", 0),
+        is_tombstone=fields["payload_type"] == "null",
     )
 
 

@@ -59,7 +59,7 @@ class Work:
             self._query["start"] = options.start if isinstance(options.start, str) else unix_ms(options.start)
         if options.lease is not None:
             self._query["visibility"] = milliseconds(options.lease)
-        self._leases = Leases(http, topic, self._group)
+        self._leases = Leases(http, topic, self._group, options.max_backoff)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stops = self._signals = 0
         self._failure: BaseException | None = None
@@ -167,8 +167,12 @@ class Work:
             lease.set_result(read_object(topic)["visibility_timeout_ms"] / 1000)
         path = topic_path(self._topic, "consume")
         while not self._stopping.is_set():
+            asked_at = now()
             if answer := await self._get(path, {**self._query, "max": self._wanted(), "wait": milliseconds(POLL)}):
                 self._take(answer)
+            else:
+                # A broker with a short `http.max_consume_wait` answers at once.
+                await asyncio.sleep(asked_at + POLL / 10 - now())
             await self._until(lambda: self._wanted() or self._stopping.is_set())
 
     def _wanted(self) -> int:
@@ -181,7 +185,7 @@ class Work:
 
     def _take(self, answer: bytes) -> None:
         taken_at = now()
-        jobs = [Job(message, handle, taken_at, self._backoff(message.deliveries)) for message, handle in read_messages(answer)[0]]
+        jobs = [Job(message, handle, taken_at) for message, handle in read_messages(answer)[0]]
         self._leases.held.update(jobs)
         if self._stopping.is_set():
             for job in jobs:
@@ -224,5 +228,6 @@ class Work:
             self._leases.settle(job, UNTOUCHED)
             self._fail(error)
         else:
-            log.error("the handler has failed on %s, delivery %d; retry in %g s", job, job.message.deliveries, job.backoff, exc_info=error)
-            self._leases.settle(job, retry(job.backoff))
+            backoff = self._backoff(job.message.deliveries)
+            log.error("the handler has failed on %s, delivery %d; retry in %g s", job, job.message.deliveries, backoff, exc_info=error)
+            self._leases.settle(job, retry(backoff))
