@@ -32,6 +32,6 @@ def _addresses(host: str, port: int, family: socket.AddressFamily) -> list[Resol
     results = list[ResolveResult]()
     for its_family, _, proto, _, address in socket.getaddrinfo(host, port, family, socket.SOCK_STREAM):
         # Unlike `address[0]`, this has the scope of a link-local address.
-        number = socket.getnameinfo(address, socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0]  # type: ignore[arg-type]
+        number = socket.getnameinfo(address, socket.NI_NUMERICHOST | socket.NI_NUMERICSERV)[0]
         results.append(ResolveResult(hostname=host, host=number, port=port, family=its_family, proto=proto, flags=socket.AI_NUMERICHOST))
     return results
