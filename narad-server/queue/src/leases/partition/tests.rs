@@ -1,4 +1,5 @@
 use super::*;
+use crate::leases::due::Due;
 
 const NOW: Duration = Duration::from_secs(100);
 const CAPS: Caps = Caps { max_in_flight: 1024, max_acked_ahead: 1024 };
