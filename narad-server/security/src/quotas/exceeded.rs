@@ -38,8 +38,8 @@ pub enum Exceeded {
     },
     /// Too much would be stored.
     #[error(
-        "{scope}: max_bytes is {most}, and {stored} are stored; wait until retention deletes messages, shorten the \
-         retention, or raise the limit"
+        "{scope}: max_bytes is {most}, and {stored} are stored; wait until retention or compaction deletes messages, \
+         shorten the retention, compact a topic that has a policy, or raise the limit"
     )]
     Storage {
         /// The topic or user that has the quota.
