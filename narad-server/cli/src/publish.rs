@@ -59,8 +59,8 @@ pub struct PubArgs {
     /// Publish this file as one message; - is standard input
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Publish each line of this file as a message; - is standard input. Add --key or --partition to keep all in order
-    #[arg(long, value_name = "FILE")]
+    /// Publish each line of this file as a message; without FILE, or with -, of standard input. Add --key or --partition to keep all in order
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "-")]
     lines: Option<PathBuf>,
     /// Publish a tombstone: a message without a payload, which deletes its key in a compacted topic
     #[arg(long, requires = "key")]
