@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 pub use narad_backup::internal::{UNFINISHED, damaged_in_backup};
+pub use narad_queue::internal::Sought;
 use narad_security::quotas::InFlightLimit;
 
 use crate::{
@@ -12,8 +13,8 @@ use crate::{
 };
 pub use crate::{
     routing::{NewRestore, RestoreReport},
-    session::{ack_dead_letter, begin_restore, create_topic, read_run, restore_report},
-    shard::{is_needed_for, separate_from_backup},
+    session::{ack_dead_letter, begin_restore, create_topic, purge_topic, read_run, restore_report, seek},
+    shard::{Seek, SeekTo, is_needed_for, separate_from_backup},
 };
 
 /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three

@@ -12,7 +12,12 @@ pub mod leases;
 pub mod internal {
     pub use crate::{
         fanout::engine::{parent_of, set_links_of},
-        leases::{backlog::backlog_since, look::is_empty},
+        leases::{
+            amend::settle_below,
+            backlog::backlog_since,
+            look::is_empty,
+            seek::{Sought, has_default_group, seek, sync_positions, try_seek},
+        },
     };
 }
 

@@ -1,6 +1,9 @@
 //! Amends, purges and counts for queue protocols. Their clients expect to see at once what has happened before.
 
-use std::{pin::pin, sync::atomic::Ordering};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+};
 
 use narad_meta::{TableChange, TopicChange};
 use narad_produce_log::spans::{self, Operation};
@@ -73,7 +76,25 @@ impl Messages {
         let entry = self.topics.get(topic).await?;
         entry.hosted.check_served()?;
         self.shards.purge(&entry.hosted, group).await?;
-        // Only now: a message that was named under the new value could be purged, and still keep its repeats out.
+        self.forget_names(entry).await
+    }
+
+    /// See [`crate::shard::Shard::purge_topic`].
+    pub(crate) async fn purge_topic(
+        &self,
+        entry: Arc<TopicEntry>,
+        is_dry_run: bool,
+    ) -> Result<u64, BrokerError> {
+        let deleted = self.shards.purge_topic(&entry.hosted, is_dry_run).await?;
+        if !is_dry_run {
+            self.forget_names(entry).await?;
+        }
+        Ok(deleted)
+    }
+
+    /// Ends the names of [`Once`](crate::shard::Once). Call it after a purge: before it, a message that was named under the
+    /// new value could be purged, and still keep its repeats out.
+    async fn forget_names(&self, entry: Arc<TopicEntry>) -> Result<(), BrokerError> {
         let mut table = TableChange::default();
         table.set(PURGE, Some(format!("{:x}", rand::random::<u64>())));
         self.topics.apply(entry, table, TopicChange::default()).await.map(drop)

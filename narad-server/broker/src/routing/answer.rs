@@ -12,7 +12,7 @@ use super::{
     Shards, append_at,
     call::{At, Call, CallBack, End, PLANNED},
     changes, compaction, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports,
-    restores,
+    restores, seek,
     served::Served,
     settle, snapshots, totals, trim, writes,
 };
@@ -124,6 +124,8 @@ calls!(
     writes::Append,
     append_at::AppendAt,
     trim::Trim,
+    seek::SeekGroup,
+    seek::PurgeTopic,
     writes::IsStored,
     writes::WantRoom,
     leases::Lease,

@@ -27,6 +27,7 @@ mod queues;
 mod reads;
 mod reports;
 mod restores;
+mod seek;
 mod served;
 mod settle;
 mod shards;

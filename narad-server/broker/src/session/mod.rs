@@ -15,6 +15,7 @@ mod owners;
 mod producer;
 mod queues;
 mod requests;
+mod seek;
 mod table;
 mod tokens;
 mod topics;
@@ -30,4 +31,5 @@ pub use self::{
     owners::OwnerWatch,
     producer::Producer,
     queues::{Received, ack_dead_letter},
+    seek::{purge_topic, seek},
 };

@@ -8,6 +8,7 @@ use narad_meta::{
     Action, GivenSettings, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User,
     internal::as_record,
 };
+use narad_queue::internal::Sought;
 use serde::{Deserialize, Serialize};
 
 use super::{Session, users::forbid_if};
@@ -17,6 +18,7 @@ use crate::{
     link::wire,
     node,
     routing::{NewRestore, RestoreReport, TopicRef},
+    shard::Seek,
     topics::{ChildOf, NewTopic, TopicEdit},
     users::NewPassword,
 };
@@ -116,6 +118,14 @@ pub(super) enum Request {
     CheckAdmin,
     /// Changes nothing. Fails unless the leader knows the caller as the owner of the topic.
     CheckOwner(TopicRef),
+    Seek {
+        topic: String,
+        seek: Seek,
+    },
+    PurgeTopic {
+        topic: TopicRef,
+        is_dry_run: bool,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -184,6 +194,13 @@ impl Session {
                 Request::Purge { topic, group } => {
                     self.check(Action::Consume, &topic)?;
                     parts.messages.purge(&topic, group.as_deref()).await?.into()
+                }
+                Request::Seek { topic, seek } => {
+                    self.check(Action::Consume, &topic)?;
+                    shards.seek(&topics.get(&topic).await?.hosted, seek).await?.into()
+                }
+                Request::PurgeTopic { topic, is_dry_run } => {
+                    parts.messages.purge_topic(self.still_owned(&topic).await?, is_dry_run).await?.into()
                 }
                 Request::CreateUser(user) => {
                     self.check_admin()?;
@@ -299,5 +316,7 @@ answers! {
     Offset(Offset),
     Move(PartitionMove),
     Restore(RestoreReport),
-    Lost(Vec<LocalPartition>)
+    Lost(Vec<LocalPartition>),
+    Sought(Vec<Sought>),
+    Count(u64)
 }

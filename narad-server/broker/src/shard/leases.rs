@@ -200,7 +200,7 @@ impl Shard {
     }
 }
 
-async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
+pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
     match error {
         QueueError::Storage(error) => reads::failed(shard, hosted, error).await,
         QueueError::Gone => match shard.catalog.same(&hosted.topic).await {
@@ -232,7 +232,7 @@ async fn resume_all(shard: &Shard, hosted: &Hosted) {
 }
 
 /// Returns the queue of a group, or of the default group. The group counts as used while the guard lives.
-fn queue_of<'a>(
+pub(super) fn queue_of<'a>(
     shard: &'a Shard,
     hosted: &'a Hosted,
     group: Option<&str>,

@@ -25,6 +25,7 @@ mod reads;
 mod repeats;
 mod reports;
 mod running_calls;
+mod seek;
 mod startup;
 mod state;
 mod table_file;
@@ -42,6 +43,7 @@ pub use self::{
         health::Readiness,
         stats::{Gauges, PartitionReport, PartitionStatus},
     },
+    seek::{Seek, SeekTo},
 };
 pub(crate) use self::{
     files::{

@@ -1,10 +1,20 @@
-//! Trims a partition: deletes its messages below an offset.
+//! Deletes messages on request: those of a partition below an offset, or all of a topic.
+
+use std::ops::Range;
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
+use narad_meta::internal::expects_default_group;
 use narad_produce_log::partitions::with_open_log;
+use narad_queue::{
+    internal::{has_default_group, settle_below},
+    leases::QueueError,
+};
 
-use super::{Hosted, Shard, demand::reading, reads::failed};
-use crate::{BrokerError, tasks::within};
+use super::{Hosted, Shard, demand::reading, leases, reads::failed, topics::waiting};
+use crate::{
+    BrokerError,
+    tasks::{for_partitions, within},
+};
 
 impl Shard {
     /// Makes `before` the oldest offset of a partition, unless that is higher already. Returns the oldest offset. It
@@ -18,24 +28,101 @@ impl Shard {
         partition: PartitionId,
         before: Offset,
     ) -> Result<Offset, BrokerError> {
-        let spec = hosted.spec()?;
+        hosted.spec()?;
         hosted.check_here(partition)?;
-        let is_in_bucket = !hosted.topic.is_beside_bucket();
-        if is_in_bucket {
+        let _reading = reading(self, hosted).await;
+        self.before_durable_change(hosted).await?;
+        let oldest = self.trim_log(hosted, partition, before).await?;
+        self.after_durable_change(hosted).await.map(|()| oldest)
+    }
+
+    /// Deletes all messages that were accepted before, as durably as a [trim](Self::trim). Returns how many offsets they
+    /// had. A dry run only counts them.
+    pub(crate) async fn purge_topic(&self, hosted: &Hosted, is_dry_run: bool) -> Result<u64, BrokerError> {
+        hosted.spec()?;
+        let _reading = reading(self, hosted).await;
+        self.before_durable_change(hosted).await?;
+        let purge = |partition| async move {
+            let kept = self.offsets(hosted, partition).await?;
+            if !is_dry_run && !kept.is_empty() {
+                self.settle_for_all(hosted, partition, kept.end).await?;
+                self.trim_log(hosted, partition, kept.end).await?;
+                waiting::forget(hosted, partition);
+            }
+            Ok::<_, BrokerError>(kept.end.since(kept.start))
+        };
+        let counts = for_partitions(hosted.partitions_here(), purge).await?;
+        if !is_dry_run {
+            self.sync_positions(hosted).await?;
+            self.after_durable_change(hosted).await?;
+        }
+        Ok(counts.into_iter().fold(0, u64::saturating_add))
+    }
+
+    /// Waits until a change of a topic's offsets can be made.
+    pub(super) async fn before_durable_change(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        if !hosted.topic.is_beside_bucket() {
             self.bucket.answering().await?;
         }
-        let _reading = reading(self, hosted).await;
-        // The caller may count on messages that are still on their way. And a power loss must not dispatch trimmed
+        // The caller may count on messages that are still on their way. And a power loss must not dispatch earlier
         // messages again, with new offsets.
-        self.finish_topic(hosted).await?;
+        self.finish_topic(hosted).await
+    }
+
+    /// Waits until the bucket has a change, unless the topic is local.
+    pub(super) async fn after_durable_change(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        if hosted.topic.is_beside_bucket() { Ok(()) } else { self.bucket.settled().await }
+    }
+
+    /// Returns the offsets from a partition's oldest one to its high watermark.
+    pub(super) async fn offsets(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<Range<Offset>, BrokerError> {
+        match self.store.log_async(hosted.spec()?, partition).await {
+            Ok(log) => Ok(log.oldest_offset()..log.high_watermark()),
+            Err(error) => Err(failed(self, hosted, error).await),
+        }
+    }
+
+    /// Settles the messages below `end` in each group. So their leases end, and they do not count as lost to retention.
+    async fn settle_for_all(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        end: Offset,
+    ) -> Result<(), BrokerError> {
+        let default = hosted.queue()?;
+        // Retention would wait for a default group that was opened only for this.
+        let is_used =
+            expects_default_group(&hosted.topic) || has_default_group(&self.queues, &default.spec).await;
+        let mut groups: Vec<_> =
+            self.groups.of(hosted.topic.id).iter().map(|group| group.queue_of(default)).collect();
+        groups.extend(is_used.then(|| default.clone()));
+        for group in &groups {
+            match settle_below(&self.queues, group, partition, end).await {
+                // The group was deleted meanwhile.
+                Ok(()) | Err(QueueError::Gone) => {}
+                Err(error) => return Err(leases::failed(self, hosted, error).await),
+            }
+        }
+        Ok(())
+    }
+
+    async fn trim_log(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        before: Offset,
+    ) -> Result<Offset, BrokerError> {
+        let spec = hosted.spec()?;
         let trim = |log: Log| async move { log.trim_async(before).await.map(|_| log.oldest_offset()) };
         let trimmed = with_open_log(|_| self.store.log_async(spec, partition), trim);
-        let trimmed = within(self.patience().filter(|_| is_in_bucket), trimmed).await?.flatten();
+        let trimmed =
+            within(self.patience().filter(|_| !hosted.topic.is_beside_bucket()), trimmed).await?.flatten();
         // Trimmed messages may have held up others.
         self.queues.wake(hosted.topic.id);
-        if is_in_bucket {
-            self.bucket.settled().await?;
-        }
         match trimmed {
             Ok(oldest) => Ok(oldest),
             Err(Error::NotYet { high_watermark, .. }) => Err(BrokerError::invalid(

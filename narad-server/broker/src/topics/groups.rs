@@ -21,6 +21,8 @@ pub struct ConsumerGroup {
     pub start: GroupStart,
     /// Messages that it has not settled; `None` if that cannot be determined now.
     pub lag: Option<u64>,
+    /// Messages that its consumers have leased; `None` if that cannot be determined now.
+    pub leased: Option<u64>,
     /// When it was last used, in Unix milliseconds.
     pub last_active_ms: i64,
 }
@@ -77,9 +79,10 @@ impl Topics {
 
     pub(crate) async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {
         let reports = self.shards.stats(&entry.hosted, None, Some(&group.name)).await;
-        let lag = reports.ok().and_then(|reports| total_lag(&reports));
+        let lag = reports.as_deref().ok().and_then(total_lag);
+        let leased = reports.ok().and_then(|reports| reports.iter().map(|report| report.leased).sum());
         let last_active_ms = self.shards.last_use(&entry.hosted, &group).await;
-        ConsumerGroup { name: group.name, start: group.start, lag, last_active_ms }
+        ConsumerGroup { name: group.name, start: group.start, lag, leased, last_active_ms }
     }
 
     /// Deletes a group. Its leases end, and waiting consumers get an empty answer.

@@ -1,4 +1,5 @@
-//! Rejects misspelt query parameters, because a lost `key` breaks message order. Other unknown parameters are ignored.
+//! Rejects misspelt query parameters, because a lost `key` breaks message order. Other unknown parameters are ignored,
+//! unless the operation is strict.
 
 use axum::http::Method;
 
@@ -17,6 +18,9 @@ pub(crate) fn check(route: Option<&str>, method: &Method, query: &Query) -> Resu
         let name = String::from_utf8_lossy(name);
         if let Some(meant) = known().find(|known| is_misspelling(&name, known)) {
             return Err(ApiError::bad_request(format!("{name}: unknown parameter; did you mean {meant}?")));
+        }
+        if operation.strict {
+            return Err(ApiError::bad_request(format!("{name}: unknown parameter")));
         }
     }
     Ok(())

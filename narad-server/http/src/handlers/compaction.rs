@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::batch::key_of;
 use crate::{
     ApiError,
-    requests::params::{NamePath, json_body},
+    requests::params::{NamePath, json_body, utf8_body},
 };
 
 /// Stands for no policy in a request.
@@ -25,6 +25,12 @@ pub(super) fn change_of(given: Option<&Value>) -> TableChange {
         change.set_compaction(Some(policy).filter(|policy| **policy != NONE));
     }
     change
+}
+
+/// Returns true if a request's body has `"compaction": null`.
+pub(super) fn is_null_in(body: &[u8]) -> bool {
+    let fields = utf8_body(body).ok().and_then(|body| serde_json::from_slice::<Value>(&body).ok());
+    fields.is_some_and(|fields| fields.get("compaction").is_some_and(Value::is_null))
 }
 
 /// Returns the schema of the field `compaction`.

@@ -35,6 +35,9 @@ pub(crate) struct GroupObject<'a> {
     /// Messages from the oldest that is not acked to the high watermark. Absent if that is not known now.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
+    /// Messages that its consumers hold. Absent if that is not known now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leased_messages: Option<u64>,
     /// Unix seconds.
     last_active_at: i64,
 }
@@ -45,6 +48,7 @@ impl<'a> GroupObject<'a> {
             name: &group.name,
             start: group.start,
             lag_messages: group.lag,
+            leased_messages: group.leased,
             last_active_at: group.last_active_ms.div_euclid(1000),
         }
     }

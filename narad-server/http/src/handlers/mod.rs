@@ -19,6 +19,7 @@ pub(crate) mod redrive;
 pub(crate) mod replay;
 pub(crate) mod restores;
 pub(crate) mod schemas;
+pub(crate) mod seek;
 pub(crate) mod settle;
 pub(crate) mod tokens;
 pub(crate) mod topics;

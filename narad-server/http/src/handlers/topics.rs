@@ -205,6 +205,9 @@ struct ContentFields {
     consumer_offset: u64,
     /// Messages from `consumer_offset` to the high watermark, and accepted ones that have not reached the partition.
     lag_messages: u64,
+    /// Messages that the group's consumers hold. Absent if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leased_messages: Option<u64>,
     size_bytes: u64,
     /// Unix seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -220,6 +223,7 @@ impl<'a> PartitionObject<'a> {
             high_watermark: report.end().get(),
             consumer_offset: report.unacked().get(),
             lag_messages: report.lag(),
+            leased_messages: report.leased,
             size_bytes: stats.bytes,
             oldest_segment_at: stats.oldest_segment_ms.map(|ms| ms.div_euclid(1000)),
         });
@@ -252,6 +256,10 @@ pub(crate) struct DescribedTopic<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     schema: Option<Box<RawValue>>,
     partition_stats: Vec<PartitionObject<'a>>,
+    /// Present once the default group has been used. Until then, its lag counts in the activity and the metrics only if there is no
+    /// other group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    default_group_used: bool,
 }
 
 pub(crate) async fn describe(
@@ -270,6 +278,7 @@ pub(crate) async fn describe(
         schema_version: topic.schema_version,
         schema: schema.as_deref().map(schemas::raw).transpose()?,
         partition_stats: partitions.iter().map(|report| PartitionObject::new(report, node)).collect(),
+        default_group_used: partitions.iter().any(|report| report.has_default_group),
     };
     Ok(Json(described).into_response())
 }
@@ -310,6 +319,7 @@ pub(crate) async fn update(
     body: Bytes,
 ) -> Result<Response, ApiError> {
     let topic = session.own_topic(&topic).await?;
+    let has_null_policy = compaction::is_null_in(&body);
     let body: UpdateBody = json_body(&body)?;
     let edit = TopicEdit {
         settings: body.settings,
@@ -317,6 +327,10 @@ pub(crate) async fn update(
         schema_base_version: body.schema_base_version.map(u32::from),
     };
     let topic = match &body.compaction {
+        None if has_null_policy && edit == TopicEdit::default() => {
+            let reason = "body: nothing to change; null keeps the compaction policy, and \"none\" removes it";
+            return Err(ApiError::bad_request(reason));
+        }
         Some(policy) => session.update_table(&topic, compaction::change_of(Some(policy)), edit).await?,
         None => session.update_topic(&topic, edit).await?,
     };

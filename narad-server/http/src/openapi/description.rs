@@ -23,6 +23,8 @@ pub(crate) struct Operation {
     pub(super) id: &'static str,
     pub(super) summary: &'static str,
     pub(crate) query: &'static [Parameter],
+    /// True if it refuses unknown parameters. One such as `dry_run` must not be ignored by a request that deletes.
+    pub(crate) strict: bool,
     /// True if it takes an `Idempotency-Key`.
     pub(super) repeatable: bool,
     pub(super) body: Body,

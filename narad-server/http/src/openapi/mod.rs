@@ -10,6 +10,7 @@ mod parameters;
 mod table;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 pub use self::description::openapi;
 use self::{

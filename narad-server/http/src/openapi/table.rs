@@ -33,7 +33,7 @@ pub(crate) fn routes(app: &App) -> impl Iterator<Item = &'static Route> {
 
 /// Returns all routes.
 pub(crate) fn all() -> impl Iterator<Item = &'static Route> {
-    ROUTES.iter().chain(super::administration::ROUTES)
+    ROUTES.iter().chain(super::upkeep::ROUTES).chain(super::administration::ROUTES)
 }
 
 /// Returns the operation for `method` at `path`, which must be a path in this table.
@@ -52,6 +52,7 @@ pub(super) const GET: Operation = Operation {
     id: "",
     summary: "",
     query: &[],
+    strict: false,
     repeatable: false,
     body: Body::None,
     answers: &[],
@@ -166,6 +167,7 @@ static ROUTES: &[Route] = &[
         handlers: || post(trim::trim),
         operations: &[Operation {
             id: "trim",
+            strict: true,
             summary: "Delete the messages of a partition below an offset",
             body: Body::Json(|requests| requests.subschema_for::<trim::TrimBody>()),
             answers: &[Answer::json(200, "Where the partition begins now", |answers| {
@@ -280,6 +282,7 @@ static ROUTES: &[Route] = &[
         handlers: || post(compaction::compact),
         operations: &[Operation {
             id: "compactTopic",
+            strict: true,
             summary: "Compact all messages that were accepted before",
             answers: &[Answer::json(200, "It is done", |answers| {
                 answers.subschema_for::<compaction::Done>()
@@ -293,6 +296,7 @@ static ROUTES: &[Route] = &[
         handlers: || post(compaction::erase),
         operations: &[Operation {
             id: "eraseKey",
+            strict: true,
             summary: "Remove all messages of a key from a compacted topic",
             body: Body::Json(|requests| requests.subschema_for::<compaction::EraseBody>()),
             answers: &[Answer::json(200, "No read finds them any more", |answers| {

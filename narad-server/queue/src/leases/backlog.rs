@@ -12,6 +12,7 @@ use super::{
     QueueError, QueueTopic, Queues,
     due::{Due, Now},
     partition::Open,
+    seek::has_default_group,
     shared::Shared,
 };
 
@@ -129,12 +130,12 @@ pub async fn backlog_since(
     since_ms: Option<i64>,
 ) -> Result<Backlog, QueueError> {
     let (shared, spec) = (&queues.shared, Arc::clone(&topic.spec));
-    let (store, log) = (shared.store.clone(), shared.store.log_async(&spec, partition).await?);
-    let was_used = shared.runtime.run_blocking(&topic.spec.name, move || store.has_consumers(&spec)).await;
+    let log = shared.store.log_async(&spec, partition).await?;
     // Once the default group is opened, retention waits for it. A count must not cause that.
-    let queue = match was_used {
-        Some(false) if topic.group.is_default() => shared.topic(topic).ok_or(QueueError::Gone)?,
-        _ => queues.opened(topic, partition).await?.0,
+    let queue = if topic.group.is_default() && !has_default_group(queues, &spec).await {
+        shared.topic(topic).ok_or(QueueError::Gone)?
+    } else {
+        queues.opened(topic, partition).await?.0
     };
     let counted = queue.with(|state| {
         let (oldest, end) = (log.oldest_offset(), log.high_watermark());

@@ -9,7 +9,7 @@
 //! survive a restart only through [`Queues::hand_over`].
 
 mod active;
-mod amend;
+pub(crate) mod amend;
 mod assign;
 pub(crate) mod backlog;
 mod consume;
@@ -35,6 +35,7 @@ mod receipt;
 mod removed;
 mod requests;
 mod runs;
+pub(crate) mod seek;
 mod shared;
 mod signals;
 mod topic;

@@ -14,6 +14,7 @@ mod leasing;
 mod parked;
 mod parking;
 mod saved;
+mod seek;
 mod skips;
 mod unsettled;
 

@@ -9,6 +9,7 @@ use narad_core::{
     identity::PartitionId,
     store::{PartitionStats, Store, StoreCounts, TopicSpec},
 };
+use narad_meta::internal::expects_default_group;
 use narad_queue::{
     fanout::{Lag, LinkStats},
     internal::parent_of,
@@ -49,6 +50,12 @@ pub struct PartitionReport {
     /// How many accepted messages are still on their way to it.
     #[serde(default)]
     pub(crate) waiting: u64,
+    /// How many of its messages the group has leased; `None` if that is not known.
+    #[serde(default)]
+    pub leased: Option<u64>,
+    /// True if the topic's default group has consumed from this partition's shard, or is expected to.
+    #[serde(default)]
+    pub has_default_group: bool,
     /// The state of the partition.
     pub status: PartitionStatus,
     /// Why the partition is not served, and what to do about it, if that is known.
@@ -65,7 +72,18 @@ impl PartitionReport {
     /// Returns the report of a partition whose state could not be read.
     pub(crate) fn unavailable(partition: PartitionId, reason: Option<String>) -> Self {
         let status = PartitionStatus::Unavailable;
-        Self { partition, stats: None, frontier: None, waiting: 0, status, reason, shard: None, owner: None }
+        Self {
+            partition,
+            stats: None,
+            frontier: None,
+            waiting: 0,
+            leased: None,
+            has_default_group: false,
+            status,
+            reason,
+            shard: None,
+            owner: None,
+        }
     }
 
     /// Returns the end of the partition. Falls back to the next offset if the files of a closed partition do not state
@@ -187,14 +205,24 @@ impl Shard {
         };
         let _reading = reading(self, hosted).await;
         let waiting = self.produce_logs.waiting(Some(hosted.topic.id)).await;
+        let is_expected = expects_default_group(&hosted.topic);
         let (store, spec) = (self.store.clone(), Arc::clone(spec));
         let is_default = group.is_none();
         let look = move || {
-            wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect()
+            let mut reports: Vec<_> =
+                wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect();
+            let has_default_group = is_expected || store.has_consumers(&spec) == Some(true);
+            reports.iter_mut().for_each(|report| report.has_default_group = has_default_group);
+            reports
         };
         let mut reports: Vec<PartitionReport> = self.runtime.run_blocking(&hosted.topic.name, look).await;
+        let queue = group.as_ref().map(|group| group.queue().clone()).unwrap_or_default();
+        let queues = self.queues.group_stats(hosted.topic.id, &queue);
         for report in &mut reports {
             report.waiting = waiting.of(hosted.topic.id, report.partition);
+            let used = queues.binary_search_by_key(&report.partition, |queue| queue.partition);
+            report.leased =
+                Some(used.ok().and_then(|at| queues.get(at)).map_or(0, |queue| queue.in_flight as u64));
         }
         if let Some(group) = group {
             leases::load_positions(self, hosted).await?;

@@ -59,6 +59,13 @@ pub(in crate::shard) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(Partiti
     }
 }
 
+/// Forgets the delayed messages of a partition that was purged.
+pub(in crate::shard) fn forget(hosted: &Hosted, partition: PartitionId) {
+    if let Some(state) = hosted.partition(partition) {
+        *state.delayed.lock() = Delayed::default();
+    }
+}
+
 impl Shard {
     /// Refuses messages that may have to wait, for their time or for an earlier one of their key, in a partition where
     /// too many wait already.

@@ -1,0 +1,113 @@
+//! Moves a consumer group to another place in its partitions.
+
+use narad_core::{format::Offset, identity::PartitionId};
+use narad_queue::internal::{Sought, seek, sync_positions, try_seek};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Hosted, Shard,
+    demand::reading,
+    leases::{failed, queue_of},
+    reads,
+};
+use crate::{
+    BrokerError,
+    tasks::{for_partitions, within},
+};
+
+/// The message at which a group goes on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeekTo {
+    /// The oldest one that is kept.
+    Earliest,
+    /// The first one that is accepted afterwards.
+    Latest,
+    /// The first one that was committed at or after this time, in Unix milliseconds.
+    Time(i64),
+    /// The one at this offset, which lies between the partition's oldest offset and its end.
+    Offset(Offset),
+}
+
+/// A request to move a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seek {
+    /// `None` for the default group.
+    pub group: Option<String>,
+    /// `None` for all partitions.
+    pub partition: Option<PartitionId>,
+    /// Where the group goes on.
+    pub to: SeekTo,
+    /// True to only count.
+    pub is_dry_run: bool,
+}
+
+impl Shard {
+    /// Moves a group. The result survives a power loss, and the bucket has it unless the topic is local.
+    ///
+    /// # Errors
+    /// `NoGroup`; `Invalid` for an offset that the partition does not have; `Waiting` while messages of the topic cannot
+    /// reach a partition.
+    pub(crate) async fn seek(&self, hosted: &Hosted, request: &Seek) -> Result<Vec<Sought>, BrokerError> {
+        let (queue, _in_use) = queue_of(self, hosted, request.group.as_deref())?;
+        let partitions: Vec<_> = match request.partition {
+            Some(partition) => hosted.check_here(partition).map(|_| vec![partition])?,
+            None => hosted.partitions_here().collect(),
+        };
+        let _reading = reading(self, hosted).await;
+        self.before_durable_change(hosted).await?;
+        // Retention must not delete what the group goes back to, between the check of the offset and the move.
+        let _held = (!request.is_dry_run).then(|| self.hold_retention(hosted.topic.id));
+        let queue = &*queue;
+        let seek_one = |partition| async move {
+            let to = self.offset_of(hosted, partition, request.to).await?;
+            let sought = if request.is_dry_run {
+                try_seek(&self.queues, queue, partition, to).await
+            } else {
+                seek(&self.queues, queue, partition, to).await
+            };
+            match sought {
+                Ok(sought) => Ok(sought),
+                Err(error) => Err(failed(self, hosted, error).await),
+            }
+        };
+        let sought = for_partitions(partitions, seek_one).await?;
+        if !request.is_dry_run {
+            self.sync_positions(hosted).await?;
+            self.after_durable_change(hosted).await?;
+        }
+        Ok(sought)
+    }
+
+    /// Makes the positions of a topic's groups survive a power loss.
+    pub(super) async fn sync_positions(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        match within(self.patience(), sync_positions(&self.queues, hosted.spec()?)).await? {
+            Ok(()) => Ok(()),
+            Err(error) => Err(reads::failed(self, hosted, error).await),
+        }
+    }
+
+    /// Returns the offset of `to`. For the two ends it lies outside the partition, and the queue finds the nearest one.
+    async fn offset_of(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        to: SeekTo,
+    ) -> Result<Offset, BrokerError> {
+        match to {
+            SeekTo::Earliest => Ok(Offset::ZERO),
+            SeekTo::Latest => Ok(Offset::MAX),
+            SeekTo::Time(unix_ms) => Ok(self.offset_at(hosted, partition, unix_ms).await?.offset),
+            SeekTo::Offset(offset) => {
+                let kept = self.offsets(hosted, partition).await?;
+                if (kept.start..=kept.end).contains(&offset) {
+                    return Ok(offset);
+                }
+                let reason = format!(
+                    "partition {partition} begins at offset {} and ends at {}, so it has no offset {offset}",
+                    kept.start, kept.end
+                );
+                Err(BrokerError::invalid("offset", reason))
+            }
+        }
+    }
+}

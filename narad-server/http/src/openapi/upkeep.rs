@@ -1,0 +1,39 @@
+//! The routes that have a dry run: purge a topic, move a group, and apply a file.
+
+use axum::routing::post;
+
+use super::{Answer, Body, Operation, Route, table::POST};
+use crate::handlers::seek;
+
+pub(super) static ROUTES: &[Route] = &[
+    Route {
+        path: "/v1/topics/{topic}/purge",
+        handlers: || post(seek::purge),
+        operations: &[Operation {
+            id: "purge",
+            strict: true,
+            summary: "Delete all messages of a topic",
+            body: Body::OptionalJson(|requests| requests.subschema_for::<seek::PurgeBody>()),
+            answers: &[Answer::json(200, "How many messages it deletes", |answers| {
+                answers.subschema_for::<seek::Purged>()
+            })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+    Route {
+        path: "/v1/topics/{topic}/seek",
+        handlers: || post(seek::seek),
+        operations: &[Operation {
+            id: "seek",
+            strict: true,
+            summary: "Move a consumer group to the start, the end, an offset or a time",
+            body: Body::Json(|requests| requests.subschema_for::<seek::SeekBody>()),
+            answers: &[Answer::json(200, "What the group skips and repeats", |answers| {
+                answers.subschema_for::<seek::SeekAnswer>()
+            })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+];

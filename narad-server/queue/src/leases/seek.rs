@@ -1,0 +1,130 @@
+//! Moves a group to an offset, forwards or backwards. The new position is durable only after [`sync_positions`].
+
+use std::{cell::Cell, sync::Arc};
+
+use narad_core::{Error, format::Offset, identity::PartitionId, store::TopicSpec};
+use serde::{Deserialize, Serialize};
+
+use super::{QueueError, QueueTopic, Queues};
+
+/// What a seek does in one partition. The counts include the offsets that compaction has removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sought {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The oldest offset that was not settled before.
+    pub from: Offset,
+    /// The first offset that the group gets now.
+    pub to: Offset,
+    /// Unsettled messages that the group no longer gets.
+    pub skipped: u64,
+    /// Settled messages that the group gets again.
+    pub repeated: u64,
+    /// Leases that end.
+    pub leases: u64,
+}
+
+/// Returns what [`seek`] would do now.
+///
+/// # Errors
+/// As [`Queues::amend`].
+pub async fn try_seek(
+    queues: &Queues,
+    topic: &QueueTopic,
+    partition: PartitionId,
+    to: Offset,
+) -> Result<Sought, QueueError> {
+    // Once the default group is opened, retention waits for it. A dry run must not cause that.
+    if !topic.group.is_default() || has_default_group(queues, &topic.spec).await {
+        return seek_open(queues, topic, partition, to, false).await;
+    }
+    let log = queues.shared.store.log_async(&topic.spec, partition).await?;
+    let from = log.oldest_offset();
+    let to = to.min(log.high_watermark()).max(from);
+    Ok(Sought { partition, from, to, skipped: to.since(from), repeated: 0, leases: 0 })
+}
+
+/// Makes `to` the next offset of a group, or the nearest one that the log has. All leases of the partition end, and each
+/// message from there on counts as never delivered.
+///
+/// # Errors
+/// As [`Queues::amend`].
+pub async fn seek(
+    queues: &Queues,
+    topic: &QueueTopic,
+    partition: PartitionId,
+    to: Offset,
+) -> Result<Sought, QueueError> {
+    seek_open(queues, topic, partition, to, true).await
+}
+
+async fn seek_open(
+    queues: &Queues,
+    topic: &QueueTopic,
+    partition: PartitionId,
+    to: Offset,
+    is_real: bool,
+) -> Result<Sought, QueueError> {
+    let shared = &queues.shared;
+    let (queue, _) = queues.opened(topic, partition).await?;
+    let sought = queue.with(|state| {
+        // Under the lock, so that no consumer has a message beyond this end.
+        let log = state.cell(partition)?.log.as_ref()?;
+        let oldest = log.oldest_offset();
+        let end = log.high_watermark();
+        let to = to.min(end).max(oldest);
+        let before = state.queue(partition)?;
+        let kept = before.unsettled_from(to, end);
+        let sought = Sought {
+            partition,
+            from: before.first_unsettled().max(oldest),
+            to,
+            skipped: before.unsettled_from(oldest, end).saturating_sub(kept),
+            repeated: end.since(to).saturating_sub(kept),
+            leases: before.in_flight(shared.now()) as u64,
+        };
+        if is_real {
+            // What retention has deleted before still counts as lost.
+            state.jump(partition, oldest, &shared.store);
+            state.change(partition, &shared.store, |queue| queue.seek(to));
+            state.record(partition, &shared.store);
+            let cell = state.cell(partition)?;
+            cell.delays = Arc::default();
+            cell.failed_read = None;
+        }
+        Some(sought)
+    });
+    if is_real {
+        // Retention has not looked for delayed messages among those that were settled.
+        shared.searched.lock().remove(&(topic.spec.incarnation, partition));
+        shared.assign(&queue);
+    }
+    sought.ok_or(QueueError::Gone)
+}
+
+/// Returns true unless the default group is known never to have consumed from this store.
+pub async fn has_default_group(queues: &Queues, spec: &Arc<TopicSpec>) -> bool {
+    let store = queues.shared.store.clone();
+    let topic = Arc::clone(spec);
+    queues.shared.runtime.run_blocking(&spec.name, move || store.has_consumers(&topic)).await != Some(false)
+}
+
+/// Makes the positions of a topic's groups survive a power loss.
+///
+/// # Errors
+/// A position of the store could not be written. The store keeps trying.
+pub async fn sync_positions(queues: &Queues, spec: &Arc<TopicSpec>) -> Result<(), Error> {
+    let shared = Arc::clone(&queues.shared);
+    let topic = Arc::clone(spec);
+    let sync = move || {
+        // When the store replaces the details of one partition, it syncs all positions and details with them.
+        let is_due = Cell::new(true);
+        for partition in topic.partitions_here().take_while(|_| is_due.get()) {
+            if let Some(details) = shared.known_details(topic.incarnation, partition) {
+                shared.store.cut_details(&topic, partition, details, |_| is_due.replace(false))?;
+            }
+        }
+        Ok(())
+    };
+    queues.shared.runtime.run_blocking(&spec.name, sync).await
+}
