@@ -12,6 +12,10 @@ use crate::{
     hooks::{Authenticate, MessageCheck},
 };
 pub use crate::{
+    apply::{
+        Applied, AppliedChange, ApplyError, ChangedSetting, Declarations, DeclaredQueue, QueueChange,
+        QueueMistake, QueueRules, apply,
+    },
     routing::{NewRestore, RestoreReport},
     session::{ack_dead_letter, begin_restore, create_topic, purge_topic, read_run, restore_report, seek},
     shard::{Seek, SeekTo, is_needed_for, separate_from_backup},
@@ -50,4 +54,9 @@ pub fn set_authenticator(broker: &Broker, authenticator: impl Authenticate) {
 pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
     broker.0.messages.set_check(Box::new(check));
     broker.0.topics.has_message_check.store(true, std::sync::atomic::Ordering::Relaxed);
+}
+
+/// Lets files declare SQS queues. Call it once, before any front end serves.
+pub fn set_queue_rules(broker: &Broker, rules: QueueRules) {
+    broker.0.queue_rules.get_or_init(|| rules);
 }

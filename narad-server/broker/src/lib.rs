@@ -12,6 +12,7 @@
 //! | --- | --- |
 //! | `front_end` | what all protocols share: addresses, listeners, stopping |
 //! | `broker` | [`Broker`], the public face |
+//! | `apply` | makes the topics, groups and queues that a file declares |
 //! | `session` | checks the rights of a caller |
 //! | `parts` | puts the parts below together |
 //! | `observe`, `backup` | metrics, activity, readiness and the audit log; backups |
@@ -22,6 +23,7 @@
 //! | `link` | sends the bytes of a call to another node |
 //! | `shard` | one data directory: stores, leases and reads messages |
 
+mod apply;
 pub mod backup;
 mod broker;
 pub mod cluster;

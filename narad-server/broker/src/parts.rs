@@ -1,6 +1,6 @@
 //! Puts the parts of a broker together.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use narad_core::runtime::Runtime;
@@ -8,6 +8,7 @@ use narad_core::runtime::Runtime;
 use crate::{
     BrokerError,
     backup::{Backups, Restores},
+    hooks::queue_rules::QueueRules,
     memory::Memory,
     messages::{Copies, Messages},
     node::Node,
@@ -37,6 +38,8 @@ pub(crate) struct Parts {
     pub(crate) memory: Memory,
     /// A budget of its own, so that slow consumers cannot keep produces out.
     pub(crate) response_memory: Memory,
+    /// Empty in a program without SQS.
+    pub(crate) queue_rules: OnceLock<QueueRules>,
 }
 
 impl std::fmt::Debug for Parts {
@@ -84,6 +87,7 @@ impl Parts {
                 audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
                 memory: Memory::new(body_bytes),
                 response_memory: Memory::new(body_bytes),
+                queue_rules: OnceLock::new(),
                 runtime,
                 node,
                 shards,

@@ -19,6 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["observe", "backup"],
     &["parts"],
     &["session"],
+    &["apply"],
     &["broker"],
     &["front_end"],
 ];

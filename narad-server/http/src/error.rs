@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use narad_broker::{BrokerError, ErrorKind, front_end::NoMemory};
+use narad_broker::{BrokerError, ErrorKind, front_end::NoMemory, internal::ApplyError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -76,6 +76,15 @@ impl From<BrokerError> for ApiError {
         let next_offset =
             if let BrokerError::WrongOffset { next, .. } = error { Some(next.get()) } else { None };
         Self { status: status_of(kind), message: error.to_string(), retry_after, close, next_offset }
+    }
+}
+
+impl From<ApplyError> for ApiError {
+    fn from(ApplyError { message, cause }: ApplyError) -> Self {
+        match cause {
+            Some(cause) => Self { message, ..Self::from(*cause) },
+            None => Self::bad_request(message),
+        }
     }
 }
 

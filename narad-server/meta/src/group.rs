@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The maximum number of groups per topic.
-pub(crate) const MAX_GROUPS: usize = 1000;
+pub const MAX_GROUPS: usize = 1000;
 /// The maximum length of a group's name, in characters.
 const MAX_NAME: usize = 64;
 

@@ -8,7 +8,9 @@ pub use crate::{
         image::{Position, image_after},
         store::position_of,
     },
+    group::MAX_GROUPS,
     journal::{Changed, Key},
+    link::{check_link, check_retention},
     reads::records_read,
 };
 

@@ -119,7 +119,10 @@ pub enum LinkRefusal {
 }
 
 /// Checks whether `child` may become a child of `parent`.
-pub(super) fn check_link(parent: &Topic, child: &Topic, delay_ms: u64) -> Result<(), LinkRefusal> {
+///
+/// # Errors
+/// Why it cannot.
+pub fn check_link(parent: &Topic, child: &Topic, delay_ms: u64) -> Result<(), LinkRefusal> {
     if parent.name == child.name {
         return Err(LinkRefusal::Itself(Arc::clone(&child.name)));
     }
@@ -140,7 +143,10 @@ pub(super) fn check_link(parent: &Topic, child: &Topic, delay_ms: u64) -> Result
 }
 
 /// Checks whether `parent` keeps its messages long enough for its children.
-pub(super) fn check_retention(parent: &Topic) -> Result<(), LinkRefusal> {
+///
+/// # Errors
+/// `Retention`.
+pub fn check_retention(parent: &Topic) -> Result<(), LinkRefusal> {
     parent.children.iter().try_for_each(|child| check_retention_for(parent, child.delay_ms))
 }
 

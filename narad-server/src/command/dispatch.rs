@@ -45,8 +45,9 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             // Only the broker writes to standard output from here on.
             drop(out);
             let flags = serve.more_flags();
+            let topics_file = serve.apply.clone();
             let served =
-                block_on(async { run_built(serve.into(), &flags, builder).await.map_err(not_served) });
+                block_on(async { run_built(serve.into(), &flags, topics_file, builder).await.map_err(not_served) });
             // A direct write could block for ever, and SIGTERM no longer kills the process.
             if let Err(error) = &served {
                 stderr::write_line(narad_cli::internal::complaint(format, error));

@@ -15,7 +15,7 @@ use narad_core::{
 };
 use narad_http::Api;
 
-use super::{
+use super::{apply::TopicsFile, 
     Embedded, ServeError, Server, custom::Custom, front_ends::AnyFrontEnd, run_built, sections::Sections,
 };
 use crate::{
@@ -206,10 +206,15 @@ impl Builder {
     /// # Errors
     /// See [`Server::start`].
     pub async fn start(self, config: Config) -> Result<Server, ServeError> {
+        self.start_with(config, None).await
+    }
+
+    /// Like [`start`](Self::start), and applies `topics` before it serves.
+    pub(super) async fn start_with(self, config: Config, topics: Option<TopicsFile>) -> Result<Server, ServeError> {
         let Self { custom, routes, mut front_ends, sections, .. } = self;
         front_ends.extend(sections.front_ends(&config)?);
         let api = routes.into_iter().fold(Api::new(config.http.clone())?, Api::routes);
-        Server::start_built(config, custom, api, front_ends).await
+        Server::start_built(config, custom, api, front_ends, topics).await
     }
 
     /// Like [`Embedded::open`], with this builder's plugins, runtime and check, and with the settings of `config`.
@@ -227,7 +232,7 @@ impl Builder {
     /// # Errors
     /// The server could not start.
     pub async fn run(self, overrides: Overrides) -> Result<(), ServeError> {
-        run_built(overrides, &[], self).await
+        run_built(overrides, &[], None, self).await
     }
 }
 

@@ -49,6 +49,14 @@ pub enum ServeError {
     /// The first user could not be created.
     #[error("cannot make the first user: {0}")]
     FirstUser(#[source] BrokerError),
+    /// The file of `--apply` cannot be read or applied.
+    #[error("{}: {reason}", file.display())]
+    Apply {
+        /// The file.
+        file: PathBuf,
+        /// What is wrong, and in which line.
+        reason: String,
+    },
     /// The signal handlers could not be installed.
     #[error("cannot listen to signals: {0}")]
     Signals(#[source] io::Error),

@@ -7,6 +7,7 @@ mod bucket;
 #[cfg(not(feature = "bucket"))]
 #[path = "no_bucket.rs"]
 mod bucket;
+mod apply;
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;

@@ -13,7 +13,7 @@ use narad_broker::{check_plugins, security::Access};
 use narad_core::units::secret::Secret;
 use tokio::time::{Instant, timeout};
 
-use super::{Builder, ServeError, Server, bucket::is_replaced, limits, service_manager, signals};
+use super::{Builder, ServeError, Server, apply::TopicsFile, bucket::is_replaced, limits, service_manager, signals};
 use crate::{
     config::{self, Flag, Overrides},
     telemetry::{self, internal::stderr},
@@ -70,6 +70,7 @@ async fn show_password(server: &Server) {
 pub(crate) async fn run_built(
     overrides: Overrides,
     flags: &[Flag],
+    topics_file: Option<PathBuf>,
     builder: Builder,
 ) -> Result<(), ServeError> {
     let mut hangups = signals::Hangups::new().map_err(ServeError::Signals)?;
@@ -78,6 +79,7 @@ pub(crate) async fn run_built(
             check_plugins(builder.registry(), storage)
         })?;
     let config = settings.config;
+    let topics = topics_file.as_deref().map(TopicsFile::read).transpose()?;
     let mut telemetry = telemetry::start(&config);
     let grace = config.http.shutdown_grace.0;
     for name in settings.strangers {
@@ -100,7 +102,7 @@ pub(crate) async fn run_built(
     let may_commit_in_serving_threads = builder.may_commit_in_serving_threads(&config);
     let scheme = if config.http.tls_cert_file.is_some() { "https" } else { "http" };
     let server = tokio::select! {
-        server = builder.start(config) => match server {
+        server = builder.start_with(config, topics) => match server {
             Err(error) if is_replaced(&error) => return Err(start_over(program)),
             server => server?,
         },

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{
     Builder, ServeError,
+    apply::TopicsFile,
     bucket::{Bucket, backup_folder},
     cluster::Node,
     custom::Custom,
@@ -56,6 +57,7 @@ impl Server {
         custom: Custom,
         api: Api,
         others: Vec<AnyFrontEnd>,
+        topics: Option<TopicsFile>,
     ) -> Result<Self, ServeError> {
         if config.security.access(config.dev) == Access::Users
             && api.tls().is_none()
@@ -82,7 +84,7 @@ impl Server {
             let (mut node, broker) = Box::pin(Node::join(&config, &mut bound, options, registry)).await?;
             broker.set_backup_stores(backup_folder);
             hooks.install(&broker);
-            return match Self::listen_on(Ok(bound), broker, config).await {
+            return match Self::listen_on(Ok(bound), broker, config, topics).await {
                 Ok(server) => Ok(Self { node: Some(node), ..server }),
                 Err(error) => {
                     node.leave(Duration::ZERO).await;
@@ -103,7 +105,7 @@ impl Server {
             let broker = broker.map_err(why)?;
             broker.set_backup_stores(backup_folder);
             hooks.install(&broker);
-            Self::listen_on(Ok(bound), broker, config).await
+            Self::listen_on(Ok(bound), broker, config, topics).await
         };
         match (serve.await, bucket) {
             (Err(error), Some(bucket)) => Err(bucket.blame(error).await),
@@ -121,18 +123,25 @@ impl Server {
             Bound::all(Api::new(config.http.clone())?, Sections::stock().front_ends(&config)?, config.dev)
                 .await
         };
-        Self::listen_on(bind.await, broker, config).await
+        Self::listen_on(bind.await, broker, config, None).await
     }
 
     async fn listen_on(
         bound: Result<Bound, ServeError>,
         broker: Broker,
         config: Config,
+        topics: Option<TopicsFile>,
     ) -> Result<Self, ServeError> {
+        #[cfg(feature = "sqs")]
+        narad_broker::internal::set_queue_rules(&broker, narad_sqs::internal::queue_rules);
         let stopper = Stopper::default();
         let ready = async {
             let bound = bound?;
             let addr = bound.api_addr();
+            // Before the ports open, so that a client that can connect finds the topics.
+            if let Some(topics) = &topics {
+                topics.apply(&broker).await?;
+            }
             let listening = bound.listen(&broker, &stopper.stop(), config.cluster.host().as_deref())?;
             // Create the first user only after binding, because a terminal shows a generated password only once.
             let generated_password = match broker.access() {

@@ -4,6 +4,7 @@
 
 mod authenticate;
 mod message_check;
+pub(crate) mod queue_rules;
 
 pub use self::{
     authenticate::{Authenticate, Credentials, ExternalUser},

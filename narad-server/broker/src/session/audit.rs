@@ -50,7 +50,7 @@ impl Session {
     }
 
     /// Records `checked` if it is a refusal. Used for the checks that a front end makes before it requests a change.
-    pub(super) async fn audit_refusal<T: Send + 'static>(
+    pub(crate) async fn audit_refusal<T: Send + 'static>(
         &self,
         change: Change,
         checked: Result<T, BrokerError>,

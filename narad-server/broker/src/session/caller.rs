@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_meta::Action;
+use narad_meta::{Action, Topic};
 use narad_security::{
     Caller,
     quotas::{Identity, InFlightLimit},
@@ -73,7 +73,25 @@ impl Session {
         Payer::Caller(rates, self.parts.messages.has_check().then(|| Box::new(self.caller.clone())))
     }
 
-    pub(super) fn check(&self, action: Action, topic: &str) -> Result<(), BrokerError> {
+    pub(crate) fn parts(&self) -> &Parts {
+        &self.parts
+    }
+
+    pub(crate) fn check_may_see(&self, topic: &Topic) -> Result<(), BrokerError> {
+        if self.caller.may_see(topic) {
+            return Ok(());
+        }
+        Err(BrokerError::forbidden(format!("no grant for topic {}", topic.name)))
+    }
+
+    pub(crate) fn check_owns(&self, topic: &Topic) -> Result<(), BrokerError> {
+        if self.caller.owns(topic) {
+            return Ok(());
+        }
+        Err(BrokerError::forbidden(format!("topic {} belongs to another user", topic.name)))
+    }
+
+    pub(crate) fn check(&self, action: Action, topic: &str) -> Result<(), BrokerError> {
         if self.caller.may(action, topic) {
             Ok(())
         } else {

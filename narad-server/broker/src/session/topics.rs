@@ -120,7 +120,7 @@ impl Session {
         self.create(new, Some(false), TableChange::default()).await
     }
 
-    pub(super) async fn create(
+    pub(crate) async fn create(
         &self,
         new: NewTopic,
         spread: Option<bool>,
@@ -216,10 +216,7 @@ impl Session {
     /// Returns the topic called `name`, if the caller may see it.
     pub(super) async fn visible(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         let entry = self.parts.topics.get(name).await?;
-        if self.caller.may_see(&entry.topic) {
-            return Ok(entry);
-        }
-        Err(BrokerError::forbidden(format!("no grant for topic {}", entry.topic.name)))
+        self.check_may_see(&entry.topic).map(|()| entry)
     }
 
     /// Returns the topic called `name`, if the caller owns it.
@@ -233,9 +230,6 @@ impl Session {
     }
 
     fn if_owned(&self, entry: Arc<TopicEntry>) -> Result<Arc<TopicEntry>, BrokerError> {
-        if self.caller.owns(&entry.topic) {
-            return Ok(entry);
-        }
-        Err(BrokerError::forbidden(format!("topic {} belongs to another user", entry.topic.name)))
+        self.check_owns(&entry.topic).map(|()| entry)
     }
 }

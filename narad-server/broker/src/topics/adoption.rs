@@ -9,6 +9,7 @@ use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettin
 use narad_security::Caller;
 use tokio::sync::oneshot;
 
+use super::Planned;
 use super::Topics;
 use crate::{
     BrokerError,
@@ -178,7 +179,15 @@ impl Topics {
             None => settings,
         };
         let settings = fitting(settings, &directory)?;
-        self.check_dead_letter(caller, &directory.topic, &settings, &TopicSettings::default(), None).await?;
+        self.check_dead_letter(
+            caller,
+            &directory.topic,
+            &settings,
+            &TopicSettings::default(),
+            None,
+            &Planned::default(),
+        )
+        .await?;
         let id = directory.incarnation.unwrap_or_else(|| Incarnation::new(rand::random()));
         let mut topic = self.new_topic(caller, id, &directory.topic, settings).await?;
         // Which partitions have messages is found out once they are open.
@@ -186,7 +195,7 @@ impl Topics {
         if let Some(record) = &record {
             self.restore(&mut topic, record).await?;
             self.check_compaction(caller, &topic, None).await?;
-            self.check_compaction_routes(&topic).await?;
+            self.check_compaction_routes(&topic, &Planned::default()).await?;
         }
 
         let _held = shard.hold_retention(topic.id);

@@ -3,7 +3,7 @@
 use narad_meta::{GivenSettings, Table, Topic, UpTo, internal::keeps_latest};
 use narad_security::Caller;
 
-use super::Topics;
+use super::{Planned, Topics};
 use crate::BrokerError;
 
 impl Topics {
@@ -29,15 +29,19 @@ impl Topics {
     ///
     /// # Errors
     /// `Invalid`.
-    pub(super) async fn check_compaction_routes(&self, topic: &Topic) -> Result<(), BrokerError> {
+    pub(super) async fn check_compaction_routes(
+        &self,
+        topic: &Topic,
+        planned: &Planned,
+    ) -> Result<(), BrokerError> {
         if let Some(link) = &topic.parent {
-            check_parent_of(topic, &self.get(&link.name).await?.topic)?;
+            check_parent_of(topic, &*self.after(planned, &link.name).await?)?;
         }
         for link in &topic.children {
-            check_parent_of(&self.get(&link.name).await?.topic, topic)?;
+            check_parent_of(&*self.after(planned, &link.name).await?, topic)?;
         }
         if keeps_latest(&topic.table)
-            && let Some(sender) = self.dead_letter_senders(&topic.name).await?.first()
+            && let Some(sender) = self.a_sender_after(planned, &topic.name).await?
         {
             let reason = format!(
                 "topic {} gets the dead letters of {sender}, and with latest they would replace each other",

@@ -6,7 +6,7 @@ use narad_core::identity::Incarnation;
 use narad_meta::{ChildLink, MAX_DELAY_MS, MetaError, NewLink, Topic, TopicName};
 use narad_queue::fanout::Lag;
 
-use super::{ChildOf, TopicEntry, Topics, compaction::check_parent_of, routes::RoutesLock};
+use super::{ChildOf, Planned, TopicEntry, Topics, compaction::check_parent_of, routes::RoutesLock};
 use crate::BrokerError;
 
 /// A child of a topic.
@@ -33,7 +33,7 @@ impl Topics {
         check_delay("delay_ms", delay_ms)?;
         self.change(|topics| async move {
             let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);
-            topics.check_child_of_dead_letters(&parent.topic.name, &child.topic.name, delay_ms).await?;
+            topics.check_child_of_dead_letters(&parent.topic.name, &child.topic.name, delay_ms, &Planned::default()).await?;
             // A policy may have changed while this waited for the lock.
             check_parent_of(&topics.same(&child.topic).await?.topic, &topics.same(&parent.topic).await?.topic)?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
@@ -54,7 +54,8 @@ impl Topics {
         of: ChildOf,
         route: RoutesLock,
     ) -> Result<Topic, BrokerError> {
-        self.check_child_of_dead_letters(&of.parent.name, &child.name, of.delay_ms).await?;
+        self.check_child_of_dead_letters(&of.parent.name, &child.name, of.delay_ms, &Planned::default())
+            .await?;
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         check_parent_of(&child, &parent.topic)?;
@@ -117,7 +118,7 @@ impl Topics {
     }
 }
 
-fn check_delay(name: &'static str, delay_ms: u64) -> Result<(), BrokerError> {
+pub(super) fn check_delay(name: &'static str, delay_ms: u64) -> Result<(), BrokerError> {
     if delay_ms <= MAX_DELAY_MS {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use narad_meta::{
 use narad_security::{Caller, quotas::Exceeded};
 use tokio::time::{sleep, timeout};
 
-use super::{TopicEntry, Topics, table::sets_policy};
+use super::{Planned, TopicEntry, Topics, table::sets_policy};
 use crate::{BrokerError, node, shard::PartitionReport};
 
 /// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
@@ -88,22 +88,11 @@ impl Topics {
         table: &'a TableChange,
     ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
         Box::pin(async move {
-            super::table::check_keys(table)?;
-            let NewTopic { name, settings, schema, parent } = new;
-            let table = table.applied_to(&Arc::default())?;
-            let settings = super::compaction::without_default_retention(settings, &table);
-            let schema = self.schemas.parse(schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
+            let schema =
+                self.schemas.parse(new.schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
             let route = self.lock_routes().await?;
-            self.check_may_own_another(caller).await?;
-            let above = parent.as_ref().map(|of| &*of.parent.name);
-            self.check_dead_letter(caller, &name, &settings, &TopicSettings::default(), above).await?;
-            let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &name, settings).await?;
-            topic.table = table;
-            self.check_compaction(caller, &topic, None).await?;
-            self.check_compaction_routes(&topic).await?;
-            self.shards.place(&mut topic, spread).await?;
-            self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
-            if let Some(parent) = parent {
+            let topic = self.checked_new(caller, &new, spread, table, &Planned::default()).await?;
+            if let Some(parent) = new.parent {
                 return self.create_child(topic, schema, parent, route).await;
             }
             self.change(|topics| async move {
@@ -116,6 +105,31 @@ impl Topics {
         })
         .await
         })
+    }
+
+    /// Checks a new topic, except for its schema and its link, and returns its record. Stores nothing.
+    pub(super) async fn checked_new(
+        &self,
+        caller: &Caller,
+        new: &NewTopic,
+        spread: Option<bool>,
+        table: &TableChange,
+        planned: &Planned,
+    ) -> Result<Topic, BrokerError> {
+        super::table::check_keys(table)?;
+        let table = table.applied_to(&Arc::default())?;
+        let settings = super::compaction::without_default_retention(new.settings.clone(), &table);
+        self.check_may_own_another(caller, planned).await?;
+        let above = new.parent.as_ref().map(|of| &*of.parent.name);
+        self.check_dead_letter(caller, &new.name, &settings, &TopicSettings::default(), above, planned)
+            .await?;
+        let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &new.name, settings).await?;
+        topic.table = table;
+        self.check_compaction(caller, &topic, None).await?;
+        self.check_compaction_routes(&topic, planned).await?;
+        self.shards.place(&mut topic, spread).await?;
+        self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
+        Ok(topic)
     }
 
     /// Prepares the place of a new topic's directory. The caller holds the lock for routes until the topic is stored.
@@ -135,11 +149,13 @@ impl Topics {
     }
 
     /// Fails if the caller already owns its maximum number of topics. No other topic may be created concurrently.
-    async fn check_may_own_another(&self, caller: &Caller) -> Result<(), BrokerError> {
+    async fn check_may_own_another(&self, caller: &Caller, planned: &Planned) -> Result<(), BrokerError> {
         let Some((user, limits)) = caller.limits().filter(|(_, limits)| limits.max_topics > 0) else {
             return Ok(());
         };
-        if self.shards.summary(|all| all.owned_by(user)).await? < limits.max_topics {
+        if self.shards.summary(|all| all.owned_by(user)).await?.saturating_add(planned.created)
+            < limits.max_topics
+        {
             return Ok(());
         }
         Err(Exceeded::Topics { user: Arc::clone(user), most: limits.max_topics }.into())
@@ -203,12 +219,12 @@ impl Topics {
                 if sets_policy {
                     let mut changed = entry.record();
                     changed.table = table.applied_to(&changed.table)?;
-                    self.check_compaction_routes(&changed).await?;
+                    self.check_compaction_routes(&changed, &Planned::default()).await?;
                 }
                 let change = if sets_policy && edit == TopicEdit::default() {
                     TopicChange::default()
                 } else {
-                    self.change_of(caller, &entry.topic, &edit).await?
+                    self.change_of(caller, &entry.topic, &edit, &Planned::default()).await?
                 };
                 if change.is_empty() && *table == TableChange::default() {
                     // The new schema is the same as the current one.

@@ -10,6 +10,8 @@ mod deletes;
 mod groups;
 mod links;
 mod manage;
+mod planned;
+mod rehearsal;
 mod routes;
 mod schemas;
 mod settings;
@@ -22,6 +24,7 @@ mod turns;
 pub(crate) use self::{
     counters::{Outcome, TopicLife},
     groups::check_group_name,
+    planned::Planned,
     state::{TopicEntry, Topics},
     turns::Turn,
 };

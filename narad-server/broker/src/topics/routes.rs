@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
-use narad_meta::{Action, GivenSettings, TopicSettings};
+use narad_meta::{Action, GivenSettings, TopicSettings, internal::keeps_latest};
 use narad_security::Caller;
 use tokio::{sync::OwnedMutexGuard, time::timeout};
 
-use super::Topics;
+use super::{Planned, Topics};
 use crate::{BrokerError, routing::Held};
 
 /// How often a change that waits for a lock checks whether the bucket is away.
@@ -46,6 +46,7 @@ impl Topics {
         given: &GivenSettings,
         current: &TopicSettings,
         parent: Option<&str>,
+        planned: &Planned,
     ) -> Result<(), BrokerError> {
         let mut after = current.clone();
         after.set(GivenSettings { max_deliveries: None, ..given.clone() });
@@ -60,22 +61,22 @@ impl Topics {
         if name == topic {
             return invalid(format!("topic {topic} cannot be its own dead-letter topic"));
         }
-        let dead = self.get(name).await?;
-        if self.has_message_check.load(std::sync::atomic::Ordering::Relaxed) && !caller.owns(&dead.topic) {
+        let dead = self.after(planned, name).await?;
+        if self.has_message_check.load(std::sync::atomic::Ordering::Relaxed) && !caller.owns(&dead) {
             let reason = format!(
                 "dead letters are not checked, so only the owner of topic {name} or an admin may send them there"
             );
             return Err(BrokerError::forbidden(reason));
         }
-        if dead.topic.parent.as_ref().is_some_and(|link| link.delay_ms > 0) {
+        if dead.parent.as_ref().is_some_and(|link| link.delay_ms > 0) {
             return invalid(format!("topic {name} gets its messages with a delay, and takes no others"));
         }
-        if dead.hosted.keeps_latest {
+        if keeps_latest(&dead.table) {
             return invalid(format!(
                 "topic {name} has the policy latest, so dead letters would replace each other"
             ));
         }
-        if self.leads_to(name, &[Some(topic), parent]).await {
+        if self.leads_to(name, &[Some(topic), parent], planned).await {
             return invalid(format!(
                 "messages of topic {name} come to {topic}, so they would go in a circle"
             ));
@@ -92,8 +93,9 @@ impl Topics {
         parent: &str,
         child: &str,
         delay_ms: u64,
+        planned: &Planned,
     ) -> Result<(), BrokerError> {
-        if child != parent && self.leads_to(child, &[Some(parent)]).await {
+        if child != parent && self.leads_to(child, &[Some(parent)], planned).await {
             let reason =
                 format!("dead letters of topic {child} come to {parent}, so messages would go in a circle");
             return Err(BrokerError::DeadLetterRoute(reason));
@@ -101,7 +103,7 @@ impl Topics {
         if delay_ms == 0 {
             return Ok(());
         }
-        match self.shards.summary(|all| all.dead_letter_senders(child).next()).await? {
+        match self.a_sender_after(planned, child).await? {
             Some(sender) => Err(BrokerError::DeadLetterRoute(format!(
                 "topic {child} gets the dead letters of {sender}, so it cannot have a delay"
             ))),
@@ -111,17 +113,17 @@ impl Topics {
 
     /// Returns true if messages of the topic `from` can reach one of `goals`, as dead letters or as copies for
     /// children.
-    async fn leads_to(&self, from: &str, goals: &[Option<&str>]) -> bool {
+    async fn leads_to(&self, from: &str, goals: &[Option<&str>], planned: &Planned) -> bool {
         let (mut seen, mut next) = (BTreeSet::new(), vec![Arc::<str>::from(from)]);
         while let Some(name) = next.pop() {
             if goals.contains(&Some(&*name)) {
                 return true;
             }
             if seen.insert(Arc::clone(&name))
-                && let Ok(entry) = self.get(&name).await
+                && let Ok(topic) = self.after(planned, &name).await
             {
-                next.extend(entry.topic.settings.dead_letter.clone());
-                next.extend(entry.topic.children.iter().map(|link| Arc::clone(&link.name)));
+                next.extend(topic.settings.dead_letter.clone());
+                next.extend(topic.children.iter().map(|link| Arc::clone(&link.name)));
             }
         }
         false

@@ -10,7 +10,7 @@ use narad_meta::{
 use narad_security::Caller;
 use serde_json::Value;
 
-use super::{TopicEdit, Topics};
+use super::{Planned, TopicEdit, Topics};
 use crate::{BrokerError, settings::BrokerSettings};
 
 /// What the configuration says about the settings of topics.
@@ -66,6 +66,7 @@ impl Topics {
         caller: &Caller,
         topic: &Topic,
         edit: &TopicEdit,
+        planned: &Planned,
     ) -> Result<TopicChange, BrokerError> {
         let given = edit.settings.clone();
         if given.visibility_timeout_ms.is_some() {
@@ -86,7 +87,7 @@ impl Topics {
             );
             return Err(BrokerError::invalid("partitions", reason));
         }
-        self.check_dead_letter(caller, &topic.name, &given, &topic.settings, None).await?;
+        self.check_dead_letter(caller, &topic.name, &given, &topic.settings, None, planned).await?;
         if let Some(partitions) = given.partitions.map(u32::from) {
             self.check_partitions(partitions)?;
             if partitions <= topic.settings.partitions {
@@ -121,7 +122,7 @@ impl Topics {
 
     /// Checks the settings of a request and returns them as the topic stores them. `current` holds its present
     /// settings.
-    async fn checked(
+    pub(super) async fn checked(
         &self,
         caller: &Caller,
         given: GivenSettings,
@@ -143,7 +144,7 @@ impl Topics {
     ///
     /// # Errors
     /// `Invalid` if it needs a bucket and there is none; `InBucket`.
-    fn checked_durability(
+    pub(super) fn checked_durability(
         &self,
         topic: Option<&Topic>,
         given: Option<Durability>,

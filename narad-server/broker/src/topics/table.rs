@@ -36,8 +36,23 @@ impl Topics {
         table: TableChange,
         edit: TopicEdit,
     ) -> Result<Topic, BrokerError> {
-        check_keys(&table)?;
-        let has_policy = sets_policy(&table);
+        self.check_table_change(caller, topic, &table, &edit).await?;
+        if !sets_policy(&table) && edit == TopicEdit::default() {
+            return self.apply(self.same(topic).await?, table, TopicChange::default()).await;
+        }
+        self.update(caller, topic, &table, edit).await
+    }
+
+    /// Checks a change of the table, and that `edit` can be made in the same step.
+    pub(super) async fn check_table_change(
+        &self,
+        caller: &Caller,
+        topic: &Topic,
+        table: &TableChange,
+        edit: &TopicEdit,
+    ) -> Result<(), BrokerError> {
+        check_keys(table)?;
+        let has_policy = sets_policy(table);
         if edit.settings.durability.is_some() {
             let other = if has_policy { "compaction" } else { "the table" };
             return Err(BrokerError::invalid("durability", format!("change it apart from {other}")));
@@ -51,10 +66,8 @@ impl Topics {
                 return Err(BrokerError::invalid("partitions", reason));
             }
             self.check_compaction(caller, &changed, Some(topic)).await?;
-        } else if edit == TopicEdit::default() {
-            return self.apply(self.same(topic).await?, table, TopicChange::default()).await;
         }
-        self.update(caller, topic, &table, edit).await
+        Ok(())
     }
 
     /// Returns the names of the topics whose dead-letter topic is `target`, in order.

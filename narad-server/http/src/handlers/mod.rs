@@ -3,6 +3,7 @@
 pub(crate) mod access_keys;
 pub(crate) mod activity;
 pub(crate) mod append;
+pub(crate) mod apply;
 pub(crate) mod backups;
 pub(crate) mod batch;
 pub(crate) mod children;

@@ -46,6 +46,8 @@ pub(super) enum Body {
     OptionalJson(fn(&mut SchemaGenerator) -> Schema),
     /// At least one byte, and at most this many.
     Bytes(usize),
+    /// A TOML file, which may be empty.
+    Toml,
 }
 
 pub(crate) async fn document(State(app): State<App>) -> Response {
@@ -143,6 +145,7 @@ impl Body {
             Self::None => None,
             Self::Json(schema) => Some(json!({"required": true, "content": json(schema(requests))})),
             Self::OptionalJson(schema) => Some(json!({"required": false, "content": json(schema(requests))})),
+            Self::Toml => Some(json!({"required": false, "content": {"text/plain": {"schema": {"type": "string"}}}})),
             Self::Bytes(most) => {
                 let bytes = json!({"schema": {"type": "string", "minLength": 1, "maxLength": most}});
                 // Every content type is accepted, because it is ignored.

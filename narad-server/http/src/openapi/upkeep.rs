@@ -2,8 +2,8 @@
 
 use axum::routing::post;
 
-use super::{Answer, Body, Operation, Route, table::POST};
-use crate::handlers::seek;
+use super::{Answer, Body, Operation, Route, parameters::{Kind, Parameter}, table::POST};
+use crate::handlers::{apply, seek};
 
 pub(super) static ROUTES: &[Route] = &[
     Route {
@@ -32,6 +32,20 @@ pub(super) static ROUTES: &[Route] = &[
             answers: &[Answer::json(200, "What the group skips and repeats", |answers| {
                 answers.subschema_for::<seek::SeekAnswer>()
             })],
+            errors: &[404, 409],
+            ..POST
+        }],
+    },
+    Route {
+        path: "/v1/apply",
+        handlers: || post(apply::apply),
+        operations: &[Operation {
+            id: "apply",
+            strict: true,
+            summary: "Create and change the topics, groups and queues that a TOML file declares",
+            query: &[Parameter::new("dry_run", Kind::OneOf(&["true", "false"]), "True to change nothing, and only list the changes")],
+            body: Body::Toml,
+            answers: &[Answer::json(200, "The changes", |answers| answers.subschema_for::<narad_broker::internal::Applied>())],
             errors: &[404, 409],
             ..POST
         }],

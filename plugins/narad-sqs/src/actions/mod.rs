@@ -10,7 +10,7 @@ mod receive;
 mod send;
 mod settle;
 mod table;
-mod tags;
+pub(crate) mod tags;
 
 pub(crate) use self::{
     context::{Context, State},

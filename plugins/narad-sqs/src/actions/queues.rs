@@ -33,7 +33,7 @@ pub(super) async fn create(context: &Context<'_>, request: Request) -> Result<Va
     loop {
         let edit = Edit::check(given.clone(), &name, is_fifo)?;
         match context.queue_named(&name).await {
-            Ok(queue) => match edit.differs_from(&queue, context) {
+            Ok(queue) => match edit.differs_from(&queue, &|name| context.arn(name)) {
                 Some(attribute) => {
                     let text = format!(
                         "A queue already exists with the same name and a different value for attribute {attribute}"
@@ -82,7 +82,7 @@ pub(super) async fn get_attributes(context: &Context<'_>, request: Request) -> R
     let queue = context.queue(request.queue_url.as_deref()).await?;
     let names = request.attribute_names.unwrap_or_default();
     names.iter().try_for_each(|name| check_attribute_name(name))?;
-    let mut attributes = queue.attributes(context);
+    let mut attributes = queue.attributes(&|name| context.arn(name));
     if names.iter().any(|name| name == "All" || name.starts_with("Approximate")) {
         let since_ms = queue.expired_before_ms(context.state.broker.unix_ms());
         let backlog = context.session.backlog(queue.name(), since_ms).await?;

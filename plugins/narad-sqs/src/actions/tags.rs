@@ -28,7 +28,7 @@ fn is_key(key: &str) -> bool {
 }
 
 /// Checks new tags for the queue `name`, which has tags with the keys `present`, and adds them to `table`.
-pub(super) fn put<'a>(
+pub(crate) fn put<'a>(
     table: &mut TableChange,
     name: &str,
     present: impl Iterator<Item = &'a str>,

@@ -112,8 +112,8 @@ impl Edit {
     }
 
     /// Returns the name of an attribute that `queue` has with another value.
-    pub(crate) fn differs_from(&self, queue: &Queue, context: &Context<'_>) -> Option<&str> {
-        let mut current = queue.attributes(context);
+    pub(crate) fn differs_from(&self, queue: &Queue, arn: &dyn Fn(&str) -> String) -> Option<&str> {
+        let mut current = queue.attributes(arn);
         current.insert(KEY_REUSE.name, queue.number(KEY_REUSE).to_string());
         // Documents are the same whatever their spaces are, and ARNs whatever their regions are.
         let meaning = |name: &str, text: &str| match name {

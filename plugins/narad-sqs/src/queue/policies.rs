@@ -60,25 +60,26 @@ impl Redrive {
         is_fifo: bool,
         context: &Context<'_>,
     ) -> Result<()> {
-        let refuse = |reason| Err(bad_value("RedrivePolicy", text, reason));
-        let target = match context.queue_named(&self.target).await {
-            Err(fault) if fault.code == NO_QUEUE => return refuse("Dead letter target does not exist."),
-            target => target?,
+        let refusal = match context.queue_named(&self.target).await {
+            Err(fault) if fault.code == NO_QUEUE => Some("Dead letter target does not exist."),
+            target => why_no_target(&target?, source, is_fifo),
         };
-        if target.is_fifo() != is_fifo {
-            return refuse("Dead-letter queue must be same type of queue as the source.");
-        }
-        match target.stored("RedriveAllowPolicy").and_then(|policy| allowed_sources(policy).ok()?) {
-            Some(allowed) if !allowed.iter().any(|name| name == source) => {
-                refuse("The RedriveAllowPolicy of the dead-letter queue does not allow this source queue.")
-            }
-            _ => Ok(()),
-        }
+        refusal.map_or(Ok(()), |reason| Err(bad_value("RedrivePolicy", text, reason)))
     }
 }
 
+/// Returns why `target` does not take the dead letters of the queue `source`.
+pub(super) fn why_no_target(target: &Queue, source: &str, is_fifo: bool) -> Option<&'static str> {
+    if target.is_fifo() != is_fifo {
+        return Some("Dead-letter queue must be same type of queue as the source.");
+    }
+    let allowed = allowed_sources(target.stored("RedriveAllowPolicy")?).ok()??;
+    let refusal = "The RedriveAllowPolicy of the dead-letter queue does not allow this source queue.";
+    allowed.iter().all(|name| name != source).then_some(refusal)
+}
+
 /// Returns the `RedrivePolicy` of a queue. The settings of its topic decide, because `/v1` can change them too.
-pub(super) fn redrive_policy_of(queue: &Queue, context: &Context<'_>) -> Option<String> {
+pub(super) fn redrive_policy_of(queue: &Queue, arn: &dyn Fn(&str) -> String) -> Option<String> {
     let settings = &queue.topic.settings;
     let given = queue.stored("RedrivePolicy").and_then(|text| Redrive::parse(text).ok());
     if settings.dead_letter.is_none() {
@@ -86,8 +87,7 @@ pub(super) fn redrive_policy_of(queue: &Queue, context: &Context<'_>) -> Option<
     }
     let count = Some(settings.max_deliveries).filter(|&count| count > 0)?;
     let own = Redrive { target: settings.dead_letter.as_deref()?.to_owned(), count };
-    let made =
-        || json!({ "deadLetterTargetArn": context.arn(&own.target), "maxReceiveCount": count }).to_string();
+    let made = || json!({ "deadLetterTargetArn": arn(&own.target), "maxReceiveCount": count }).to_string();
     Some(given.filter(|(given, _)| *given == own).map_or_else(made, |(_, text)| text))
 }
 

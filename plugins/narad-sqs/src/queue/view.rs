@@ -5,10 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use narad_broker::Topic;
 
 use super::policies;
-use crate::{
-    actions::Context,
-    fault::{BAD_ATTRIBUTE_NAME, Fault, Result},
-};
+use crate::fault::{BAD_ATTRIBUTE_NAME, Fault, Result};
 
 /// The account in URLs and ARNs.
 pub(crate) const ACCOUNT: &str = "000000000000";
@@ -152,8 +149,8 @@ impl Queue {
         self.topic.table.iter().filter_map(|(key, value)| Some((key.strip_prefix(TAG)?, &**value)))
     }
 
-    /// Returns all attributes, except the numbers of messages.
-    pub(crate) fn attributes(&self, context: &Context<'_>) -> BTreeMap<&'static str, String> {
+    /// Returns all attributes, except the numbers of messages. `arn` returns the ARN of a queue.
+    pub(crate) fn attributes(&self, arn: &dyn Fn(&str) -> String) -> BTreeMap<&'static str, String> {
         let stored = |name| self.stored(name).map(str::to_owned);
         let (created, has_key) =
             ((self.topic.created_at_ms / 1000).to_string(), stored("KmsMasterKeyId").is_some());
@@ -162,14 +159,14 @@ impl Queue {
         let mut all: BTreeMap<_, _> =
             numbers.map(|number| (number.name, self.number(number).to_string())).collect();
         let others = [
-            ("QueueArn", Some(context.arn(self.name()))),
+            ("QueueArn", Some(arn(self.name()))),
             (MODIFIED, stored(MODIFIED).or_else(|| Some(created.clone()))),
             (CREATED, Some(created)),
             ("SqsManagedSseEnabled", stored("SqsManagedSseEnabled").or_else(|| Some("true".to_owned()))),
             ("KmsMasterKeyId", stored("KmsMasterKeyId")),
             ("Policy", stored("Policy")),
             ("RedriveAllowPolicy", stored("RedriveAllowPolicy")),
-            ("RedrivePolicy", policies::redrive_policy_of(self, context)),
+            ("RedrivePolicy", policies::redrive_policy_of(self, arn)),
             ("FifoQueue", self.is_fifo().then(|| "true".to_owned())),
         ];
         all.extend(others.into_iter().filter_map(|(name, value)| Some((name, value?))));

@@ -1,0 +1,228 @@
+//! Compares an entry of the file with the broker, and returns the steps that make them equal. It changes nothing.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use narad_meta::{GivenSettings, TableChange, Topic};
+use serde_json::{Map, Value};
+
+use super::{
+    ApplyError,
+    file::{DeclaredTopic, Entry, Kind},
+};
+use crate::{
+    BrokerError,
+    hooks::queue_rules::{ChangedSetting, DeclaredQueue},
+    session::Session,
+    topics::{ChildOf, NewTopic, Planned, TopicEdit},
+};
+
+/// One change of a topic.
+pub(super) enum Step {
+    Create { new: NewTopic, spread: Option<bool>, table: TableChange },
+    Update { edit: TopicEdit, table: TableChange },
+    Attach(ChildOf),
+}
+
+/// What an entry changes in its topic.
+#[derive(Default)]
+pub(super) struct Difference {
+    pub(super) steps: Vec<Step>,
+    /// Empty for a new topic.
+    pub(super) changed: Vec<ChangedSetting>,
+}
+
+/// One entry, and the broker as it will be when the entry's turn comes.
+pub(super) struct Comparison<'a> {
+    pub(super) session: &'a Session,
+    pub(super) planned: &'a Planned,
+    pub(super) entry: &'a Entry,
+}
+
+impl Comparison<'_> {
+    pub(super) async fn difference(&self) -> Result<Difference, ApplyError> {
+        let entry = self.entry;
+        let existing = match self.topic(&entry.name).await {
+            Err(BrokerError::NoTopic(_)) => None,
+            found => Some(found.map_err(|error| entry.refused(error))?),
+        };
+        let difference = match (&entry.kind, existing) {
+            (Kind::Queue { attributes, tags }, existing) => {
+                return self.of_queue(attributes, tags, existing).await;
+            }
+            (Kind::Topic(declared), None) => self.of_new(declared).await,
+            (Kind::Topic(declared), Some(topic)) => self.of_existing(declared, &topic).await,
+        };
+        difference.map_err(|error| entry.refused(error))
+    }
+
+    /// Returns a topic that the caller may see.
+    async fn topic(&self, name: &str) -> Result<Arc<Topic>, BrokerError> {
+        let topic = self.session.parts().topics.after(self.planned, name).await?;
+        self.session.check_may_see(&topic).map(|()| topic)
+    }
+
+    async fn child_of(&self, parent: &str, declared: &DeclaredTopic) -> Result<ChildOf, BrokerError> {
+        Ok(ChildOf {
+            parent: Topic::clone(&*self.topic(parent).await?),
+            delay_ms: declared.delay_ms.unwrap_or(0),
+        })
+    }
+
+    async fn of_new(&self, declared: &DeclaredTopic) -> Result<Difference, BrokerError> {
+        let parent = match &declared.parent {
+            Some(parent) => Some(self.child_of(parent, declared).await?),
+            None => None,
+        };
+        let settings = given(declared.settings.clone())?;
+        let new =
+            NewTopic { name: self.entry.name.clone(), settings, schema: declared.schema.clone(), parent };
+        let create = Step::Create { new, spread: declared.spread, table: declared.table.clone() };
+        Ok(Difference { steps: vec![create], changed: Vec::new() })
+    }
+
+    async fn of_existing(&self, declared: &DeclaredTopic, topic: &Topic) -> Result<Difference, BrokerError> {
+        let topics = &self.session.parts().topics;
+        let wanted =
+            topics.settings_with(self.session.caller(), topic, given(declared.settings.clone())?).await?;
+        if wanted.dead_letter.is_none()
+            && declared.settings.get("max_deliveries").is_some_and(|most| *most != 0)
+        {
+            return Err(BrokerError::invalid("max_deliveries", "there is no dead_letter to go with it"));
+        }
+        let mut changed = changes(serde_json::to_value(&topic.settings), serde_json::to_value(&wanted));
+        // `retention` and `retention_ms` replace each other.
+        let differs = |key: &str| {
+            changed.iter().any(|one| one.key.trim_end_matches("_ms") == key.trim_end_matches("_ms"))
+        };
+        let mut settings = declared.settings.clone();
+        settings.retain(|key, _| differs(key));
+        let mut edit = TopicEdit { settings: given(settings)?, ..TopicEdit::default() };
+        let mut steps = Vec::new();
+        // A topic moves to the bucket in a step of its own.
+        if let Some(durability) = edit.settings.durability.take() {
+            let settings = GivenSettings { durability: Some(durability), ..GivenSettings::default() };
+            steps.push(Step::Update {
+                edit: TopicEdit { settings, ..TopicEdit::default() },
+                table: TableChange::default(),
+            });
+        }
+        if let Some(schema) = &declared.schema
+            && topics.is_new_schema(topic, schema).await?
+        {
+            edit.schema = Some(schema.clone());
+            changed.push(ChangedSetting::new(
+                "schema",
+                topic.schema_version,
+                topic.schema_version.saturating_add(1),
+            ));
+        }
+        let mut table = TableChange::default();
+        let policy = narad_meta::internal::compaction_in(&declared.table.applied_to(&topic.table)?);
+        if policy != topic.compaction() {
+            table = declared.table.clone();
+            changed.push(ChangedSetting::new("compaction", topic.compaction(), policy));
+        }
+        if edit != TopicEdit::default() || !table.is_empty() {
+            steps.insert(0, Step::Update { edit, table });
+        }
+        match (&declared.parent, &topic.parent) {
+            (Some(parent), Some(link)) if **parent == *link.name => {
+                if declared.delay_ms.is_some_and(|delay_ms| delay_ms != link.delay_ms) {
+                    return Err(BrokerError::invalid(
+                        "fanout_delay",
+                        "fixed while the topic is attached to its parent",
+                    ));
+                }
+            }
+            (Some(parent), _) => {
+                steps.push(Step::Attach(self.child_of(parent, declared).await?));
+                changed.push(ChangedSetting::new("parent", Value::Null, &**parent));
+            }
+            (None, _) => {}
+        }
+        Ok(Difference { steps, changed })
+    }
+
+    async fn of_queue(
+        &self,
+        attributes: &BTreeMap<String, String>,
+        tags: &BTreeMap<String, String>,
+        existing: Option<Arc<Topic>>,
+    ) -> Result<Difference, ApplyError> {
+        let entry = self.entry;
+        let name = &entry.name;
+        let Some(rules) = self.session.parts().queue_rules.get() else {
+            return Err(ApplyError::at(
+                entry.line,
+                format_args!("queue {name}: this broker is built without SQS"),
+            ));
+        };
+        let dead_letter = match &entry.dead_letter {
+            Some(target) => Some(self.topic(target).await.map_err(|error| entry.refused(error))?),
+            None => None,
+        };
+        let is_new = existing.is_none();
+        let now_ms = self.session.parts().runtime.clock().unix_ms();
+        let change = rules(DeclaredQueue { name, attributes, tags, dead_letter, existing, now_ms }).map_err(
+            |wrong| ApplyError::at(entry.line_of(&wrong.key), format_args!("queue {name}: {}", wrong.reason)),
+        )?;
+        let step = if is_new {
+            let new = NewTopic { name: name.clone(), settings: change.settings, ..NewTopic::default() };
+            Step::Create { new, spread: None, table: change.table }
+        } else if change.table.is_empty() {
+            return Ok(Difference::default());
+        } else {
+            Step::Update {
+                edit: TopicEdit { settings: change.settings, ..TopicEdit::default() },
+                table: change.table,
+            }
+        };
+        Ok(Difference { steps: vec![step], changed: change.changed })
+    }
+}
+
+impl Entry {
+    /// Gives an error of the broker the line of the key that has caused it.
+    pub(super) fn refused(&self, error: BrokerError) -> ApplyError {
+        let key = match &error {
+            BrokerError::Invalid { name, .. } => name,
+            BrokerError::NoTopic(name) | BrokerError::TopicName(name)
+                if self.dead_letter.as_ref() == Some(name) =>
+            {
+                "dead_letter"
+            }
+            BrokerError::Link(_) if self.parent().is_none() => "retention",
+            BrokerError::NoTopic(_)
+            | BrokerError::TopicName(_)
+            | BrokerError::Link(_)
+            | BrokerError::DeadLetterRoute(_) => "parent",
+            BrokerError::SchemaConflict(_) => "schema",
+            BrokerError::InBucket(_) => "durability",
+            _ => "",
+        };
+        self.refused_at(self.line_of(key), error)
+    }
+
+    pub(super) fn refused_at(&self, line: usize, error: BrokerError) -> ApplyError {
+        let mistake = ApplyError::at(line, format_args!("{} {}: {error}", self.word(), self.name));
+        ApplyError { cause: Some(Box::new(error)), ..mistake }
+    }
+}
+
+fn given(settings: Map<String, Value>) -> Result<GivenSettings, BrokerError> {
+    serde_json::from_value(settings.into())
+        .map_err(|error| BrokerError::invalid("settings", error.to_string()))
+}
+
+/// Returns the fields in which two objects differ.
+fn changes(before: serde_json::Result<Value>, after: serde_json::Result<Value>) -> Vec<ChangedSetting> {
+    let [before, after] = [before, after].map(Result::unwrap_or_default);
+    let mut keys: Vec<&String> =
+        [&before, &after].into_iter().filter_map(Value::as_object).flat_map(Map::keys).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    keys.retain(|key| before.get(key) != after.get(key));
+    keys.into_iter()
+        .map(|key| ChangedSetting::new(key, before.get(key).cloned(), after.get(key).cloned()))
+        .collect()
+}
