@@ -21,6 +21,7 @@ mod server;
 pub mod sizes;
 mod tls;
 mod tokens;
+mod upkeep;
 mod users;
 
 use self::api::{Result, present};

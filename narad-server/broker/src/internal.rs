@@ -12,10 +12,8 @@ use crate::{
     hooks::{Authenticate, MessageCheck},
 };
 pub use crate::{
-    apply::{
-        Applied, AppliedChange, ApplyError, ChangedSetting, Declarations, DeclaredQueue, QueueChange,
-        QueueMistake, QueueRules, apply,
-    },
+    apply::{Applied, AppliedChange, ApplyError, Declarations, apply},
+    hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
     routing::{NewRestore, RestoreReport},
     session::{ack_dead_letter, begin_restore, create_topic, purge_topic, read_run, restore_report, seek},
     shard::{Seek, SeekTo, is_needed_for, separate_from_backup},

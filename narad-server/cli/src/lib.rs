@@ -4,6 +4,7 @@
 //! narad-core to read files. This crate does not depend on the broker's code.
 
 mod access_key;
+mod apply;
 mod backup;
 mod bench;
 mod cluster;
@@ -27,6 +28,7 @@ mod renewal;
 mod replay;
 mod restore;
 mod schema;
+mod seek;
 mod server;
 mod settle;
 mod style;
@@ -56,5 +58,9 @@ pub const EVERYWHERE: &str = "For every command";
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::{output::complaint, restore::restore_topic};
+    pub use crate::{
+        apply::{ApplyArgs, apply},
+        output::complaint,
+        restore::restore_topic,
+    };
 }

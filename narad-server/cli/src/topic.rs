@@ -14,6 +14,7 @@ use crate::{
     output::Output,
     quotas::Quotas,
     schema::{self, SchemaArgs, SchemaFile},
+    seek::{self, SeekCommand},
     topic_text::{field, info, list, list_directories, show, show_adopted},
     trim::{self, TrimArgs},
 };
@@ -55,6 +56,8 @@ pub enum TopicCommand {
     Link(LinkCommand),
     #[command(flatten)]
     Group(GroupCommand),
+    #[command(flatten)]
+    Seek(SeekCommand),
     #[command(flatten)]
     Compaction(CompactionCommand),
 }
@@ -265,6 +268,7 @@ pub(super) async fn run(
         TopicCommand::Schema(args) => schema::show(&args, client, out).await?,
         TopicCommand::Link(command) => links::run(command, client, out).await?,
         TopicCommand::Group(command) => groups::run(command, client, out).await?,
+        TopicCommand::Seek(command) => seek::run(command, client, out).await?,
         TopicCommand::Compaction(command) => compaction::run(command, client, out).await?,
     }
     Ok(Outcome::Complete)

@@ -38,6 +38,8 @@ pub(super) enum Command {
     Serve(ServeArgs),
     #[command(flatten)]
     Client(narad_cli::Command),
+    /// Create and change the topics, groups and SQS queues that a file declares
+    Apply(narad_cli::internal::ApplyArgs),
     /// Restore a backup, or one topic from it
     Restore(restore::RestoreArgs),
     /// Inspect a running broker
@@ -163,6 +165,12 @@ mod tests {
             "narad topic schema t --at 1",
             "narad pub t hello --key k --partition 2",
             "narad pub t --file f",
+            "narad pub t --lines",
+            "narad topic seek t --group g --to earliest --dry-run",
+            "narad topic seek t --partition 0 --offset 7",
+            "narad topic purge t --dry-run",
+            "narad apply f.toml --dry-run",
+            "narad serve --apply f.toml",
             "narad pub t --lines - --in-flight 8 --failed f",
             "narad --server broker:1 sub t --max 3 --no-ack --raw --wait 1.5s --partition 0",
             "narad replay t --partition 0 --from 3 --to 9",
@@ -223,6 +231,10 @@ mod tests {
             "narad pub t hello --failed f",
             "narad replay t --from 3",
             "narad topic edit t",
+            "narad topic seek t",
+            "narad topic seek t --to 7",
+            "narad topic seek t --offset 7",
+            "narad topic seek t --to latest --partition 0 --offset 7",
             "narad topic add t --retention 5",
             "narad topic add t --partitions 0",
             "narad sub t --wait 5",

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{ServeArgs, bucket};
 use crate::{
     config::{self, ConfigErrors, Settings},
-    serve::Builder,
+    serve::{Builder, TopicsFile},
 };
 
 /// The subcommands of `narad config`.
@@ -49,7 +49,8 @@ fn read(args: ServeArgs, builder: &Builder) -> Result<Settings, ConfigErrors> {
 }
 
 fn check(args: ServeArgs, builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
-    let (errors, strangers) = match read(args, builder) {
+    let topics = args.apply.as_deref().and_then(|path| TopicsFile::read(path).err());
+    let (mut errors, strangers) = match read(args, builder) {
         Ok(settings) => {
             let tls = narad_http::Tls::load(&settings.config.http).err().map(|error| error.to_string());
             let front_end = builder.sections().check(&settings.config).map(|error| error.to_string());
@@ -60,6 +61,7 @@ fn check(args: ServeArgs, builder: &Builder, out: &mut Output) -> Result<Outcome
         }
         Err(errors) => (errors.iter().map(ToString::to_string).collect(), Vec::new()),
     };
+    errors.extend(topics.map(|error| error.to_string()));
     if out.is_json() {
         out.object(&json!({ "ok": errors.is_empty(), "errors": errors, "ignored_variables": strangers }))?;
         return Ok(Outcome::of(errors.is_empty()));

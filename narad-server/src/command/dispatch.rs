@@ -46,8 +46,9 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             drop(out);
             let flags = serve.more_flags();
             let topics_file = serve.apply.clone();
-            let served =
-                block_on(async { run_built(serve.into(), &flags, topics_file, builder).await.map_err(not_served) });
+            let served = block_on(async {
+                run_built(serve.into(), &flags, topics_file, builder).await.map_err(not_served)
+            });
             // A direct write could block for ever, and SIGTERM no longer kills the process.
             if let Err(error) = &served {
                 stderr::write_line(narad_cli::internal::complaint(format, error));
@@ -62,6 +63,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             narad_cli::run_server(command, &args.target, &mut out)
         }
         Command::Cluster(command) => narad_cli::run_cluster(command, &args.target, &mut out),
+        Command::Apply(command) => narad_cli::internal::apply(&command, &args.target, &mut out),
         Command::Restore(command) => restore::run(command, &args.target, builder, &mut out),
         Command::Completions(command) => completions::run(command, &mut out),
         Command::Man(command) => man::run(command),

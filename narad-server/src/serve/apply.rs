@@ -24,13 +24,13 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// A file of topics that was read.
 #[derive(Debug)]
-pub(super) struct TopicsFile {
+pub(crate) struct TopicsFile {
     path: PathBuf,
     declarations: Declarations,
 }
 
 impl TopicsFile {
-    pub(super) fn read(path: &Path) -> Result<Self, ServeError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, ServeError> {
         let bytes = text::read_file(path, MAX_FILE_BYTES).map_err(|error| failure(path, error))?;
         let declarations = Declarations::parse(&bytes).map_err(|error| failure(path, error))?;
         Ok(Self { path: path.to_owned(), declarations })
@@ -46,7 +46,13 @@ impl TopicsFile {
                     applied.changes.iter().for_each(|change| tracing::info!(%change, "applied"));
                     return Ok(());
                 }
-                Err(error) if Instant::now() < end && error.cause.as_ref().is_some_and(|cause| cause.kind() == ErrorKind::Unavailable) => {
+                Err(error)
+                    if Instant::now() < end
+                        && error
+                            .cause
+                            .as_ref()
+                            .is_some_and(|cause| cause.kind() == ErrorKind::Unavailable) =>
+                {
                     tracing::warn!(file = %self.path.display(), %error, "the file cannot be applied yet");
                     sleep(PAUSE).await;
                 }

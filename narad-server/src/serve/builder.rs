@@ -15,8 +15,9 @@ use narad_core::{
 };
 use narad_http::Api;
 
-use super::{apply::TopicsFile, 
-    Embedded, ServeError, Server, custom::Custom, front_ends::AnyFrontEnd, run_built, sections::Sections,
+use super::{
+    Embedded, ServeError, Server, apply::TopicsFile, custom::Custom, front_ends::AnyFrontEnd, run_built,
+    sections::Sections,
 };
 use crate::{
     config::{Config, Overrides},
@@ -210,7 +211,11 @@ impl Builder {
     }
 
     /// Like [`start`](Self::start), and applies `topics` before it serves.
-    pub(super) async fn start_with(self, config: Config, topics: Option<TopicsFile>) -> Result<Server, ServeError> {
+    pub(super) async fn start_with(
+        self,
+        config: Config,
+        topics: Option<TopicsFile>,
+    ) -> Result<Server, ServeError> {
         let Self { custom, routes, mut front_ends, sections, .. } = self;
         front_ends.extend(sections.front_ends(&config)?);
         let api = routes.into_iter().fold(Api::new(config.http.clone())?, Api::routes);

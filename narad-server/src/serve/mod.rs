@@ -2,12 +2,12 @@
 //!
 //! Start with [`run`], or with [`Builder`] for a custom broker. [`Embedded`] is a broker without a server.
 
+mod apply;
 #[cfg(feature = "bucket")]
 mod bucket;
 #[cfg(not(feature = "bucket"))]
 #[path = "no_bucket.rs"]
 mod bucket;
-mod apply;
 mod builder;
 #[cfg(feature = "cluster")]
 mod cluster;
@@ -27,6 +27,7 @@ mod signals;
 #[cfg(feature = "bucket")]
 mod standby;
 
+pub(crate) use apply::TopicsFile;
 pub use bucket::BucketError;
 pub(crate) use bucket::backup_folder;
 pub use builder::Builder;

@@ -13,7 +13,9 @@ use narad_broker::{check_plugins, security::Access};
 use narad_core::units::secret::Secret;
 use tokio::time::{Instant, timeout};
 
-use super::{Builder, ServeError, Server, apply::TopicsFile, bucket::is_replaced, limits, service_manager, signals};
+use super::{
+    Builder, ServeError, Server, apply::TopicsFile, bucket::is_replaced, limits, service_manager, signals,
+};
 use crate::{
     config::{self, Flag, Overrides},
     telemetry::{self, internal::stderr},

@@ -64,4 +64,3 @@ impl ChangedSetting {
         Self { key: key.into(), from: from.into(), to: to.into() }
     }
 }
-

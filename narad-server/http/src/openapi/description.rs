@@ -145,7 +145,9 @@ impl Body {
             Self::None => None,
             Self::Json(schema) => Some(json!({"required": true, "content": json(schema(requests))})),
             Self::OptionalJson(schema) => Some(json!({"required": false, "content": json(schema(requests))})),
-            Self::Toml => Some(json!({"required": false, "content": {"text/plain": {"schema": {"type": "string"}}}})),
+            Self::Toml => {
+                Some(json!({"required": false, "content": {"text/plain": {"schema": {"type": "string"}}}}))
+            }
             Self::Bytes(most) => {
                 let bytes = json!({"schema": {"type": "string", "minLength": 1, "maxLength": most}});
                 // Every content type is accepted, because it is ignored.

@@ -2,7 +2,11 @@
 
 use axum::routing::post;
 
-use super::{Answer, Body, Operation, Route, parameters::{Kind, Parameter}, table::POST};
+use super::{
+    Answer, Body, Operation, Route,
+    parameters::{Kind, Parameter},
+    table::POST,
+};
 use crate::handlers::{apply, seek};
 
 pub(super) static ROUTES: &[Route] = &[
@@ -43,9 +47,15 @@ pub(super) static ROUTES: &[Route] = &[
             id: "apply",
             strict: true,
             summary: "Create and change the topics, groups and queues that a TOML file declares",
-            query: &[Parameter::new("dry_run", Kind::OneOf(&["true", "false"]), "True to change nothing, and only list the changes")],
+            query: &[Parameter::new(
+                "dry_run",
+                Kind::OneOf(&["true", "false"]),
+                "True to change nothing, and only list the changes",
+            )],
             body: Body::Toml,
-            answers: &[Answer::json(200, "The changes", |answers| answers.subschema_for::<narad_broker::internal::Applied>())],
+            answers: &[Answer::json(200, "The changes", |answers| {
+                answers.subschema_for::<narad_broker::internal::Applied>()
+            })],
             errors: &[404, 409],
             ..POST
         }],

@@ -1,0 +1,98 @@
+//! `narad topic seek` and `narad topic purge`: move a consumer group, and delete all messages of a topic.
+//!
+//! Neither repeats its request: a repeat would undo what consumers and producers have done in between.
+
+use clap::{ArgGroup, Args, Subcommand};
+use narad_core::units::count::counted;
+use serde_json::{Value, json};
+
+use crate::{client::Client, error::CliError, output::Output, replay::unix_ms};
+
+/// The commands that skip, repeat or delete messages.
+#[derive(Debug, Subcommand)]
+pub enum SeekCommand {
+    /// Move a consumer group to the start, the end, an offset or a time
+    Seek(SeekArgs),
+    /// Delete all messages of a topic, and keep the topic with its groups
+    #[command(
+        after_help = "No group and no child gets these messages, even if it has not read them yet. Their leases end."
+    )]
+    Purge {
+        /// The topic
+        topic: String,
+        /// Only say how many messages would be deleted
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+/// The group to move, and where it goes on.
+#[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("place").required(true).args(["to", "offset"]),
+    after_help = "The group's leases end. It gets every message from the new place on, as if for the first time."
+)]
+pub struct SeekArgs {
+    /// The topic
+    topic: String,
+    /// The consumer group; the default one if absent
+    #[arg(long, value_name = "G")]
+    group: Option<String>,
+    /// `earliest`, `latest`, a time such as 2026-01-31T09:00:00Z, or how long ago, such as 2h
+    #[arg(long, value_name = "PLACE", value_parser = place)]
+    to: Option<Value>,
+    /// The next offset to deliver
+    #[arg(long, value_name = "OFFSET", requires = "partition")]
+    offset: Option<u64>,
+    /// Move only in this partition
+    #[arg(long, value_name = "P")]
+    partition: Option<u32>,
+    /// Only say how many messages would be skipped and repeated
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Runs the command.
+pub(super) async fn run(command: SeekCommand, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    match command {
+        SeekCommand::Seek(args) => seek(args, client, out).await,
+        SeekCommand::Purge { topic, dry_run } => {
+            let deleted = client.purge(&topic, dry_run).await?;
+            if out.is_json() {
+                return Ok(
+                    out.object(&json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": deleted }))?
+                );
+            }
+            let verb = if dry_run { "would delete" } else { "deleted" };
+            Ok(out.line(format_args!("{verb} {} of {topic}", counted(deleted, "message")))?)
+        }
+    }
+}
+
+async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    let SeekArgs { topic, group, to, offset, partition, dry_run } = args;
+    let body =
+        json!({ "group": group, "to": to, "offset": offset, "partition": partition, "dry_run": dry_run });
+    let sought = client.seek(&topic, &body).await?;
+    if out.is_json() {
+        return Ok(out.object(&sought)?);
+    }
+    let verb = if dry_run { "would move" } else { "moved" };
+    let group = group.map_or_else(|| "the default group".to_owned(), |name| format!("the group {name}"));
+    Ok(out.line(format_args!(
+        "{verb} {group} of {topic}: {} to skip, {} to repeat, {} to end",
+        counted(sought.skipped_messages, "message"),
+        sought.repeated_messages,
+        counted(sought.ended_leases, "lease"),
+    ))?)
+}
+
+fn place(text: &str) -> Result<Value, String> {
+    match text {
+        "earliest" | "latest" => Ok(text.into()),
+        _ if text.parse::<u32>().is_ok_and(|number| number < 100_000_000) => {
+            Err("for an offset, use --offset with --partition".to_owned())
+        }
+        _ => unix_ms(text).map(Value::from).map_err(|why| format!("neither earliest nor latest, and {why}")),
+    }
+}
