@@ -221,6 +221,63 @@ def one_topic():
     assert changed["schema"] == {"maximum": 9223372036854775807}, changed
 
 
+def row(name: str) -> list[str]:
+    """Returns the cells of the table row with this name."""
+    return [cell.text for cell in browser.find_elements(By.XPATH, f"//tr[th[normalize-space()='{name}']]/td")]
+
+
+def labelled(label: str) -> None:
+    until(lambda: browser.find_element(By.CSS_SELECTOR, f"button[aria-label='{label}']").click() or True, f"there is no {label!r}")
+
+
+def seek_and_purge() -> None:
+    request("POST", "/v1/topics", {"name": "events", "partitions": 1})
+    request("POST", "/v1/topics/events/produce/batch", {"messages": [{"payload": number} for number in range(20)]})
+    request("PUT", "/v1/topics/events/groups/mail", {"start": "earliest"})
+    request("POST", "/v1/topics/events/seek", {"group": "mail", "partition": 0, "offset": 15})
+    request("GET", "/v1/topics/events/consume?group=mail&max=2&wait=5s")
+    go("topics/events", "events")
+    until(lambda: row("mail")[:2] == ["5", "2"] and row("default group")[:3] == ["20", "0", "never"], "the groups are wrong")
+    sees("Lag of the slowest group")
+    sees("Lag of mail")
+    assert row("Partition 0")[:3] == ["20", "5", "2"], row("Partition 0")
+    picture("groups")
+    labelled("Show the partitions of the default group")
+    sees("Lag of the default group")
+    assert row("Partition 0")[:3] == ["20", "20", "0"], row("Partition 0")
+
+    labelled("Move the group mail")
+    Select(control("Move to")).select_by_visible_text("an offset")
+    write({"Offset": "3"})
+    button("Count the messages")
+    sees("An offset belongs to one partition.")
+    Select(control("Partition")).select_by_visible_text("0")
+    picture("seek")
+    button("Count the messages")
+    sees("It skips 0 messages and gets 12 messages again. This ends 2 leases.")
+    assert request("GET", "/v1/topics/events/groups")["groups"][0]["lag_messages"] == 5, "the count has moved the group"
+    picture("seek-asks")
+    button("Move")
+    until(lambda: row("mail")[:2] == ["17", "0"], "the group is not moved")
+    labelled("Move the default group")
+    Select(control("Move to")).select_by_visible_text("a time")
+    browser.execute_script("arguments[0].value = '2100-01-01T00:00'", control("Time"))
+    button("Count the messages")
+    sees("It skips 20 messages")
+    button("Cancel")
+    assert total("events") == 20, "a move that was cancelled is made"
+
+    go("topics/events/settings", "events")
+    button("Purge the messages…")
+    sees("This deletes 20 messages")
+    write({"Type events to confirm": "events"})
+    picture("purge")
+    button("Purge")
+    sees("20 messages deleted.")
+    assert total("events") == 0
+    request("DELETE", "/v1/topics/events")
+
+
 def health():
     go("topics/jobs-dead/settings", "jobs-dead")
     button("Delete the topic…")
@@ -348,7 +405,7 @@ try:
             break
         except OSError:
             time.sleep(0.1)
-    for step in [sign_in, topics, messages, dead_letters, one_topic, health, users, keyboard, many_topics, token]:
+    for step in [sign_in, topics, messages, dead_letters, one_topic, seek_and_purge, health, users, keyboard, many_topics, token]:
         step()
         found = problems()
         assert not found, f"{step.__name__}: {found}"

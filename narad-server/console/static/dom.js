@@ -66,16 +66,24 @@ export function form(attributes, send, button, ...children) {
   return h("form", { ...attributes, onsubmit: submitted }, ...children, error, h("div", { class: "actions" }, submit))
 }
 
-/** Asks before something is done that cannot be undone. With `word`, the user has to type it. */
-export function confirm(title, text, button, act, word) {
+/** Shows a form in a dialog, which closes once `act` has worked. Returns the dialog. */
+export function ask(title, button, act, ...children) {
   const asked = form({}, async (values) => {
-    if (word && values.word !== word) throw new Error(`That is not ${word}.`)
-    await act()
+    await act(values)
     dialog.close()
-  }, button, h("p", {}, text), word && field(`Type ${word} to confirm`, h("input", { name: "word", autocomplete: "off" })))
+  }, button, ...children)
   asked.querySelector(".actions").prepend(h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"))
-  asked.querySelector(".primary").className = "danger"
   const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.remove() }, h("h2", {}, title), asked)
   document.body.append(dialog)
   dialog.showModal()
+  return dialog
+}
+
+/** Asks before something is done that cannot be undone. With `word`, the user has to type it. */
+export function confirm(title, text, button, act, word) {
+  const dialog = ask(title, button, async (values) => {
+    if (word && values.word !== word) throw new Error(`That is not ${word}.`)
+    await act()
+  }, h("p", {}, text), word && field(`Type ${word} to confirm`, h("input", { name: "word", autocomplete: "off" })))
+  dialog.querySelector(".primary").className = "danger"
 }

@@ -4,6 +4,7 @@ import { topics } from "./activity.js"
 import { call, get, parseExactly, post } from "./api.js"
 import { confirm, field, form, h, notify, select } from "./dom.js"
 import { UNITS, split } from "./format.js"
+import { purge } from "./seek.js"
 import { link, tabs } from "./topic.js"
 
 const json = (text) => {
@@ -107,5 +108,8 @@ export async function settingsPage(name) {
     notify(`The topic ${name} is deleted.`)
     location.hash = "#/"
   }, name)
-  return { title: name, view: h("div", {}, tabs(name, "settings"), view, h("button", { class: "danger", onclick: remove }, "Delete the topic…")) }
+  const dangers = h("div", { class: "actions" },
+    h("button", { class: "danger", onclick: () => purge(name).catch((failure) => notify(failure.message)) }, "Purge the messages…"),
+    h("button", { class: "danger", onclick: remove }, "Delete the topic…"))
+  return { title: name, view: h("div", {}, tabs(name, "settings"), view, dangers) }
 }

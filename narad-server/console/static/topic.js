@@ -4,6 +4,7 @@ import { refresh, topics } from "./activity.js"
 import { call, get } from "./api.js"
 import { confirm, fill, h, notify } from "./dom.js"
 import { ago, bytes, count, duration } from "./format.js"
+import { seek } from "./seek.js"
 import { charts } from "./topics.js"
 
 export const link = (name, page = "") => `#/topics/${encodeURIComponent(name)}${page && `/${page}`}`
@@ -22,14 +23,29 @@ export function table(caption, heads, rows) {
       h("tr", {}, h("th", { scope: "row" }, first), rest.map((cell, index) => h("td", { "data-label": heads[index + 1] }, cell))))))
 }
 
-function partitions(topic) {
-  return table("Partitions", ["Name", "Messages", "Lag", "Size", "State"], topic.partition_stats.map((partition) => {
+/** The partitions, with the lag and the leases of `group`. That is undefined for the default group. */
+function partitions(topic, group) {
+  const whose = group ?? "the default group"
+  return table("Partitions", ["Name", "Messages", `Lag of ${whose}`, `Leased by ${whose}`, "Size", "State"], topic.partition_stats.map((partition) => {
     const kept = partition.high_watermark - partition.oldest_offset
     const state = partition.status === "ok" ? "ok" : h("strong", { class: "bad" }, partition.status)
     const name = `Partition ${partition.index}`
-    if (partition.high_watermark === undefined) return [name, "–", "–", "–", state]
-    return [name, count(kept), count(partition.lag_messages), bytes(partition.size_bytes), state]
+    if (partition.high_watermark === undefined) return [name, "–", "–", "–", "–", state]
+    return [name, count(kept), count(partition.lag_messages), count(partition.leased_messages), bytes(partition.size_bytes), state]
   }))
+}
+
+/** Returns the default group as the list has a named one, but without a name. */
+function defaultGroup(topic) {
+  const sum = (key) => topic.partition_stats.reduce((all, partition) => all + partition[key], 0)
+  const known = (value) => (Number.isNaN(value) ? undefined : value)
+  return { lag_messages: known(sum("lag_messages")), leased_messages: known(sum("leased_messages")) }
+}
+
+/** Returns the name of the group that is furthest behind. As in the plot, an unused default group counts only if it is alone. */
+function slowest(topic, named) {
+  const used = topic.default_group_used || named.length === 0 ? [defaultGroup(topic), ...named] : named
+  return used.reduce((one, other) => (other.lag_messages > one.lag_messages ? other : one)).name
 }
 
 /** Says why partitions are not served. Each reason appears once. */
@@ -38,20 +54,23 @@ function reasons(topic) {
   return [...all].map((reason) => h("p", { class: "callout" }, reason))
 }
 
-function groups(name, found, update) {
-  if (found.length === 0) {
-    return h("section", {}, h("h2", {}, "Consumer groups"),
-      h("p", { class: "muted" }, "There are none. Consumers that name no group share the messages of the default group."))
-  }
+function groups(topic, named, choose, update) {
   const remove = (group) => confirm(`Delete the group ${group}?`, "Its position and its leases are lost. The messages stay.", "Delete", async () => {
-    await call("DELETE", ["v1", "topics", name, "groups", group])
+    await call("DELETE", ["v1", "topics", topic.name, "groups", group])
     notify(`The group ${group} is deleted.`)
     await update()
   })
-  return table("Consumer groups", ["Name", "Lag", "Last used", ""], found.map((group) => [
-    group.name, count(group.lag_messages), ago(group.last_active_at * 1000),
-    h("button", { class: "quiet", "aria-label": `Delete the group ${group.name}`, onclick: () => remove(group.name) }, "Delete"),
-  ]))
+  const action = (text, label, onclick) => h("button", { class: "quiet", "aria-label": label, "data-key": label, onclick }, text)
+  return table("Consumer groups", ["Name", "Lag", "Leased", "Last used", ""], [defaultGroup(topic), ...named].map((group) => {
+    const { name } = group
+    const whom = name === undefined ? "the default group" : `the group ${name}`
+    const used = name !== undefined ? ago(group.last_active_at * 1000) : topic.default_group_used ? "in use" : "never"
+    return [name ?? h("em", {}, "default group"), count(group.lag_messages), count(group.leased_messages), used, [
+      action("Partitions", `Show the partitions of ${whom}`, () => choose(name)),
+      action("Move…", `Move ${whom}`, () => seek(topic, name, update)),
+      name !== undefined && action("Delete", `Delete ${whom}`, () => remove(name)),
+    ]]
+  }))
 }
 
 async function children(name) {
@@ -78,24 +97,37 @@ function facts(topic) {
 
 export function topicPage(name) {
   const hour = charts((kind) => ({ now: topics.get(name)?.[kind], history: topics.get(name)?.history[kind] ?? [] }))
-  const [trouble, about, who] = [h("div"), h("div"), h("div")]
-  const showGroups = async () => fill(who, await readGroups(name, showGroups))
+  const [trouble, about, who, parts] = [h("div"), h("div"), h("div"), h("div")]
+  // The group of the partitions, once the user has chosen one.
+  let chosen
+  const choose = (group) => {
+    chosen = { group }
+    update().catch((failure) => notify(failure.message))
+  }
   const update = async () => {
-    const [topic] = await Promise.all([get(["v1", "topics", name]), refresh()])
+    const path = ["v1", "topics", name]
+    const [topic, named] = await Promise.all([get(path), readGroups(name), refresh()])
+    if (chosen?.group !== undefined && !named?.some((group) => group.name === chosen.group)) chosen = undefined
+    const group = chosen ? chosen.group : slowest(topic, named ?? [])
+    const ofGroup = group === undefined ? topic : await get(path, { query: { group } })
     hour.update()
     fill(trouble, reasons(topic))
-    fill(about, facts(topic), partitions(topic), topic.children && (await children(name)))
-    // A button that has the focus, or gets it back from a dialog, must not be replaced.
-    if (!who.matches(":focus-within") && !document.querySelector("dialog")) await showGroups()
+    fill(about, facts(topic))
+    fill(parts, partitions(ofGroup, group), topic.children && (await children(name)))
+    // A button that gets the focus back from a dialog must not be replaced.
+    if (document.querySelector("dialog")) return
+    const focused = who.querySelector(":focus")?.dataset.key
+    fill(who, named ? groups(topic, named, choose, update) : h("p", { class: "muted" }, "To see the consumer groups, you need a grant to consume."))
+    ;[...who.querySelectorAll("button")].find((button) => button.dataset.key === focused)?.focus({ preventScroll: true })
   }
-  return { title: name, view: h("div", {}, tabs(name, ""), trouble, hour.view, about, who), update }
+  return { title: name, view: h("div", {}, tabs(name, ""), trouble, hour.view, about, who, parts), update }
 }
 
-async function readGroups(name, update) {
+/** Returns the named groups, or `undefined` if the user may not see them. */
+async function readGroups(name) {
   try {
-    return groups(name, (await get(["v1", "topics", name, "groups"])).groups, update)
+    return (await get(["v1", "topics", name, "groups"])).groups
   } catch (failure) {
     if (failure.status !== 403) throw failure
-    return h("p", { class: "muted" }, "To see the consumer groups, you need a grant to consume.")
   }
 }

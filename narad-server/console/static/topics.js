@@ -5,7 +5,7 @@ import { h, fill, select, setText } from "./dom.js"
 import { compact, counted, rate } from "./format.js"
 import { highest, plot, span } from "./plot.js"
 
-const KINDS = [["produced", "Produced", rate], ["consumed", "Consumed", rate], ["lag", "Lag", compact]]
+const KINDS = [["produced", "Produced", rate], ["consumed", "Consumed", rate], ["lag", "Lag of the slowest group", compact]]
 const ORDERS = [["name", "name"], ["lag", "lag"], ["produced", "produced"], ["consumed", "consumed"]]
 
 /** Large plots of the last hour. `of` returns `{ now, history }` for a kind. */
