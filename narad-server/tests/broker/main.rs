@@ -50,6 +50,7 @@ mod race_messages;
 mod readiness;
 mod retention_consumed;
 mod retention_promises;
+mod seek;
 mod simulated;
 mod stock_plugins;
 mod topic_plugins;

@@ -2,7 +2,7 @@
 //! three shards, and on three nodes.
 //!
 //! A history mixes what clients do (`clients.rs`, `late_readers.rs`, `dead_letters.rs`) with what operators do
-//! (`operators.rs`, `recoveries.rs`), at times beside a partition that stays broken (`broken.rs`). After each step,
+//! (`operators.rs`, `seeks.rs`, `recoveries.rs`), at times beside a partition that stays broken (`broken.rs`). After each step,
 //! `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`, `retention.rs`).
 //! `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks that retention
 //! deletes what it must.
@@ -29,6 +29,7 @@ mod operators;
 mod recoveries;
 mod retention;
 mod scripts;
+mod seeks;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod space;

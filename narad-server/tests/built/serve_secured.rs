@@ -150,3 +150,28 @@ async fn an_idle_broker_returns_the_memory_of_its_password_checks() {
 
     broker.until_data_memory(..most).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_of_topics_is_applied_before_the_port_opens_and_a_mistake_ends_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("topics.toml");
+    let applying = |text: &str| {
+        fs::write(&file, text).unwrap();
+        let mut command = serve(&dir.path().join("data"));
+        command.env("NARAD_ADMIN_PASSWORD", "my own").arg("--apply").arg(&file);
+        command
+    };
+
+    for _ in 0..2 {
+        let mut broker = Broker::spawn(applying("[topics.t]\npartitions = 2\ngroups.g = {}")).unwrap();
+        let group = crate::clean_env::client().get(format!("{}/v1/topics/t?group=g", broker.url()));
+        assert_eq!(group.basic_auth("admin", Some("my own")).send().await.unwrap().status(), 200);
+        broker.kill();
+    }
+
+    for mistake in ["[topics.t]\npartition = 2", "[topics.t]\npartitions = 1"] {
+        let ended = applying(mistake).output().unwrap();
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert!(ended.status.code() == Some(1) && said.contains("topics.toml: line 2: "), "{said}");
+    }
+}

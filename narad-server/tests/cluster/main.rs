@@ -48,6 +48,7 @@ mod planned_waits;
 mod real_etcd;
 mod restores;
 mod retention;
+mod seek;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;

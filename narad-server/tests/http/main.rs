@@ -13,6 +13,7 @@ mod saved;
 mod secured;
 
 mod activity;
+mod apply;
 mod audit;
 mod auth;
 mod children;
@@ -43,6 +44,7 @@ mod reads;
 mod redrive;
 mod repeated_heads;
 mod schemas;
+mod seek;
 mod tokens;
 mod topics;
 mod trim;

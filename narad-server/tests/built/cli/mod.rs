@@ -18,5 +18,6 @@ mod slow_link;
 mod stub;
 mod subscribe;
 mod topic;
+mod upkeep;
 mod user;
 mod waiting;

@@ -1,0 +1,43 @@
+//! `narad topic seek`, `narad topic purge` and `narad apply`.
+
+use super::stub::narad;
+use crate::http_support::Narad;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seek_and_purge_say_how_many_messages_they_affect() {
+    let broker = Narad::start().await;
+    broker.create("t").await;
+    let address = broker.server.addr().to_string();
+    let run = async |line: &str| narad(&address, &Vec::from_iter(line.split(' ')), b"").await;
+    let published = narad(&address, &["pub", "t", "--lines", "--partition", "0"], b"a\nb\nc\n").await;
+    assert_eq!(published.status, 0, "{published:?}");
+
+    for (line, output) in [
+        ("topic seek t --to latest --dry-run", "would move the default group of t: 3 messages to skip, 0 to repeat, 0 leases to end"),
+        ("topic seek t --partition 0 --offset 2", "moved the default group of t: 2 messages to skip, 0 to repeat, 0 leases to end"),
+        ("topic seek t --to 1h", "moved the default group of t: 0 messages to skip, 2 to repeat, 0 leases to end"),
+        ("topic purge t --dry-run", "would delete 3 messages of t"),
+        ("topic purge t", "deleted 3 messages of t"),
+        ("topic purge t", "deleted 0 messages of t"),
+    ] {
+        assert_eq!(run(line).await.text().trim_end(), output);
+    }
+    assert!(run("topic seek t --group g --to earliest").await.stderr.contains("no consumer group g"));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_shows_its_changes_and_names_the_line_of_a_mistake() {
+    let broker = Narad::start().await;
+    broker.create("t").await;
+    let address = broker.server.addr().to_string();
+    let file = b"\xef\xbb\xbf[topics.t]\r\npartitions = 4\r\ngroups.g = {}\r\n";
+    let changes = "change topic t\n  partitions: 3 -> 4\ncreate group g of t\n";
+
+    assert_eq!(narad(&address, &["apply", "-", "--dry-run"], file).await.text(), format!("{changes}would make 2 changes\n"));
+    assert_eq!(narad(&address, &["apply", "-"], file).await.text(), format!("{changes}made 2 changes\n"));
+    assert_eq!(narad(&address, &["apply", "-"], file).await.text(), "nothing to change\n");
+    let refused = narad(&address, &["apply", "-"], b"[topics.t]\npartitions = 2").await;
+    assert!(refused.status == 1 && refused.stderr.contains("line 2: topic t: partitions"), "{refused:?}");
+    broker.stop().await;
+}
