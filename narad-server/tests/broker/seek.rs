@@ -20,7 +20,12 @@ fn at(offset: u32) -> SeekTo {
     SeekTo::Offset(offset.into())
 }
 
-async fn try_seek(narad: &Simulated, group: &str, to: SeekTo, is_dry_run: bool) -> Result<Sought, BrokerError> {
+async fn try_seek(
+    narad: &Simulated,
+    group: &str,
+    to: SeekTo,
+    is_dry_run: bool,
+) -> Result<Sought, BrokerError> {
     let group = Some(group.to_owned()).filter(|name| !name.is_empty());
     let seek = Seek { group, partition: Some(PartitionId(0)), to, is_dry_run };
     Ok(internal::seek(&narad.session, "t", seek).await?[0])
@@ -73,7 +78,10 @@ async fn sk_01_a_seek_counts_first_ends_leases_and_delivers_as_if_for_the_first_
         let sought = seek(&narad, group, at(2)).await;
 
         assert_eq!(counted, sought);
-        assert_eq!([sought.from.get(), sought.to.get(), sought.skipped, sought.repeated, sought.leases], [1, 2, 1, 1, 2]);
+        assert_eq!(
+            [sought.from.get(), sought.to.get(), sought.skipped, sought.repeated, sought.leases],
+            [1, 2, 1, 1, 2]
+        );
         let again = narad.take("t", group).await;
         assert_eq!(Vec::from_iter(again.iter().map(text)), ["2", "3", "4"]);
         assert!(again.iter().all(|delivery| delivery.deliveries == 1));
@@ -121,7 +129,8 @@ async fn sk_02_a_seek_to_the_end_skips_what_is_in_the_produce_log_also_after_a_p
 async fn sk_02_a_seek_that_cannot_be_synced_fails_and_can_be_repeated() {
     let narad = start(json!({})).await;
     fill(&narad).await;
-    let full = narad.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("consumer.*").onwards());
+    let full =
+        narad.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("consumer.*").onwards());
 
     assert!(try_seek(&narad, "g", at(4), false).await.is_err());
     narad.disk.remove_fault(full);
@@ -139,7 +148,8 @@ async fn sk_01_a_seek_to_a_time_wakes_a_waiting_consumer() {
     narad.put("t", message("new")).await;
     assert_eq!(narad.drain("t", "g").await, ["old", "new"]);
 
-    let (got, _) = tokio::join!(narad.take_within("t", "g", PATIENCE), seek(&narad, "g", SeekTo::Time(between)));
+    let (got, _) =
+        tokio::join!(narad.take_within("t", "g", PATIENCE), seek(&narad, "g", SeekTo::Time(between)));
 
     assert_eq!(Vec::from_iter(got.iter().map(text)), ["new"]);
 }
@@ -219,7 +229,11 @@ async fn sk_03_neither_a_dry_run_nor_a_purge_makes_retention_wait_for_the_defaul
 async fn sk_04_a_purge_deletes_for_all_readers_counts_no_loss_and_survives_a_power_loss() {
     let narad = start(json!({})).await;
     let child = narad.create("child", json!({})).await;
-    narad.session.attach(&narad.session.topic("t").await.unwrap(), &child, HOUR.as_millis() as u64).await.unwrap();
+    narad
+        .session
+        .attach(&narad.session.topic("t").await.unwrap(), &child, HOUR.as_millis() as u64)
+        .await
+        .unwrap();
     narad.put("t", message("leased")).await;
     narad.put("t", after(HOUR, "delayed")).await;
     let leased = narad.take("t", "").await;

@@ -21,7 +21,8 @@ impl History {
         let session = self.machine.session();
         let named = Some(group.to_owned()).filter(|_| group != DEFAULT);
         let request = Seek { group: named, partition: None, to, is_dry_run: false };
-        let sought = until_answered(async || internal::seek(&session, name, request.clone()).await).await.unwrap();
+        let sought =
+            until_answered(async || internal::seek(&session, name, request.clone()).await).await.unwrap();
         self.note(format!("seek {group:?} of {name} to {to:?}: {sought:?}"));
         let topic = self.model.topic(name);
         topic.was_asked |= group == DEFAULT;
@@ -49,7 +50,8 @@ impl History {
             return;
         }
         let session = self.machine.session();
-        let deleted = internal::purge_topic(&session, &session.topic(name).await.unwrap(), false).await.unwrap();
+        let deleted =
+            internal::purge_topic(&session, &session.topic(name).await.unwrap(), false).await.unwrap();
         self.note(format!("purge {name}: {deleted}"));
         let topic = self.model.topic(name);
         for (group, state) in &mut topic.groups {
@@ -65,7 +67,10 @@ impl History {
         }
         self.catch_up().await;
         let topic = &self.model.topics[name];
-        assert!(topic.groups.keys().all(|group| topic.owed(group).next().is_none()), "a purge has left a message");
+        assert!(
+            topic.groups.keys().all(|group| topic.owed(group).next().is_none()),
+            "a purge has left a message"
+        );
     }
 
     /// Waits for the broker. A dead letter that a crash has made uncertain may still be on its way.
@@ -73,7 +78,10 @@ impl History {
         self.catch_up().await;
         let topic = &self.model.topics[name];
         let claims = topic.groups.values().flat_map(|group| &group.claims);
-        let dying: Vec<_> = claims.filter(|(_, claim)| claim.is_uncertain).map(|(place, _)| topic.records[place].id).collect();
+        let dying: Vec<_> = claims
+            .filter(|(_, claim)| claim.is_uncertain)
+            .map(|(place, _)| topic.records[place].id)
+            .collect();
         self.model.topic(DEAD).may_come.extend(dying);
     }
 }

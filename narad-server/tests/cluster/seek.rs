@@ -14,7 +14,7 @@ use crate::{
 /// Sends each partition its number.
 async fn fill(session: &Session) {
     for number in 0..3 {
-        produce(session, number.into(), Some(PartitionId(number))).await.unwrap();
+        produce(session, number, Some(PartitionId(number))).await.unwrap();
     }
 }
 
@@ -29,7 +29,8 @@ fn sk_02_a_seek_and_a_purge_last_over_a_takeover() {
         let session = cluster.session("c");
         let topic = create(&session, "t", json!({})).await;
         fill(&session).await;
-        let one = Seek { partition: Some(partition_at(&cluster, &topic, "b")), ..to(SeekTo::Offset(1.into())) };
+        let one =
+            Seek { partition: Some(partition_at(&cluster, &topic, "b")), ..to(SeekTo::Offset(1.into())) };
         assert_eq!(internal::seek(&session, "t", one).await.unwrap()[0].skipped, 1);
         let skipped = internal::seek(&session, "t", to(SeekTo::Latest)).await.unwrap();
         assert_eq!(skipped.iter().map(|one| one.skipped).sum::<u64>(), 2);
@@ -37,7 +38,10 @@ fn sk_02_a_seek_and_a_purge_last_over_a_takeover() {
         let back = internal::seek(&session, "t", to(SeekTo::Earliest)).await.unwrap();
         kill(&mut cluster, "b").await;
 
-        assert_eq!(Vec::from_iter(back.iter().map(|one| (one.partition.0, one.repeated))), [(0, 1), (1, 1), (2, 1)]);
+        assert_eq!(
+            Vec::from_iter(back.iter().map(|one| (one.partition.0, one.repeated))),
+            [(0, 1), (1, 1), (2, 1)]
+        );
         assert_eq!(receive(&session, 0..3).await.len(), 3);
         assert_eq!(internal::purge_topic(&session, &topic, false).await.unwrap(), 3);
         kill(&mut cluster, "a").await;
@@ -77,7 +81,11 @@ fn all_nodes_apply_one_file_at_once() {
         let applied = join_all(sessions.iter().map(|session| internal::apply(session, &file, false))).await;
 
         let changes: Vec<_> = applied.into_iter().flat_map(|applied| applied.unwrap().changes).collect();
-        assert_eq!(changes.iter().filter(|change| change.kind == "topic" && change.action == "create").count(), 2, "{changes:?}");
+        assert_eq!(
+            changes.iter().filter(|change| change.kind == "topic" && change.action == "create").count(),
+            2,
+            "{changes:?}"
+        );
         for session in &sessions {
             assert!(internal::apply(session, &file, true).await.unwrap().changes.is_empty());
             let topic = session.topic("t").await.unwrap();

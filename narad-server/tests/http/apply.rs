@@ -39,7 +39,9 @@ async fn apply(narad: &Narad, query: &str, file: impl Into<reqwest::Body>) -> Ve
     let line = |change: &Value| {
         let words = ["action", "kind", "name"].map(|key| change[key].as_str().unwrap()).join(" ");
         let settings = change["settings"].as_array().into_iter().flatten();
-        settings.fold(words, |line, one| format!("{line}, {} {} {}", one["key"].as_str().unwrap(), one["from"], one["to"]))
+        settings.fold(words, |line, one| {
+            format!("{line}, {} {} {}", one["key"].as_str().unwrap(), one["from"], one["to"])
+        })
     };
     applied["changes"].as_array().unwrap().iter().map(line).collect()
 }
@@ -57,11 +59,26 @@ async fn a_file_is_shown_made_and_repeated() {
     let made = apply(&narad, "", FILE).await;
 
     assert_eq!(made, shown);
-    assert_eq!(made, ["create topic dead", "create topic orders", "create group billing", "create group mail", "create topic archive"]);
+    assert_eq!(
+        made,
+        [
+            "create topic dead",
+            "create topic orders",
+            "create group billing",
+            "create group mail",
+            "create topic archive"
+        ]
+    );
     let orders = narad.get("/v1/topics/orders").await.json();
-    assert_eq!([&orders["retention_ms"], &orders["max_bytes"], &orders["schema_version"]], [172_800_000, 1 << 30, 1]);
+    assert_eq!(
+        [&orders["retention_ms"], &orders["max_bytes"], &orders["schema_version"]],
+        [172_800_000, 1 << 30, 1]
+    );
     assert_eq!(narad.get("/v1/topics/archive").await.json()["fanout_delay_ms"], 600_000);
-    assert_eq!(narad.get("/v1/topics/orders/groups").await.json()["groups"][1]["start"], 1_769_850_000_000_u64);
+    assert_eq!(
+        narad.get("/v1/topics/orders/groups").await.json()["groups"][1]["start"],
+        1_769_850_000_000_u64
+    );
     let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for file in [FILE.into(), windows.into_bytes(), utf16, Vec::new()] {
@@ -81,7 +98,8 @@ async fn only_what_a_file_names_is_changed() {
     let made = apply(&narad, "", file).await;
 
     let orders = "change topic orders, partitions 2 4, retention_ms 172800000 259200000, schema 1 2";
-    let others = [r#"change topic dead, compaction "tombstones" null"#, r#"change topic copy, parent null "orders""#];
+    let others =
+        [r#"change topic dead, compaction "tombstones" null"#, r#"change topic copy, parent null "orders""#];
     assert_eq!(made, [orders, others[0], others[1]]);
     assert_eq!(apply(&narad, "", file).await, [""; 0]);
     let orders = narad.get("/v1/topics/orders").await.json();
@@ -97,7 +115,7 @@ async fn a_mistake_names_its_line_before_anything_changes() {
     let mut mistakes = vec![
         ("[topics.a]\npartitions 3", 3, "key"),
         ("[topic.a]", 2, "topic: unknown key"),
-        ("[[topics]]\nname = 'a'", 2, "write each as [topics.NAME]"),
+        ("[[queues]]\nname = 'a'", 2, "write each as [queues.NAME]"),
         ("[topics.a]\npartition = 3", 3, "partition: unknown key"),
         ("[topics.a.b]", 2, "needs quotes"),
         ("[topics.'a b']", 2, "cannot be a topic"),
@@ -144,7 +162,13 @@ async fn a_mistake_names_its_line_before_anything_changes() {
         let answer = narad.post("/v1/apply", format!("[topics.first]\n{mistake}\n")).await;
 
         let error = answer.json()["error"].as_str().unwrap_or_default().to_owned();
-        assert!(answer.status.is_client_error() && error.starts_with(&format!("line {line}: ")) && error.contains(cause), "{mistake}: {}", answer.text);
+        assert!(
+            answer.status.is_client_error()
+                && error.starts_with(&format!("line {line}: "))
+                && error.contains(cause),
+            "{mistake}: {}",
+            answer.text
+        );
         assert_eq!(topics(&narad).await, before, "{mistake}");
     }
     narad.post("/v1/apply?dry=true", "[topics.first]").await.error(400);
@@ -170,13 +194,22 @@ async fn queues_get_their_attributes_and_tags() {
     "#;
     let changed = file.replace("= 60", "= 90").replace("\"a\"", "\"b\"");
 
-    assert_eq!(apply(&narad, "", file).await, ["create queue dead.fifo", "create queue jobs.fifo", "create queue plain"]);
+    assert_eq!(
+        apply(&narad, "", file).await,
+        ["create queue dead.fifo", "create queue jobs.fifo", "create queue plain"]
+    );
     assert_eq!(apply(&narad, "", file).await, [""; 0]);
-    assert_eq!(apply(&narad, "", changed.clone()).await, [r#"change queue jobs.fifo, VisibilityTimeout "60" "90", tags.team "a" "b""#]);
+    assert_eq!(
+        apply(&narad, "", changed.clone()).await,
+        [r#"change queue jobs.fifo, VisibilityTimeout "60" "90", tags.team "a" "b""#]
+    );
     assert_eq!(apply(&narad, "", changed).await, [""; 0]);
 
     let jobs = narad.get("/v1/topics/jobs.fifo").await.json();
-    assert_eq!(json!([jobs["ordered"], jobs["partitions"], jobs["dead_letter"], jobs["max_deliveries"]]), json!([true, 1, "dead.fifo", 3]));
+    assert_eq!(
+        json!([jobs["ordered"], jobs["partitions"], jobs["dead_letter"], jobs["max_deliveries"]]),
+        json!([true, 1, "dead.fifo", 3])
+    );
     narad.stop().await;
 }
 
@@ -187,7 +220,8 @@ async fn a_missing_grant_or_a_limit_is_found_before_anything_changes() {
     narad.root(Method::PATCH, "/v1/users/ann/limits", &json!({"max_topics": 2})).await.is(200);
     narad.root(Method::POST, "/v1/topics", &json!({"name": "alien"})).await.is(201);
     let send = async |rest: &str| {
-        let request = narad.request(Method::POST, "/v1/apply", &Value::Null).basic_auth("ann", Some("ann's own"));
+        let request =
+            narad.request(Method::POST, "/v1/apply", &Value::Null).basic_auth("ann", Some("ann's own"));
         answer(request.body(format!("[topics.a]\n{rest}"))).await
     };
 

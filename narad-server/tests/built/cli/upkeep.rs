@@ -13,9 +13,18 @@ async fn seek_and_purge_say_how_many_messages_they_affect() {
     assert_eq!(published.status, 0, "{published:?}");
 
     for (line, output) in [
-        ("topic seek t --to latest --dry-run", "would move the default group of t: 3 messages to skip, 0 to repeat, 0 leases to end"),
-        ("topic seek t --partition 0 --offset 2", "moved the default group of t: 2 messages to skip, 0 to repeat, 0 leases to end"),
-        ("topic seek t --to 1h", "moved the default group of t: 0 messages to skip, 2 to repeat, 0 leases to end"),
+        (
+            "topic seek t --to latest --dry-run",
+            "would move the default group of t: 3 messages to skip, 0 to repeat, 0 leases to end",
+        ),
+        (
+            "topic seek t --partition 0 --offset 2",
+            "moved the default group of t: 2 messages to skip, 0 to repeat, 0 leases to end",
+        ),
+        (
+            "topic seek t --to 1h",
+            "moved the default group of t: 0 messages to skip, 2 to repeat, 0 leases to end",
+        ),
         ("topic purge t --dry-run", "would delete 3 messages of t"),
         ("topic purge t", "deleted 3 messages of t"),
         ("topic purge t", "deleted 0 messages of t"),
@@ -34,7 +43,10 @@ async fn apply_shows_its_changes_and_names_the_line_of_a_mistake() {
     let file = b"\xef\xbb\xbf[topics.t]\r\npartitions = 4\r\ngroups.g = {}\r\n";
     let changes = "change topic t\n  partitions: 3 -> 4\ncreate group g of t\n";
 
-    assert_eq!(narad(&address, &["apply", "-", "--dry-run"], file).await.text(), format!("{changes}would make 2 changes\n"));
+    assert_eq!(
+        narad(&address, &["apply", "-", "--dry-run"], file).await.text(),
+        format!("{changes}would make 2 changes\n")
+    );
     assert_eq!(narad(&address, &["apply", "-"], file).await.text(), format!("{changes}made 2 changes\n"));
     assert_eq!(narad(&address, &["apply", "-"], file).await.text(), "nothing to change\n");
     let refused = narad(&address, &["apply", "-"], b"[topics.t]\npartitions = 2").await;
