@@ -99,7 +99,8 @@ def problems():
         event = json.loads(entry["message"])["message"]
         if event["method"] == "Network.requestWillBeSent":
             target = event["params"]["request"]["url"]
-            if not target.startswith(URL + "/"):
+            # Chromium has the icon of a field for a time in such a URL.
+            if not target.startswith((URL + "/", "data:image/svg+xml")):
                 found.append(f"a request to {target}")
             if PASSWORD in target:
                 found.append("a password in a URL")
@@ -231,7 +232,7 @@ def labelled(label: str) -> None:
 
 
 def seek_and_purge() -> None:
-    request("POST", "/v1/topics", {"name": "events", "partitions": 1})
+    request("POST", "/v1/topics", {"name": "events", "partitions": 1, "visibility_timeout_ms": 600000})
     request("POST", "/v1/topics/events/produce/batch", {"messages": [{"payload": number} for number in range(20)]})
     request("PUT", "/v1/topics/events/groups/mail", {"start": "earliest"})
     request("POST", "/v1/topics/events/seek", {"group": "mail", "partition": 0, "offset": 15})

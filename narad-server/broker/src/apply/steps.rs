@@ -17,6 +17,7 @@ use crate::{
 };
 
 /// One change of a topic.
+#[allow(clippy::large_enum_variant, reason = "changes are rare")]
 pub(super) enum Step {
     Create { new: NewTopic, spread: Option<bool>, table: TableChange },
     Update { edit: TopicEdit, table: TableChange },

@@ -55,6 +55,7 @@ pub struct PartitionReport {
     pub leased: Option<u64>,
     /// True if the topic's default group has consumed from this partition's shard, or is expected to.
     #[serde(default)]
+    #[doc(hidden)]
     pub has_default_group: bool,
     /// The state of the partition.
     pub status: PartitionStatus,
