@@ -241,11 +241,11 @@ def seek_and_purge() -> None:
     until(lambda: row("mail")[:2] == ["5", "2"] and row("default group")[:3] == ["20", "0", "never"], "the groups are wrong")
     sees("Lag of the slowest group")
     sees("Lag of mail")
-    assert row("Partition 0")[:3] == ["20", "5", "2"], row("Partition 0")
+    until(lambda: row("Partition 0")[:3] == ["20", "5", "2"], "the partition has other numbers")
     picture("groups")
     labelled("Show the partitions of the default group")
     sees("Lag of the default group")
-    assert row("Partition 0")[:3] == ["20", "20", "0"], row("Partition 0")
+    until(lambda: row("Partition 0")[:3] == ["20", "20", "0"], "the partition has other numbers")
 
     labelled("Move the group mail")
     Select(control("Move to")).select_by_visible_text("an offset")
