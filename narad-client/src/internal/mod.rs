@@ -23,6 +23,7 @@ pub mod signals;
 pub mod sizes;
 mod tls;
 mod tokens;
+mod upkeep;
 mod users;
 
 use self::api::{Result, present};

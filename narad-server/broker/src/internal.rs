@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 pub use narad_backup::internal::{UNFINISHED, damaged_in_backup};
+pub use narad_queue::internal::Sought;
 use narad_security::quotas::InFlightLimit;
 
 use crate::{
@@ -11,9 +12,11 @@ use crate::{
     hooks::{Authenticate, MessageCheck},
 };
 pub use crate::{
+    apply::{Applied, AppliedChange, ApplyError, Declarations, apply},
+    hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
     routing::{NewRestore, RestoreReport},
-    session::{ack_dead_letter, begin_restore, create_topic, read_run, restore_report},
-    shard::{is_needed_for, separate_from_backup},
+    session::{ack_dead_letter, begin_restore, create_topic, purge_topic, read_run, restore_report, seek},
+    shard::{Seek, SeekTo, is_needed_for, separate_from_backup},
 };
 
 /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three
@@ -49,4 +52,9 @@ pub fn set_authenticator(broker: &Broker, authenticator: impl Authenticate) {
 pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
     broker.0.messages.set_check(Box::new(check));
     broker.0.topics.has_message_check.store(true, std::sync::atomic::Ordering::Relaxed);
+}
+
+/// Lets files declare SQS queues. Call it once, before any front end serves.
+pub fn set_queue_rules(broker: &Broker, rules: QueueRules) {
+    broker.0.queue_rules.get_or_init(|| rules);
 }

@@ -3,6 +3,7 @@
 pub(crate) mod access_keys;
 pub(crate) mod activity;
 pub(crate) mod append;
+pub(crate) mod apply;
 pub(crate) mod backups;
 pub(crate) mod batch;
 pub(crate) mod children;
@@ -19,6 +20,7 @@ pub(crate) mod redrive;
 pub(crate) mod replay;
 pub(crate) mod restores;
 pub(crate) mod schemas;
+pub(crate) mod seek;
 pub(crate) mod settle;
 pub(crate) mod tokens;
 pub(crate) mod topics;
