@@ -120,6 +120,24 @@ fn cs_02_the_anchor_survives_whatever_a_power_loss_does_to_the_window() {
 }
 
 #[test]
+fn the_positions_of_one_topic_are_synced_on_demand_although_those_of_another_fail() {
+    let bench = Bench::new(seed());
+    let store = bench.open();
+    let broken = topic("broken", 2);
+    bench
+        .disk
+        .inject(Fault::fail(CallKind::Write, Failure::Io).named("broken/p00000/consumer.ahead").onwards());
+    store.record_position(&broken, p(0), position(1, &[]));
+    record(&store, position(4, &[6]));
+
+    assert!(store.sync_positions(&broken).is_err());
+    store.sync_positions(&topic("orders", 1)).unwrap();
+
+    bench.disk.power_loss_keeping(Survival::Nothing);
+    assert_eq!(recovered(&bench), position(4, &[6]));
+}
+
+#[test]
 fn cs_02_a_failed_sync_leaves_the_anchor_and_the_window_is_written_again() {
     let bench = Bench::new(seed());
     let store = bench.open();

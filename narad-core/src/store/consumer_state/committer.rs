@@ -63,8 +63,19 @@ impl Committer {
         now: Duration,
         exact: bool,
     ) -> (Option<Duration>, Result<()>) {
+        self.pass_over(store, now, exact, |_| true)
+    }
+
+    /// Like [`pass`](Self::pass), for the topics that are `chosen`.
+    pub(super) fn pass_over(
+        &self,
+        store: &Inner,
+        now: Duration,
+        exact: bool,
+        chosen: impl Fn(&TopicPositions) -> bool,
+    ) -> (Option<Duration>, Result<()>) {
         let mut allowance = self.turn.lock();
-        let work = std::mem::take(&mut *self.trailing.lock());
+        let work: Vec<_> = self.trailing.lock().extract_if(.., |(topic, _)| chosen(topic)).collect();
         let held = AtomicUsize::new(work.iter().map(|(_, tracked)| tracked.held_files()).sum());
         let (due, failure) = (Mutex::new(None::<Duration>), OnceLock::new());
         let late = Mutex::new(Vec::new());

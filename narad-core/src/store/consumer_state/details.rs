@@ -61,6 +61,17 @@ pub trait ConsumerDetails: Debug + Send + Sync + 'static {
 }
 
 impl Store {
+    /// Makes the recorded positions and details of a topic survive a power loss. Blocking. Not promised.
+    ///
+    /// # Errors
+    /// A file of this topic could not be written. The store keeps trying.
+    #[doc(hidden)]
+    pub fn sync_positions(&self, spec: &TopicSpec) -> Result<()> {
+        let store = &*self.inner;
+        store.check_open()?;
+        store.committer.pass_over(store, store.now(), true, |topic| topic.directory.name == spec.name).1
+    }
+
     /// Notes that the details of a partition's consumers have changed. The store gets them from `details` at write
     /// time. It writes them as promptly as a position ([`record_position`](Self::record_position)), but at most 1 MiB
     /// per second, and 4 MiB per second for all partitions with more than 4 KiB.

@@ -1,6 +1,6 @@
 //! Moves a group to an offset, forwards or backwards. The new position is durable only after [`sync_positions`].
 
-use std::{cell::Cell, sync::Arc};
+use std::sync::Arc;
 
 use narad_core::{Error, format::Offset, identity::PartitionId, store::TopicSpec};
 use serde::{Deserialize, Serialize};
@@ -112,19 +112,8 @@ pub async fn has_default_group(queues: &Queues, spec: &Arc<TopicSpec>) -> bool {
 /// Makes the positions of a topic's groups survive a power loss.
 ///
 /// # Errors
-/// A position of the store could not be written. The store keeps trying.
+/// One of them could not be written. The store keeps trying.
 pub async fn sync_positions(queues: &Queues, spec: &Arc<TopicSpec>) -> Result<(), Error> {
-    let shared = Arc::clone(&queues.shared);
-    let topic = Arc::clone(spec);
-    let sync = move || {
-        // When the store replaces the details of one partition, it syncs all positions and details with them.
-        let is_due = Cell::new(true);
-        for partition in topic.partitions_here().take_while(|_| is_due.get()) {
-            if let Some(details) = shared.known_details(topic.incarnation, partition) {
-                shared.store.cut_details(&topic, partition, details, |_| is_due.replace(false))?;
-            }
-        }
-        Ok(())
-    };
-    queues.shared.runtime.run_blocking(&spec.name, sync).await
+    let (store, topic) = (queues.shared.store.clone(), Arc::clone(spec));
+    queues.shared.runtime.run_blocking(&spec.name, move || store.sync_positions(&topic)).await
 }
