@@ -323,7 +323,7 @@ pub(super) fn refusal(status: StatusCode, body: &[u8], retry_after: Option<Durat
     // A page of HTML says no more than its status.
     let has_text = !body.trim().is_empty() && !message.starts_with('<');
     let message = if has_text { message } else { "a proxy has no answer from the broker".to_owned() };
-    ClientError::Proxy { status, message }
+    ClientError::Proxy { status, message, retry_after }
 }
 
 /// Returns `text` as one line that is safe on a terminal and in a log.

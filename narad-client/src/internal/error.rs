@@ -93,6 +93,8 @@ pub enum ClientError {
         status: StatusCode,
         /// The proxy's message.
         message: String,
+        /// How long to wait before a retry.
+        retry_after: Option<Duration>,
     },
 
     /// The last attempt failed like this, and an earlier one may have been carried out.
@@ -150,7 +152,7 @@ impl ClientError {
     pub(crate) fn may_pass(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Proxy { .. } => true,
-            Self::Refused { status, .. } => matches!(status.as_u16(), 408 | 429 | 500 | 503),
+            Self::Refused { status, .. } => matches!(status.as_u16(), 408 | 429 | 500..),
             Self::InDoubt(last) => last.may_pass(),
             _ => false,
         }
@@ -188,7 +190,11 @@ impl ClientError {
 
     /// Returns how long the server asks to wait before a retry, if it says so.
     pub fn retry_after(&self) -> Option<Duration> {
-        if let Self::Refused { retry_after, .. } = self { *retry_after } else { None }
+        if let Self::Refused { retry_after, .. } | Self::Proxy { retry_after, .. } = self {
+            *retry_after
+        } else {
+            None
+        }
     }
 
     /// Returns true if the request may have been carried out despite the error.

@@ -32,16 +32,10 @@ pub async fn once<F: Future<Output = Result<(), ClientError>>>(
         })
     };
     match retry.run_until(stop, attempt).await {
-        (Err(error), repeated) if may_be_stored.load(Relaxed) && !speaks_for_all_attempts(&error) => {
+        // A refusal says nothing about earlier attempts: a proxy can refuse, and a cluster can have stored a part.
+        (Err(error), repeated) if may_be_stored.load(Relaxed) && !error.outcome_is_unknown() => {
             (Err(ClientError::InDoubt(Box::new(error))), repeated)
         }
         ended => ended,
     }
-}
-
-/// Returns true if `error` leaves the outcome open, or refuses the request for what it is. The broker would have
-/// answered the repeat of a stored request with 202.
-fn speaks_for_all_attempts(error: &ClientError) -> bool {
-    error.outcome_is_unknown()
-        || matches!(error.status().map(|status| status.as_u16()), Some(400 | 404 | 405 | 413 | 415 | 422))
 }

@@ -139,7 +139,8 @@ impl Retry {
         }
         // A quota recovers with time, so only the user's `--wait` limits the pause.
         let is_worth_it = self.within.is_some() && error.status() == Some(StatusCode::TOO_MANY_REQUESTS);
-        Some(error.retry_after().unwrap_or(backoff))
+        // A user waits for the command, so it probes a broker that is away at its own pace.
+        Some(error.retry_after().filter(|_| !is_away).unwrap_or(backoff))
             .filter(|pause| is_worth_it || *pause <= LONGEST_RETRY_AFTER)
     }
 }
@@ -191,7 +192,11 @@ mod tests {
     async fn a_broker_behind_a_proxy_is_waited_for_as_long_as_the_options_say() {
         let seconds = |seconds| Some(Duration::from_secs(seconds));
         let away = || async {
-            Err::<(), _>(ClientError::Proxy { status: StatusCode::BAD_GATEWAY, message: "no".into() })
+            Err::<(), _>(ClientError::Proxy {
+                status: StatusCode::BAD_GATEWAY,
+                message: "no".into(),
+                retry_after: Some(Duration::from_secs(3600)),
+            })
         };
         for (retry, expected) in [
             (Retry::FIRST, 30..35),

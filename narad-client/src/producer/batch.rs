@@ -22,7 +22,8 @@ const FULL_BYTES: usize = 512 << 10;
 pub(super) struct Batch {
     /// Later batches of a producer have higher numbers.
     pub(super) number: u64,
-    created: Instant,
+    /// When its newest message came.
+    newest: Instant,
     body: Vec<u8>,
     /// Where each message ends in the body.
     ends: Vec<usize>,
@@ -33,7 +34,7 @@ pub(super) struct Batch {
 /// A batch that a lane has taken.
 pub(super) struct Sealed {
     pub(super) number: u64,
-    pub(super) created: Instant,
+    pub(super) newest: Instant,
     body: Bytes,
     ends: Vec<usize>,
     pub(super) report: oneshot::Sender<Failures>,
@@ -44,7 +45,7 @@ impl Batch {
     pub(super) fn new(number: u64, capacity: usize) -> Self {
         let (report, outcome) = oneshot::channel();
         let body = Vec::with_capacity(capacity);
-        Self { number, created: Instant::now(), body, ends: Vec::new(), outcome: outcome.shared(), report }
+        Self { number, newest: Instant::now(), body, ends: Vec::new(), outcome: outcome.shared(), report }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -63,14 +64,15 @@ impl Batch {
             self.body.push(b',');
         }
         message.write(&mut self.body);
+        self.newest = Instant::now();
         self.ends.push(self.body.len());
         Sent { batch: self.outcome.clone(), index }
     }
 
     pub(super) fn seal(self) -> Sealed {
-        let Self { number, created, mut body, ends, report, .. } = self;
+        let Self { number, newest, mut body, ends, report, .. } = self;
         body.extend_from_slice(TAIL);
-        Sealed { number, created, body: body.into(), ends, report }
+        Sealed { number, newest, body: body.into(), ends, report }
     }
 }
 

@@ -7,21 +7,22 @@ use tokio::{sync::Notify, task::coop::consume_budget};
 
 use super::{
     NewMessage, Sent,
-    lane::Lane,
+    driver::Driver,
     new_message::Prepared,
     queue::{Queue, lane_of},
     sent::abandoned,
 };
-use crate::{Client, Error};
-
-const DEFAULT_BUFFER_BYTES: usize = 8 << 20;
+use crate::{Client, Error, ErrorKind};
 
 /// Sends messages to one topic. Clones share their batches and their buffer.
 ///
 /// A message leaves at once if a connection is free. Otherwise it shares the next request with those that came
 /// meanwhile. The producer repeats a request after a lost connection, a 429 or a 5xx, for as long as
 /// [`timeout`](crate::ClientBuilder::timeout) says. An idempotency key keeps the broker from storing it twice, also
-/// after a crash. Accepted messages of one key keep their order. A message that the broker refuses fails alone.
+/// after a crash. Accepted messages of one key keep their order. Messages without a key or a partition have no order.
+///
+/// A message that the broker refuses fails alone. But if an earlier attempt may have stored its batch, all messages of
+/// the batch fail with `OutcomeUnknown`. Each failure is also logged as an error.
 ///
 /// ```no_run
 /// # use narad_client::{Client, Error, NewMessage};
@@ -39,16 +40,15 @@ const DEFAULT_BUFFER_BYTES: usize = 8 << 20;
 #[derive(Debug, Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
-    buffer_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Shared {
-    client: Client,
-    topic: String,
-    queue: Mutex<Queue>,
+pub(super) struct Shared {
+    pub(super) client: Client,
+    pub(super) topic: String,
+    pub(super) queue: Mutex<Queue>,
     /// Wakes the callers that wait for room in the buffer.
-    finished: Notify,
+    pub(super) finished: Notify,
 }
 
 impl Client {
@@ -60,15 +60,17 @@ impl Client {
             queue: Mutex::new(Queue::new()),
             finished: Notify::new(),
         };
-        Producer { shared: Arc::new(shared), buffer_bytes: DEFAULT_BUFFER_BYTES }
+        Producer { shared: Arc::new(shared) }
     }
 }
 
 impl Producer {
     /// Sets how many bytes can wait for the broker's answer before [`send`](Self::send) waits: 8 MiB by default.
+    /// The limit holds for all clones together.
     #[must_use]
     pub fn buffer_bytes(self, bytes: usize) -> Self {
-        Self { buffer_bytes: bytes.max(1), ..self }
+        self.shared.queue.lock().buffer_bytes = bytes.max(1);
+        self
     }
 
     /// Puts a message into the buffer, and waits only while that is full. Await the returned [`Sent`] for the outcome of
@@ -77,17 +79,17 @@ impl Producer {
     /// A reference to text or bytes is a message with that payload. If you drop the call before it returns, nothing is sent.
     ///
     /// # Errors
-    /// `Invalid` if the message has more than 1 MiB.
+    /// `Invalid` if the message has more than 1 MiB, or the producer is closed.
     pub async fn send<'a>(&self, message: impl Into<NewMessage<'a>>) -> Result<Sent, Error> {
         let message = message.into().prepare()?;
         // A loop of sends must let the lanes run, also on a runtime with one thread.
         consume_budget().await;
-        if let Some(sent) = self.try_push(&message) {
+        if let Some(sent) = self.try_push(&message)? {
             return Ok(sent);
         }
         loop {
             let finished = self.shared.finished.notified();
-            if let Some(sent) = self.try_push(&message) {
+            if let Some(sent) = self.try_push(&message)? {
                 return Ok(sent);
             }
             finished.await;
@@ -103,44 +105,36 @@ impl Producer {
         // A concurrent flush can take the failure from the queue, so look at the batches too.
         let mut awaited = None;
         for outcome in unfinished {
-            let failures = outcome.await.map_err(abandoned)?;
+            let failures = outcome.await.map_err(|_| abandoned())?;
             awaited = awaited.or_else(|| failures.first().map(|(_, error)| error.clone()));
         }
         self.shared.queue.lock().failure.take().or(awaited).map_or(Ok(()), Err)
     }
 
-    /// Flushes, and drops this producer.
+    /// Closes this producer and its clones for new messages, and flushes.
     ///
     /// # Errors
     /// Those of [`flush`](Self::flush).
     pub async fn close(self) -> Result<(), Error> {
+        self.shared.queue.lock().is_closed = true;
         self.flush().await
     }
 
     /// Returns `None` if the buffer is full.
-    fn try_push(&self, message: &Prepared<'_>) -> Option<Sent> {
+    fn try_push(&self, message: &Prepared<'_>) -> Result<Option<Sent>, Error> {
         let lane = lane_of(message);
         let mut queue = self.shared.queue.lock();
-        if queue.bytes >= self.buffer_bytes {
-            return None;
+        if queue.is_closed {
+            return Err(Error::new(ErrorKind::Invalid, "the producer is closed"));
+        }
+        if queue.is_full() {
+            return Ok(None);
         }
         let (sent, idle) = queue.push(lane, message);
         drop(queue);
         if let Some(lane) = idle {
-            tokio::spawn(drive(Arc::clone(&self.shared), lane));
+            Driver::spawn(Arc::clone(&self.shared), lane);
         }
-        Some(sent)
-    }
-}
-
-/// Sends batches until none is left for `lane`.
-async fn drive(shared: Arc<Shared>, mut lane: Lane) {
-    loop {
-        let Some((busy, batch)) = shared.queue.lock().next_for(lane) else { return };
-        lane = busy;
-        let failures = lane.send(&shared.client, &shared.topic, &batch).await;
-        shared.queue.lock().finish(&batch, failures.first().map(|(_, error)| error));
-        _ = batch.report.send(failures.into());
-        shared.finished.notify_waiters();
+        Ok(Some(sent))
     }
 }

@@ -43,8 +43,9 @@ impl Lane {
         while first < batch.messages() {
             let mut within = client.timeout.min(LONGEST_RETRY);
             // In an outage, the time in the queue counts. Otherwise each batch would wait the whole time in turn.
+            // The newest message decides, so that none fails before its time.
             if let Some(cause) = &self.outage {
-                within = within.saturating_sub(batch.created.elapsed());
+                within = within.saturating_sub(batch.newest.elapsed());
                 if within.is_zero() && !client.timeout.is_zero() {
                     let error = Error::new(ErrorKind::Unavailable, format!("not sent, after: {cause}"));
                     failures.extend((first..batch.messages()).map(|index| (index, error.clone())));

@@ -1,9 +1,10 @@
 //! Sends messages in batches, and repeats a batch without storing it twice.
 //!
-//! `handle` is what the caller holds. It writes each message into a `batch` of the `queue`. A `lane` takes batches from
-//! there, and has one request in flight.
+//! `handle` is what the caller holds. It writes each message into a `batch` of the `queue`. A `driver` takes batches from
+//! there for its `lane`, which has one request in flight.
 
 mod batch;
+mod driver;
 mod handle;
 mod lane;
 mod new_message;

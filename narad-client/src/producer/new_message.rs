@@ -19,7 +19,7 @@ use crate::{
 const MAX_PAYLOAD: usize = 1 << 20;
 
 /// A message to send. It borrows its parts, and [`Producer::send`](crate::Producer::send) copies them.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 #[must_use]
 pub struct NewMessage<'a> {
     payload: Cow<'a, [u8]>,
@@ -39,7 +39,7 @@ enum Deliver {
 impl<'a> NewMessage<'a> {
     /// Creates a message with any bytes as its payload: 1 byte to 1 MiB.
     pub fn new(payload: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
-        Self { payload: payload.as_ref().into(), ..Self::default() }
+        Self::of(payload.as_ref().into())
     }
 
     /// Creates a message with `value` as JSON.
@@ -49,12 +49,16 @@ impl<'a> NewMessage<'a> {
     pub fn json(value: &(impl Serialize + ?Sized)) -> Result<Self, Error> {
         let payload = serde_json::to_vec(value)
             .map_err(|error| Error::new(ErrorKind::Invalid, format!("payload: {error}")))?;
-        Ok(Self { payload: payload.into(), ..Self::default() })
+        Ok(Self::of(payload.into()))
     }
 
     /// Creates a tombstone, which deletes `key` from a compacted topic.
     pub fn tombstone(key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
-        Self { key: key.as_ref(), is_tombstone: true, ..Self::default() }
+        Self { key: key.as_ref(), is_tombstone: true, ..Self::of(Cow::default()) }
+    }
+
+    fn of(payload: Cow<'a, [u8]>) -> Self {
+        Self { payload, key: &[], partition: None, headers: Vec::new(), deliver: None, is_tombstone: false }
     }
 
     /// Sets the key, at most 64 KiB. Messages of one key go to one partition, in the order in which they are sent.

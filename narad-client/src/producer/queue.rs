@@ -18,6 +18,7 @@ use crate::Error;
 
 /// The most requests that a producer has in flight.
 const LANES: usize = 8;
+const DEFAULT_BUFFER_BYTES: usize = 8 << 20;
 
 #[derive(Debug)]
 pub(super) struct Queue {
@@ -30,7 +31,10 @@ pub(super) struct Queue {
     unfinished: BTreeMap<u64, Outcome>,
     next_number: u64,
     /// The size of the unfinished batches.
-    pub(super) bytes: usize,
+    bytes: usize,
+    /// The size at which the queue is full.
+    pub(super) buffer_bytes: usize,
+    pub(super) is_closed: bool,
     /// The first failure that no flush has reported.
     pub(super) failure: Option<Error>,
 }
@@ -58,8 +62,14 @@ impl Queue {
             unfinished: BTreeMap::new(),
             next_number: 0,
             bytes: 0,
+            buffer_bytes: DEFAULT_BUFFER_BYTES,
+            is_closed: false,
             failure: None,
         }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= self.buffer_bytes
     }
 
     /// Adds a message for `lane`. Also returns the idle lane that the caller must start for it.

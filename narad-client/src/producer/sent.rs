@@ -19,7 +19,7 @@ pub(super) type Outcome = Shared<oneshot::Receiver<Failures>>;
 
 /// The outcome of one message. It resolves to `Ok` once the message is on the broker's disk.
 ///
-/// You can drop it. The message is still sent, and [`Producer::flush`](crate::Producer::flush) reports a failure.
+/// You can drop it. The message is still sent. A failure is logged, and [`Producer::flush`](crate::Producer::flush) reports it.
 #[derive(Debug)]
 pub struct Sent {
     pub(super) batch: Outcome,
@@ -31,13 +31,13 @@ impl Future for Sent {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         self.batch.poll_unpin(context).map(|failures| {
-            let failures = failures.map_err(abandoned)?;
+            let failures = failures.map_err(|_| abandoned())?;
             let found = failures.binary_search_by_key(&self.index, |(index, _)| *index);
             found.ok().and_then(|at| failures.get(at)).map_or(Ok(()), |(_, error)| Err(error.clone()))
         })
     }
 }
 
-pub(super) fn abandoned(_: oneshot::error::RecvError) -> Error {
+pub(super) fn abandoned() -> Error {
     Error::new(ErrorKind::OutcomeUnknown, "the runtime ended before the broker answered")
 }

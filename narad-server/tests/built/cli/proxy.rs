@@ -106,7 +106,7 @@ async fn a_line_stays_unknown_if_a_later_attempt_is_refused_and_publishing_stops
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_line_fails_alone_also_after_an_error_of_the_proxy() {
+async fn a_batch_that_may_be_stored_is_not_sent_again_in_parts() {
     let stub =
         Stub::start(|asked| Answer::status(if asked.payloads().contains(&"bad".into()) { 400 } else { 202 }))
             .await;
@@ -114,7 +114,8 @@ async fn a_bad_line_fails_alone_also_after_an_error_of_the_proxy() {
 
     let ran = stub.narad(&["pub", "t", "--lines", "-"], b"a\nbad\nb\n").await;
 
-    assert!(ran.text().starts_with("2 accepted, 1 failed (0 of them unknown"), "{}", ran.text());
+    assert!(ran.text().starts_with("0 accepted, 3 failed (3 of them unknown"), "{}", ran.text());
+    assert_eq!(stub.asked().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

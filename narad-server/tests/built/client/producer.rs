@@ -2,20 +2,20 @@
 
 use std::{
     iter::repeat_n,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use futures_util::{FutureExt, future::join_all};
 use narad_client::{Client, ErrorKind, NewMessage};
 use serde_json::json;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::timeout};
 
 use super::{
-    broker_with,
+    DEADLINE, broker_with,
     proxy::{
         Proxy,
-        Step::{Hold, Limit, LoseAnswer, Refuse},
+        Step::{Away, Hold, Limit, LoseAnswer, Refuse},
     },
     stored, texts, until,
 };
@@ -30,7 +30,10 @@ fn whole_batch() -> String {
 async fn repeats_store_nothing_twice_and_keep_the_order_of_each_key() {
     let (broker, client) = broker_with(|topic| topic.partitions(3)).await;
     let proxy = Proxy::start(broker.url("")).await;
-    proxy.script("produce", [LoseAnswer, Refuse(502), LoseAnswer, Refuse(500), Refuse(503), LoseAnswer]);
+    proxy.script(
+        "produce",
+        [LoseAnswer, Refuse(502), LoseAnswer, Refuse(500), Refuse(503), Refuse(520), LoseAnswer],
+    );
     let producer = proxy.client().producer("t");
 
     for number in 0..3000 {
@@ -70,13 +73,13 @@ async fn a_repeat_after_a_crash_of_the_broker_stores_nothing_twice() {
 async fn a_repeat_waits_as_long_as_retry_after_says() {
     let (broker, _) = broker_with(|topic| topic).await;
     let proxy = Proxy::start(broker.url("")).await;
-    proxy.script("produce", [Limit(1)]);
+    proxy.script("produce", [Limit(1), Away(1)]);
 
     proxy.client().producer("t").send("a").await.unwrap().await.unwrap();
 
     let asked = proxy.asked("produce");
-    assert_eq!(asked.len(), 2);
-    assert!(asked[1].arrived - asked[0].arrived >= Duration::from_secs(1));
+    assert_eq!(asked.len(), 3);
+    assert!(asked.windows(2).all(|pair| pair[1].arrived - pair[0].arrived >= Duration::from_secs(1)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,7 +229,8 @@ async fn a_full_buffer_makes_the_sender_wait() {
     let proxy = Proxy::start(broker.url("")).await;
     let gate = Arc::new(Notify::new());
     proxy.script("produce", [Hold(Arc::clone(&gate))]);
-    let producer = proxy.client().producer("t").buffer_bytes(1);
+    let producer = proxy.client().producer("t");
+    let clone = producer.clone().buffer_bytes(1);
     producer.send("a").await.unwrap();
 
     assert!(tokio::task::unconstrained(producer.send("dropped")).now_or_never().is_none());
@@ -234,6 +238,7 @@ async fn a_full_buffer_makes_the_sender_wait() {
     producer.send("b").await.unwrap();
 
     producer.close().await.unwrap();
+    assert_eq!(clone.send("closed").await.unwrap_err().kind(), ErrorKind::Invalid);
     assert_eq!(texts(&stored(&client, "t").await), ["a", "b"]);
 }
 
@@ -251,4 +256,90 @@ async fn each_message_for_a_missing_topic_fails_with_its_name() {
         let error = outcome.unwrap_err();
         assert!(error.kind() == ErrorKind::NotFound && error.to_string().contains("missing"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_failure_that_the_sender_does_not_await_is_logged() {
+    let proxy = Proxy::start(String::new()).await;
+    proxy.script("produce", [Refuse(401)]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let log =
+        tracing_subscriber::fmt().with_ansi(false).with_writer(Mutex::new(file.reopen().unwrap())).finish();
+    // With only one subscriber, tracing lets another test's thread turn a line off for all threads.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    // The runtime of this test has one thread, so the producer logs here.
+    let _logging = tracing::subscriber::set_default(log);
+    let logged = || std::fs::read_to_string(file.path()).unwrap();
+
+    proxy.client().producer("t").send("a").await.unwrap();
+
+    until(async || logged().contains("ERROR")).await;
+    assert!(logged().contains(r#"unauthorized (401 Unauthorized) topic="t" count=1"#), "{}", logged());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_an_outage_a_fresh_message_does_not_fail_for_the_age_of_its_batch() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    let failing = Proxy::start(broker.url("")).await;
+    failing.script("produce", [Refuse(502)]);
+    let holding = Proxy::start(failing.url.clone()).await;
+    let gate = Arc::new(Notify::new());
+    holding.script("produce", [Hold(Arc::clone(&gate))]);
+    let timeout = Duration::from_secs(2);
+    let producer = Client::builder(&holding.url).timeout(timeout).build().unwrap().producer("t");
+    let first = producer.send(NewMessage::new(&whole_batch()).key("k")).await.unwrap();
+    producer.send(NewMessage::new("old").key("k")).await.unwrap();
+    let queued = Instant::now();
+    until(async || queued.elapsed() > timeout + timeout / 4).await;
+
+    let fresh = producer.send(NewMessage::new("fresh").key("k")).await.unwrap();
+    gate.notify_one();
+
+    first.await.unwrap_err();
+    fresh.await.unwrap();
+    assert_eq!(texts(&stored(&client, "t").await), ["old", "fresh"]);
+}
+
+#[tokio::test]
+async fn a_refusal_after_an_attempt_in_doubt_leaves_the_batch_whole_and_unknown() {
+    for refusal in [400, 404, 413] {
+        let proxy = Proxy::start(String::new()).await;
+        proxy.script("produce", [Refuse(500), Refuse(refusal), Refuse(refusal), Refuse(refusal)]);
+        let producer = proxy.client().producer("t");
+
+        // The runtime of this test has one thread, so both share a batch.
+        let sent = [producer.send("a").await.unwrap(), producer.send("b").await.unwrap()];
+
+        for outcome in join_all(sent).await {
+            assert_eq!(outcome.unwrap_err().kind(), ErrorKind::OutcomeUnknown, "{refusal}");
+        }
+        assert_eq!(proxy.asked("produce").len(), 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_outlives_a_runtime_that_ends_under_it() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("produce", [Limit(100)]);
+    let producer = proxy.client().producer("t");
+    let send = async |payload: &str| producer.send(NewMessage::new(payload).key("k")).await.unwrap();
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+
+    let sent = tokio::task::block_in_place(|| {
+        let [begun, behind] = runtime().block_on(async {
+            let begun = send("begun").await;
+            until(async || !proxy.asked("produce").is_empty()).await;
+            [begun, send("behind").await]
+        });
+        [begun, behind, runtime().block_on(send("never polled"))]
+    });
+
+    let outcomes = timeout(DEADLINE, join_all(sent)).await.unwrap();
+    let kinds: Vec<_> = outcomes.into_iter().map(|outcome| outcome.unwrap_err().kind()).collect();
+    assert_eq!(kinds, [ErrorKind::OutcomeUnknown, ErrorKind::Unavailable, ErrorKind::Unavailable]);
+    producer.flush().await.unwrap_err();
+    send("later").await;
+    timeout(DEADLINE, producer.flush()).await.unwrap().unwrap();
+    assert_eq!(texts(&stored(&client, "t").await), ["later"]);
 }

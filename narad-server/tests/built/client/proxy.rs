@@ -23,6 +23,8 @@ pub(super) enum Step {
     Refuse(u16),
     /// Answers with 429 and `Retry-After` in seconds, and the broker gets nothing.
     Limit(u64),
+    /// The same with 503.
+    Away(u64),
     /// Passes it on, and breaks the connection instead of answering.
     LoseAnswer,
 }
@@ -113,6 +115,9 @@ async fn answer(
         Some(Step::Refuse(status)) => StatusCode::from_u16(status).unwrap().into_response(),
         Some(Step::Limit(seconds)) => {
             (StatusCode::TOO_MANY_REQUESTS, [("retry-after", seconds.to_string())]).into_response()
+        }
+        Some(Step::Away(seconds)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", seconds.to_string())]).into_response()
         }
         Some(Step::LoseAnswer) => {
             drop(pass_on.await);
