@@ -1,6 +1,6 @@
 //! `Worker`: a handler with its settings.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, future::pending, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 
@@ -38,6 +38,7 @@ pub struct Worker {
     pub(super) handler: Handler,
     pub(super) group: Group,
     pub(super) concurrency: usize,
+    pub(super) lease: Option<Duration>,
     pub(super) backoff: Backoff,
     pub(super) grace: Duration,
 }
@@ -55,6 +56,7 @@ impl Client {
             handler: Arc::new(move |message| handler(message).boxed()),
             group: Group::default(),
             concurrency: DEFAULT_CONCURRENCY,
+            lease: None,
             backoff: Backoff::new(FIRST_BACKOFF, LONGEST_BACKOFF),
             grace: DEFAULT_GRACE,
         }
@@ -73,6 +75,12 @@ impl Worker {
         Self { concurrency, ..self }
     }
 
+    /// Sets how soon other workers get the messages of this one if it dies: 1 second to 12 hours. The default is the
+    /// topic's visibility timeout. A handler can take longer.
+    pub fn lease(self, lease: Duration) -> Self {
+        Self { lease: Some(lease), ..self }
+    }
+
     /// Sets when a failed message comes again. The delay begins with `first`, and doubles with each delivery up to
     /// `longest`, at most 12 hours. The defaults are 1 second and 5 minutes.
     pub fn backoff(self, first: Duration, longest: Duration) -> Self {
@@ -85,13 +93,13 @@ impl Worker {
         Self { grace, ..self }
     }
 
-    /// Runs until SIGINT or SIGTERM, and then stops as [`run_until`](Self::run_until) does. From the first call on, these
-    /// signals no longer end the process by themselves.
+    /// Runs until SIGINT or SIGTERM, and then stops as [`run_until`](Self::run_until) does. A second signal ends the
+    /// [grace](Self::grace). From the first call on, these signals no longer end the process by themselves.
     ///
     /// # Errors
     /// Those of [`run_until`](Self::run_until).
     pub async fn run(self) -> Result<(), Error> {
-        self.run_until(asked_to_stop()).await
+        Box::pin(run::until(self, asked_to_stop(), asked_to_stop())).await
     }
 
     /// Runs until `stop` resolves. The worker then gives back the messages that have not begun, and waits for the running
@@ -102,7 +110,7 @@ impl Worker {
     /// # Errors
     /// `Denied`, `NotFound` or `Invalid` if the broker refuses to give messages. The worker stops in the same way first.
     pub async fn run_until(self, stop: impl Future<Output = ()>) -> Result<(), Error> {
-        Box::pin(run::until(self, stop)).await
+        Box::pin(run::until(self, stop, pending())).await
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a handler returns if its message is not done, and when that message comes again.
 
-use std::{error::Error, fmt::Display, time::Duration};
+use std::{error::Error, fmt::Display, iter::successors, time::Duration};
 
 /// The longest time for which a broker holds a message back.
 const LONGEST_DELAY: Duration = Duration::from_secs(12 * 3600);
@@ -43,6 +43,12 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {
     }
 }
 
+/// Returns the text of `error`, followed by those of its causes.
+pub(super) fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let chain = successors(Some(error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
 /// How long a message waits after its handler has failed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Backoff {
@@ -64,6 +70,15 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_text_of_an_error_has_its_causes() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("load user")]
+        struct Load(#[source] std::io::Error);
+
+        assert_eq!(with_causes(&Load(std::io::Error::other("refused"))), "load user: refused");
+    }
 
     #[test]
     fn the_backoff_doubles_up_to_its_limit_and_to_that_of_the_broker() {

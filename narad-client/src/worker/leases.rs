@@ -13,7 +13,8 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::{
-    sync::Notify,
+    sync::{Notify, oneshot},
+    task::JoinSet,
     time::{sleep, timeout},
 };
 use tracing::warn;
@@ -24,8 +25,8 @@ use crate::internal::{Client, ClientError, Group, Settle, Settled};
 const MAX_RECEIPTS: usize = 100;
 /// How long to wait before a failed request is repeated.
 const PAUSE: Duration = Duration::from_millis(500);
-/// A busy broker can take this long for a renewal, however short the lease is.
-const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A busy broker can take this long for an answer. After that, the connection may be dead.
+const SLOW_ANSWER: Duration = Duration::from_secs(2);
 
 pub(super) type Receipt = Arc<str>;
 
@@ -95,18 +96,25 @@ impl Leases {
     /// Renews each lease when a third of it has passed. Never returns.
     pub(super) async fn keep_renewing(self: Arc<Self>) {
         let third = self.length / 3;
-        let mut api = self.api.clone();
-        // A request that hangs must leave time for another.
-        api.timeout = api.timeout.min(third.max(SHORTEST_TIMEOUT));
+        let mut rounds = JoinSet::new();
         loop {
-            sleep(PAUSE.min(third / 2)).await;
-            let due: Vec<Receipt> = {
-                let held = self.held.lock();
-                let due = held.iter().filter(|(_, lease)| lease.renewed.elapsed() >= third);
-                due.map(|(receipt, _)| Arc::clone(receipt)).collect()
-            };
-            join_all(due.chunks(MAX_RECEIPTS).map(|receipts| self.renew(&api, receipts))).await;
+            let pause = sleep(PAUSE.min(third / 2));
+            // A request that hangs must leave time for another.
+            run_round(&mut rounds, SLOW_ANSWER.min(third / 2), Arc::clone(&self).renew_older_than(third))
+                .await;
+            pause.await;
         }
+    }
+
+    async fn renew_older_than(self: Arc<Self>, age: Duration) {
+        let mut api = self.api.clone();
+        api.timeout = api.timeout.min(age.max(SLOW_ANSWER));
+        let due: Vec<Receipt> = {
+            let held = self.held.lock();
+            let due = held.iter().filter(|(_, lease)| lease.renewed.elapsed() >= age);
+            due.map(|(receipt, _)| Arc::clone(receipt)).collect()
+        };
+        join_all(due.chunks(MAX_RECEIPTS).map(|receipts| self.renew(&api, receipts))).await;
     }
 
     async fn renew(&self, api: &Client, receipts: &[Receipt]) {
@@ -121,7 +129,7 @@ impl Leases {
         for (receipt, Settled { status, .. }) in receipts.iter().zip(results) {
             let Entry::Occupied(mut lease) = held.entry(Arc::clone(receipt)) else { continue };
             if status == StatusCode::NO_CONTENT {
-                lease.get_mut().renewed = asked;
+                lease.get_mut().renewed = asked.max(lease.get().renewed);
             // With a verdict, its own request may have ended the lease.
             } else if status == StatusCode::GONE && lease.get().verdict.is_none() {
                 lease.remove();
@@ -133,6 +141,7 @@ impl Leases {
 
     /// Sends the verdicts. Those that come during a request share the next one. Never returns.
     pub(super) async fn keep_settling(self: Arc<Self>) {
+        let mut rounds = JoinSet::new();
         loop {
             let now = Instant::now();
             let mut due: HashMap<Settle, Vec<Receipt>> = HashMap::new();
@@ -143,13 +152,18 @@ impl Leases {
             }
             if due.is_empty() {
                 _ = timeout(PAUSE / 2, self.decided.notified()).await;
+            } else {
+                run_round(&mut rounds, SLOW_ANSWER, Arc::clone(&self).send_all(due)).await;
             }
-            let mut requests = Vec::new();
-            for (how, receipts) in &due {
-                requests.extend(receipts.chunks(MAX_RECEIPTS).map(|receipts| self.send(how, receipts)));
-            }
-            join_all(requests).await;
         }
+    }
+
+    async fn send_all(self: Arc<Self>, due: HashMap<Settle, Vec<Receipt>>) {
+        let mut requests = Vec::new();
+        for (how, receipts) in &due {
+            requests.extend(receipts.chunks(MAX_RECEIPTS).map(|receipts| self.send(how, receipts)));
+        }
+        join_all(requests).await;
     }
 
     async fn send(&self, how: &Settle, receipts: &[Receipt]) {
@@ -161,6 +175,8 @@ impl Leases {
         let again = |how: &Settle, pause: Duration| Some((how.clone(), Instant::now().checked_add(pause)?));
         let mut held = self.held.lock();
         for (index, receipt) in receipts.iter().enumerate() {
+            // Another round may have settled it.
+            let Some(lease) = held.get_mut(receipt) else { continue };
             let next = match answer.as_ref().map(|results| results.get(index)) {
                 Err(error) if error.may_pass() => {
                     again(how, error.retry_after().unwrap_or_default().max(PAUSE))
@@ -176,9 +192,10 @@ impl Leases {
                     None
                 }
             };
-            match (next, held.get_mut(receipt)) {
-                (Some(verdict), Some(lease)) => lease.verdict = Some(verdict),
-                _ => drop(held.remove(receipt)),
+            if next.is_some() {
+                lease.verdict = next;
+            } else {
+                held.remove(receipt);
             }
         }
         self.ended.notify_one();
@@ -193,4 +210,20 @@ impl Leases {
         let receipts: Vec<&str> = receipts.iter().map(|receipt| &**receipt).collect();
         api.settle(&self.topic, &self.group, how, &receipts).await
     }
+}
+
+/// Starts a round of requests, and waits for it up to `wait`. The caller's next round then repeats what is unanswered.
+/// A late round is not cancelled, because a slow broker would never get to answer.
+async fn run_round(
+    rounds: &mut JoinSet<()>,
+    wait: Duration,
+    round: impl Future<Output = ()> + Send + 'static,
+) {
+    while rounds.try_join_next().is_some() {}
+    let (end, ended) = oneshot::channel();
+    rounds.spawn(async move {
+        round.await;
+        _ = end.send(());
+    });
+    _ = timeout(wait, ended).await;
 }

@@ -20,7 +20,7 @@ use tracing::warn;
 
 use super::{
     Failure, Worker,
-    failure::Cause,
+    failure::{Cause, with_causes},
     intake::Intake,
     leases::{Leases, Receipt},
 };
@@ -68,10 +68,17 @@ struct Running {
     deliveries: u32,
 }
 
-/// Runs `worker` until `stop` resolves or the broker refuses a consume.
-pub(super) async fn until(worker: Worker, stop: impl Future<Output = ()>) -> Result<(), Error> {
+/// Runs `worker` until `stop` resolves or the broker refuses a consume. `hurry` is polled only then, and ends the grace.
+pub(super) async fn until(
+    worker: Worker,
+    stop: impl Future<Output = ()>,
+    hurry: impl Future<Output = ()>,
+) -> Result<(), Error> {
     if worker.concurrency == 0 {
         return Err(Error::new(ErrorKind::Invalid, "concurrency: at least 1"));
+    }
+    if worker.lease.is_some_and(|lease| !(SHORTEST_LEASE..=LONGEST_LEASE).contains(&lease)) {
+        return Err(Error::new(ErrorKind::Invalid, "lease: from 1 second to 12 hours"));
     }
     let mut stop = pin!(stop);
     let leases = tokio::select! {
@@ -117,7 +124,7 @@ pub(super) async fn until(worker: Worker, stop: impl Future<Output = ()>) -> Res
             hold(&leases, leased).for_each(|late| leases.settle(&late.receipt, Settle::Untouched));
         }
     };
-    tokio::join!(last_answer, jobs.finish_running());
+    tokio::join!(last_answer, jobs.finish_running(hurry));
     let all_settled = async {
         while leases.count() > 0 {
             leases.ended.notified().await;
@@ -133,11 +140,12 @@ pub(super) async fn until(worker: Worker, stop: impl Future<Output = ()>) -> Res
     result
 }
 
-/// Asks the broker how long the topic's leases last.
+/// Waits for the broker, and asks it how long the topic's leases last.
 async fn leases_of(worker: &Worker) -> Result<Leases, ClientError> {
     let api = &worker.client.api;
     let (described, _) = Retry::of_service(Duration::MAX).run(|| api.topic(&worker.topic, Some(0))).await;
-    let length = Duration::from_millis(described?.visibility_timeout_ms).clamp(SHORTEST_LEASE, LONGEST_LEASE);
+    let of_topic = Duration::from_millis(described?.visibility_timeout_ms);
+    let length = worker.lease.unwrap_or(of_topic).clamp(SHORTEST_LEASE, LONGEST_LEASE);
     Ok(Leases::new(api.clone(), worker.topic.clone(), worker.group.clone(), length, worker.backoff.longest))
 }
 
@@ -146,7 +154,7 @@ async fn take(leases: &Leases, max: usize, stopping: &Notify) -> Result<Leased, 
     let Leases { api, topic, group, length, .. } = leases;
     let poll = Poll { wait: POLL_WAIT, partition: None, max };
     let asked = Instant::now();
-    // The request names the length, because a client of SQS can change that of the topic.
+    // The request names the length, because the worker's can differ from the topic's.
     let attempt = || api.consume_for(topic, group, poll, *length);
     let leased = Retry::of_service(Duration::MAX).run_until(stopping.notified(), attempt).await.0?;
     if leased.batch.is_empty() {
@@ -225,7 +233,11 @@ impl<'a> Jobs<'a> {
             Err(Failure(Cause::Error(error))) => {
                 warn!(
                     topic = self.worker.topic,
-                    partition, offset, deliveries, "the handler failed: {error}"
+                    partition,
+                    offset,
+                    deliveries,
+                    "the handler failed: {}",
+                    with_causes(&*error)
                 );
                 Settle::ReleaseAfter(self.worker.backoff.after(deliveries))
             }
@@ -233,15 +245,19 @@ impl<'a> Jobs<'a> {
         self.leases.settle(&receipt, how);
     }
 
-    /// Waits for the running handlers. Cancels those that outlast the timeout, and gives their messages back.
-    async fn finish_running(&mut self) {
+    /// Waits for the running handlers. Cancels those that outlast the grace or `hurry`, and gives their messages back.
+    async fn finish_running(&mut self, hurry: impl Future<Output = ()>) {
         let grace = self.worker.grace;
         let all_ended = async {
             while let Some(ended) = self.tasks.join_next_with_id().await {
                 self.finish(ended);
             }
         };
-        _ = timeout(grace, all_ended).await;
+        tokio::select! {
+            biased;
+            _ = timeout(grace, all_ended) => {}
+            () = hurry => {}
+        }
         self.tasks.abort_all();
         for (_, Running { receipt, partition, offset, .. }) in self.running.drain() {
             warn!(topic = self.worker.topic, partition, offset, "the handler is cancelled by the stop");

@@ -109,12 +109,12 @@ async fn handlers_run_at_once_and_their_acks_share_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_outlasts_its_lease_although_a_renewal_fails() {
+async fn a_job_outlasts_its_lease_although_a_renewal_hangs_and_one_fails() {
     let lease = Duration::from_secs(3);
     let (broker, client) = broker_with(|topic| topic.visibility_timeout(lease)).await;
     produce(&client, &["long"]).await;
     let proxy = Proxy::start(broker.url("")).await;
-    proxy.script("extend=true", [LoseAnswer]);
+    proxy.script("extend=true", [Hold(Arc::default()), LoseAnswer]);
     let mut working = Working::start(&proxy.client(), |worker| worker);
     let job = working.next().await;
 
@@ -200,14 +200,14 @@ async fn a_worker_outlives_errors_of_a_proxy_and_a_crash_of_the_broker() {
     let client = proxy.client();
     produce(&client, &["a"]).await;
     proxy.script("t?partition", [Refuse(502)]);
-    proxy.script("consume", [Refuse(503), Refuse(504)]);
+    proxy.script("consume", [Refuse(503), Refuse(504), Refuse(522)]);
     let mut working = Working::start(&client, |worker| worker);
     let cut_off = working.next().await;
 
     broker.kill();
     let broker = Broker::start(dir.path()).await;
     proxy.pass_all_to(broker.url());
-    proxy.script("ack", [Refuse(502), LoseAnswer]);
+    proxy.script("ack", [Refuse(521), LoseAnswer]);
 
     let again = working.next().await;
     assert_eq!(text(&again.message), "a");
@@ -282,10 +282,40 @@ async fn what_no_retry_mends_ends_the_worker_with_its_cause() {
     for (worker, kind, cause) in [
         (worker("missing"), ErrorKind::NotFound, "missing"),
         (worker("t").group("a b", Start::Latest), ErrorKind::Invalid, "group"),
+        (worker("t").lease(Duration::ZERO), ErrorKind::Invalid, "lease"),
         (worker("t").concurrency(0), ErrorKind::Invalid, "concurrency"),
     ] {
         let error = timeout(DEADLINE, worker.run_until(pending())).await.unwrap().unwrap_err();
 
         assert!(error.kind() == kind && error.to_string().contains(cause), "{error:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ack_that_hangs_is_repeated_before_a_stop_gives_up() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    produce(&client, &["a", "b"]).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("ack", [Hold(Arc::default())]);
+    let mut working = Working::start(&proxy.client(), |worker| worker.concurrency(1));
+
+    working.next().await.end(Ok(()));
+    working.next().await.end(Ok(()));
+    working.stop().await;
+
+    assert_eq!(lag(&client).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_message_of_a_dead_worker_comes_again_after_the_workers_own_lease() {
+    let (broker, client) = broker_with(|topic| topic.visibility_timeout(2 * DEADLINE)).await;
+    produce(&client, &["a"]).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let mut working = Working::start(&proxy.client(), |worker| worker.concurrency(1).lease(SHORT_LEASE));
+    let _job = working.next().await;
+    until(async || !proxy.asked("extend=true").is_empty()).await;
+
+    working.task.abort();
+
+    assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.is(200).json()["deliveries"], 2);
 }
