@@ -5,6 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use hyper::StatusCode;
+
 use crate::{
     Client, Error, ErrorKind, Message,
     internal::{
@@ -18,7 +20,9 @@ use crate::{
 /// How long to wait for messages that the broker has accepted and not yet committed to their partition.
 const COMMIT_WAIT: Duration = Duration::from_secs(2);
 
-/// Reads a topic, one partition after the other, each to its end. It does not move any consumer group.
+/// Reads a topic, one partition after the other. It does not move any consumer group.
+///
+/// It ends where the topic ended at the first call of [`next`](Self::next).
 ///
 /// ```no_run
 /// # async fn example(client: narad_client::Client) -> Result<(), narad_client::Error> {
@@ -68,7 +72,7 @@ impl Replay {
         Self { partition: Some(partition), left: None, cursor: None, ..self }
     }
 
-    /// Begins at this offset in each partition that is read.
+    /// Begins at this offset of the [`partition`](Self::partition).
     pub fn offset(self, offset: u64) -> Self {
         Self { begin: Begin::Offset(offset), left: None, cursor: None, ..self }
     }
@@ -82,8 +86,11 @@ impl Replay {
     ///
     /// # Errors
     /// `Skipped` names offsets that retention has deleted, or that are damaged. Those that compaction has removed are no
-    /// error. `NotFound` if there is no such topic.
+    /// error. `NotFound` if there is no such topic, and `Invalid` for an offset without a partition.
     pub async fn next(&mut self) -> Result<Option<Message>, Error> {
+        if matches!(self.begin, Begin::Offset(_)) && self.partition.is_none() {
+            return Err(Error::new(ErrorKind::Invalid, "offset needs a partition"));
+        }
         match self.find().await.map_err(Error::of_read)? {
             None => Ok(None),
             Some((_, Found::Message(message))) => Ok(Some(Message::of(message))),
@@ -117,7 +124,7 @@ impl Replay {
     }
 }
 
-/// Returns a cursor for one partition.
+/// Returns a cursor for one partition. `stats` are from the start of the replay.
 async fn open(
     client: &Client,
     topic: &str,
@@ -125,19 +132,37 @@ async fn open(
     begin: Begin,
 ) -> Result<Cursor, ClientError> {
     let api = &client.api;
-    // The lag includes accepted messages that are still on their way. A replay right after a flush must have them.
-    let accepted = stats.consumer_offset.zip(stats.lag_messages).map(|(from, lag)| from.saturating_add(lag));
-    if let Some(last) =
-        accepted.filter(|end| Some(*end) > stats.high_watermark).and_then(|end| end.checked_sub(1))
+    // Retention may have deleted messages while earlier partitions were read.
+    let current = client.retry().run(|| current_stats(client, topic, stats.index)).await.0?;
+    let end = end_of(stats).or_else(|| end_of(&current));
+    if end > current.high_watermark
+        && let Some(last) = end.and_then(|end| end.checked_sub(1))
     {
         client.retry().run(|| api.wait_for_offset(topic, stats.index, last, COMMIT_WAIT)).await.0?;
     }
     let first = match begin {
-        Begin::Oldest => stats.oldest_offset.unwrap_or(0),
+        Begin::Oldest => current.oldest_offset.unwrap_or(0),
         Begin::Offset(offset) => offset,
         Begin::Time(time) => {
             client.retry().run(|| api.offset_at(topic, stats.index, unix_ms(time))).await.0?
         }
     };
-    Ok(Cursor::new(api, client.retry(), topic, stats.index, first..i64::MAX.unsigned_abs()))
+    Ok(Cursor::new(api, client.retry(), topic, stats.index, first..end.unwrap_or(0)))
+}
+
+/// Returns the figures of a partition. Fails with 503, as a read would, if the partition has none.
+async fn current_stats(client: &Client, topic: &str, partition: u32) -> Result<PartitionStats, ClientError> {
+    let stats = client.api.topic(topic, Some(partition)).await?.partition_stats.pop();
+    stats.filter(|stats| stats.high_watermark.is_some()).ok_or_else(|| ClientError::Refused {
+        status: StatusCode::SERVICE_UNAVAILABLE,
+        message: format!("partition {partition} of {topic} is unavailable"),
+        retry_after: None,
+    })
+}
+
+/// Returns where a partition ends, or `None` if it is unavailable.
+fn end_of(stats: &PartitionStats) -> Option<u64> {
+    // The lag includes accepted messages that are still on their way. A replay right after a flush must have them.
+    let accepted = stats.consumer_offset.zip(stats.lag_messages).map(|(from, lag)| from.saturating_add(lag));
+    Some(stats.high_watermark?.max(accepted.unwrap_or(0)))
 }

@@ -40,6 +40,7 @@ async fn a_replay_begins_at_an_offset_or_a_time() {
     assert_eq!(read(replay().since(between)).await, ["c", "d"]);
     assert_eq!(read(replay().since(UNIX_EPOCH)).await, ["a", "b", "c", "d"]);
     assert!(between.duration_since(last.timestamp).unwrap() < super::DEADLINE);
+    assert_eq!(replay().offset(1).next().await.unwrap_err().kind(), ErrorKind::Invalid);
     assert_eq!(replay().partition(2).next().await.unwrap_err().kind(), ErrorKind::Invalid);
 }
 
@@ -49,7 +50,7 @@ async fn deleted_messages_are_an_error_after_which_the_replay_goes_on() {
     produce(&client, &["a", "b", "c"]).await;
     stored(&client, "t").await;
     broker.post("/v1/topics/t/trim", r#"{"partition":0,"before":2}"#).await.is(200);
-    let mut replay = client.replay("t").offset(0);
+    let mut replay = client.replay("t").partition(0).offset(0);
 
     let error = replay.next().await.unwrap_err();
 
@@ -57,4 +58,21 @@ async fn deleted_messages_are_an_error_after_which_the_replay_goes_on() {
     assert!(error.to_string().starts_with("partition 0, offsets 0 to 1: "), "{error}");
     assert_eq!(read(replay).await, ["c"]);
     assert_eq!(read(client.replay("t")).await, ["c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_keeps_its_end_and_begins_each_partition_with_what_is_left() {
+    let (broker, client) = broker_with(|topic| topic.partitions(2)).await;
+    produce(&client, &["a"]).await;
+    for payload in ["deleted", "b"] {
+        broker.post("/v1/topics/t/produce?partition=1", payload).await.is(202);
+    }
+    let mut replay = client.replay("t");
+    assert_eq!(text(&replay.next().await.unwrap().unwrap()), "a");
+
+    produce(&client, &["late"]).await;
+    assert_eq!(stored(&client, "t").await.len(), 4);
+    broker.post("/v1/topics/t/trim", r#"{"partition":1,"before":1}"#).await.is(200);
+
+    assert_eq!(read(replay).await, ["b"]);
 }
