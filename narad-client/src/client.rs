@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use crate::{
-    Error,
+    Error, ErrorKind,
     internal::{self, Credentials, TlsFiles, retry::Retry},
 };
 
@@ -83,12 +83,17 @@ impl ClientBuilder {
         Self { timeout, ..self }
     }
 
-    /// Creates the client. Reads the PEM files if the URL has `https://`, and does not connect yet.
+    /// Creates the client. Reads the PEM files, and does not connect yet.
     ///
     /// # Errors
-    /// `Invalid` names the URL or the file that is wrong.
+    /// `Invalid` names the URL or the file that is wrong. A PEM file needs a URL with `https://`.
     pub fn build(self) -> Result<Client, Error> {
         let mut api = internal::Client::new(&self.url, &self.tls).map_err(Error::of_read)?;
+        // The caller expects TLS, and the login would go out in clear text.
+        if (self.tls.ca.is_some() || self.tls.client.is_some()) && !api.name().starts_with("https://") {
+            let reason = format!("ca_file and client_cert need a URL with https://, not {}", api.name());
+            return Err(Error::new(ErrorKind::Invalid, reason));
+        }
         if let Some(credentials) = self.credentials {
             api = api.with_credentials(credentials);
         }

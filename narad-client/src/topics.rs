@@ -78,8 +78,22 @@ impl Topic {
     }
 
     /// Returns any field that the HTTP API has for a topic, such as `retention_ms` or `partition_stats`.
+    /// Returns `None` if it is absent, and for a `schema` that nests deeper than `serde_json` allows.
     pub fn get(&self, field: &str) -> Option<Value> {
-        serde_json::to_value(&self.0).ok()?.get_mut(field).map(Value::take)
+        let topic = &self.0;
+        match field {
+            "name" => Some(topic.name.as_str().into()),
+            "id" => Some(topic.id.as_str().into()),
+            "partitions" => Some(topic.partitions.into()),
+            "retention_ms" => Some(topic.retention_ms.into()),
+            "visibility_timeout_ms" => Some(topic.visibility_timeout_ms.into()),
+            "created_at" => Some(topic.created_at.clone().into()),
+            "partition_stats" if !topic.partition_stats.is_empty() => {
+                serde_json::to_value(&topic.partition_stats).ok()
+            }
+            "schema" => serde_json::from_str(topic.schema.as_ref()?.get()).ok(),
+            _ => topic.rest.get(field).cloned(),
+        }
     }
 }
 
@@ -155,5 +169,22 @@ impl Client {
             }
         };
         self.retry().run(attempt).await.0.flatten().map_err(Error::of_write)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deep_schema_hides_no_other_field() {
+        let fields = r#""name":"t","id":"i","partitions":1,"retention_ms":2,"visibility_timeout_ms":3,"created_at":4,"ordered":true"#;
+        let schema = format!("{}true{}", r#"{"not":"#.repeat(200), "}".repeat(200));
+
+        let topic = Topic(serde_json::from_str(&format!(r#"{{{fields},"schema":{schema}}}"#)).unwrap());
+
+        for (field, value) in serde_json::from_str::<Map<_, _>>(&format!("{{{fields}}}")).unwrap() {
+            assert_eq!(topic.get(&field), Some(value));
+        }
     }
 }

@@ -45,7 +45,9 @@ async fn only_ensure_topic_is_repeated_after_a_lost_answer() {
 async fn a_wrong_address_or_file_is_named() {
     let address = Client::new("ftp://127.0.0.1").unwrap_err();
     let file = Client::builder("https://127.0.0.1:1").ca_file("missing.pem").build().unwrap_err();
+    let plain = Client::builder("127.0.0.1:1").ca_file("ca.pem").build().unwrap_err();
 
+    assert!(plain.kind() == ErrorKind::Invalid && plain.to_string().contains("https://"), "{plain}");
     assert!(address.kind() == ErrorKind::Invalid && address.to_string().contains("ftp://"), "{address}");
     assert!(file.kind() == ErrorKind::Invalid && file.to_string().contains("missing.pem"), "{file}");
 }
