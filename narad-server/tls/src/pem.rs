@@ -35,7 +35,7 @@ pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
         let reason = format!("it has more than {MAX_FILE_BYTES} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
-    // PEM is ASCII. This removes byte order marks, and the zeros of UTF-16.
+    // PEM is ASCII. This removes byte order marks, and the zeros of UTF-16 and UTF-32.
     saved.retain(|byte| matches!(byte, 1..=0x7F));
     let mut pem = Vec::with_capacity(saved.len() + saved.len() / JOINT.len() + 1);
     for mut line in saved.split(|byte| *byte == b'\n').flat_map(lines) {

@@ -84,6 +84,10 @@ fn certificates_and_keys_are_read_however_they_were_saved_and_an_unusable_key_sa
         narad_tls::client(narad_tls::Trust::File(Path::new(&both)), None).unwrap();
     }
     let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    for bytes in [u32::to_le_bytes, u32::to_be_bytes] {
+        let utf32: Vec<u8> = format!("\u{feff}{cert}{key}").chars().map(u32::from).flat_map(bytes).collect();
+        assert_eq!(load(&utf32, &utf32), Ok(true));
+    }
     for both in [format!("{}{key}", cert.trim_end()), format!("  {cert}{key}").replace('\n', "\n  ")] {
         assert_eq!(load(both.as_bytes(), both.as_bytes()), Ok(true), "{both}");
     }
