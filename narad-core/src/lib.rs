@@ -64,6 +64,8 @@ pub mod store;
 mod sync;
 #[cfg(feature = "testkit")]
 pub mod testkit;
+#[cfg(feature = "engine")]
+mod trace;
 
 pub use error::{Error, Result};
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use smallvec::SmallVec;
+use tracing::Span;
 
 use super::{
     Inner,
@@ -27,6 +28,7 @@ use crate::{
     runtime::promise,
     segment::DecodedFrame,
     sync::{MutexGuard, atomic::Ordering, thread},
+    trace::step,
 };
 
 /// Frames up to this many uncompressed bytes enter the cache as they are written.
@@ -46,11 +48,25 @@ struct Committed {
 type Outcomes = SmallVec<[Outcome; 1]>;
 
 /// A finished cycle whose members have not received their outcome yet.
-#[derive(Default)]
 struct Cycle {
     outcomes: SmallVec<[(QueuedCommit, Outcome); 1]>,
     /// True if the high watermark moved.
     advanced: bool,
+    span: Span,
+}
+
+/// The end of the wait for more batches.
+#[derive(Clone, Copy)]
+struct Start {
+    at: Duration,
+    /// How long the sync policy has made the commit wait.
+    waited: Duration,
+}
+
+impl Default for Cycle {
+    fn default() -> Self {
+        Self { outcomes: SmallVec::new(), advanced: false, span: Span::none() }
+    }
 }
 
 impl Cycle {
@@ -75,8 +91,9 @@ impl Inner {
             Turn::Done(outcome) => outcome,
             Turn::Lead => {
                 let lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
-                let began = self.wait_for_others(&mut GroupDelay::default());
-                let cycle = self.run_cycle(self.group_commit.take(), began);
+                let start = self.wait_for_others(&mut GroupDelay::default());
+                let cycle = self.run_cycle(self.group_commit.take(), start);
+                self.link_waiting(&cycle.span, start.at);
                 let advanced = cycle.advanced;
                 cycle.answer();
                 drop(lead);
@@ -125,16 +142,18 @@ impl Inner {
             }
             let mut group_delay = GroupDelay::default();
             loop {
-                let began = log.wait_for_others(&mut group_delay);
+                let start = log.wait_for_others(&mut group_delay);
                 let members = log.group_commit.take();
                 group_delay.record(callers(&members), members.len());
                 let cycle =
-                    catch_unwind(AssertUnwindSafe(|| log.run_cycle(members, began))).unwrap_or_default();
+                    catch_unwind(AssertUnwindSafe(|| log.run_cycle(members, start))).unwrap_or_default();
                 let drained = log.group_commit.is_drained();
                 if cycle.advanced {
                     // A panic, for example in a subscriber's waker, must not leave the lead taken.
+                    let _span = cycle.span.enter();
                     _ = catch_unwind(AssertUnwindSafe(|| log.announce(WakeReason::Committed)));
                 }
+                log.link_waiting(&cycle.span, start.at);
                 // Announce first: consumers that wait for the records start before the producers that sent them.
                 cycle.answer();
                 if drained {
@@ -144,8 +163,8 @@ impl Inner {
         });
     }
 
-    /// Waits for more batches as long as the sync policy says. Returns the time at which the wait ended.
-    fn wait_for_others(&self, group_delay: &mut GroupDelay) -> Duration {
+    /// Waits for more batches as long as the sync policy says.
+    fn wait_for_others(&self, group_delay: &mut GroupDelay) -> Start {
         let clock = self.runtime.clock();
         let now = clock.monotonic();
         let regroup = self.regroup.lock().wait(now);
@@ -156,7 +175,7 @@ impl Inner {
             ..NextCommit::new(now, group_delay.callers)
         };
         match CommitWait::ask(&*self.options.sync, &commit) {
-            CommitWait { time: Duration::ZERO, .. } => return now,
+            CommitWait { time: Duration::ZERO, .. } => {}
             CommitWait { time, enough: Some(enough) } if time <= TOO_LONG && regroup.is_none() => group_delay
                 .wait_for_more(
                     |waited| self.group_commit.waiting() >= enough || waited >= time,
@@ -165,16 +184,17 @@ impl Inner {
                 ),
             CommitWait { time, enough } => self.group_commit.gather(time, enough),
         }
-        clock.monotonic()
+        let at = clock.monotonic();
+        Start { at, waited: at.saturating_sub(now) }
     }
 
     /// Runs one cycle. If it fails, all its members share the error. The caller announces a moved high watermark
     /// after it has given up the lead, because a subscriber may commit in turn.
-    fn run_cycle(&self, mut members: Vec<QueuedCommit>, began: Duration) -> Cycle {
+    fn run_cycle(&self, mut members: Vec<QueuedCommit>, Start { at: began, waited }: Start) -> Cycle {
         if members.is_empty() {
             return Cycle::default();
         }
-        let _span = self.commit_span(&members).entered();
+        let span = self.commit_span(&members, waited).entered();
         let mut batches: SmallVec<[Batch; 1]> =
             members.iter_mut().map(|member| std::mem::take(&mut member.batch)).collect();
         let bytes = batches.iter().map(Batch::size).sum();
@@ -195,12 +215,12 @@ impl Inner {
                         (None, _) => {}
                     }
                 }
-                Cycle { outcomes: members.into_iter().zip(outcomes).collect(), advanced }
+                Cycle { outcomes: members.into_iter().zip(outcomes).collect(), advanced, span: span.exit() }
             }
             Err(error) => {
                 members.iter().flat_map(|member| &member.observer).for_each(|observer| observer.failed());
                 let outcomes = members.into_iter().map(|member| (member, Err(error.clone()))).collect();
-                Cycle { outcomes, advanced: false }
+                Cycle { outcomes, advanced: false, span: span.exit() }
             }
         }
     }
@@ -254,7 +274,7 @@ impl Inner {
         writer.watermark.release(context.disk).map_err(Failure::Clean)?;
         self.write(writer, context)?;
         self.sync(writer).map_err(Failure::Poison)?;
-        writer.verify(context.disk).map_err(Failure::Clean)?;
+        step("verify").in_scope(|| writer.verify(context.disk)).map_err(Failure::Clean)?;
         tracing::trace!("verify");
         Ok(())
     }

@@ -2,6 +2,8 @@
 
 use std::{fmt::Debug, ops::Range, sync::Arc};
 
+use tracing::Span;
+
 use super::Log;
 use crate::{
     error::Result,
@@ -33,6 +35,12 @@ pub trait CommitObserver: Debug + Send + Sync {
     #[doc(hidden)]
     fn callers(&self) -> usize {
         1
+    }
+
+    /// Returns the spans of the callers that are traced. `None` stands for the span in which the commit was called.
+    #[doc(hidden)]
+    fn spans(&self) -> Option<&[Span]> {
+        None
     }
 }
 

@@ -18,6 +18,7 @@ use crate::{
     plugin::{SyncDecision, Synced},
     runtime::Due,
     sync::atomic::Ordering,
+    trace::step,
 };
 
 impl Due for Inner {
@@ -149,7 +150,7 @@ impl Inner {
         let (clock, policy) = (self.runtime.clock(), &self.options.sync);
         let began = clock.monotonic();
         let unsynced = writer.unsynced(began);
-        let outcome = writer.sync();
+        let outcome = step("fsync").in_scope(|| writer.sync());
         let took = clock.monotonic().saturating_sub(began);
         self.count_sync(took);
         outcome?;

@@ -13,6 +13,7 @@ use crate::{
     format::{Batch, Offset},
     runtime::Deliver,
     sync::{Condvar, Mutex},
+    trace,
 };
 
 /// Batches are combined up to this size. They become one frame, which is read whole and should fit in the cache.
@@ -58,8 +59,10 @@ enum Lead {
 #[derive(Debug)]
 pub(super) struct QueuedCommit {
     pub(super) batch: Batch,
-    /// The caller's tracing span.
-    pub(super) span: Span,
+    /// The caller's span, unless the observer has the spans.
+    span: Span,
+    /// True if the batch comes from requests of which none is traced.
+    pub(super) is_untraced: bool,
     /// Receives the batch's offsets.
     pub(super) observer: Option<Arc<dyn CommitObserver>>,
     /// See [`CommitObserver::expects`].
@@ -150,7 +153,17 @@ impl QueuedCommit {
     fn new(batch: Batch, observer: Option<Arc<dyn CommitObserver>>, waiter: Waiter) -> Self {
         let callers = observer.as_ref().map_or(1, |observer| observer.callers());
         let expected = observer.as_ref().and_then(|observer| observer.expects());
-        Self { batch, span: Span::current(), observer, expected, callers, waiter }
+        let (span, is_untraced) = match observer.as_ref().and_then(|observer| observer.spans()) {
+            Some(spans) => (Span::none(), spans.is_empty()),
+            None => (Span::current(), trace::is_untraced()),
+        };
+        Self { batch, span, is_untraced, observer, expected, callers, waiter }
+    }
+
+    /// Returns the spans of the callers that wait for the batch.
+    pub(super) fn spans(&self) -> impl Iterator<Item = &Span> + Clone {
+        let observed = self.observer.as_ref().and_then(|observer| observer.spans()).unwrap_or_default();
+        observed.iter().chain(Some(&self.span).filter(|span| !span.is_disabled()))
     }
 
     /// Sends the outcome to the waiting caller.
@@ -306,6 +319,13 @@ impl GroupCommit {
     /// How many callers are queued.
     pub(super) fn waiting(&self) -> usize {
         self.queue.lock().callers
+    }
+
+    /// Links the spans of the queued callers to the span of the commit that they have waited for.
+    pub(super) fn link_waiting(&self, commit: &Span) {
+        for span in self.queue.lock().waiting.iter().flat_map(QueuedCommit::spans) {
+            span.follows_from(commit);
+        }
     }
 
     /// Passes the lead to the first thread in the queue. If there is none, a worker must lead; if the queue is empty,

@@ -225,6 +225,8 @@ impl Log {
             Some(answer) => Err(answer),
             None => {
                 let (log, scan) = (self.clone(), self.0.scan_for(from));
+                // The step includes the wait for a worker.
+                let _step = crate::trace::step("log.read").entered();
                 Ok(self.0.runtime.run(Arc::clone(&self.0.group), scan, move || read(&log)))
             }
         };

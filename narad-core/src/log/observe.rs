@@ -1,10 +1,10 @@
 //! The metrics and tracing spans of a log. Nothing here affects behaviour.
 //!
-//! Spans have level DEBUG and their events TRACE. While they are disabled, each costs one read of a static.
+//! Spans have level DEBUG, and their events and steps TRACE. While they are disabled, each costs one read of a static.
 
 use std::time::Duration;
 
-use tracing::{Span, field::Empty, span::Id};
+use tracing::{Span, field::Empty};
 
 use super::{
     Inner, Swept,
@@ -12,10 +12,17 @@ use super::{
     recover::Survey,
     writer::{Failure, WriteContext, Writer},
 };
-use crate::{error::Result, identity::LogIdentity, metrics::LogMetrics};
+use crate::{
+    error::Result,
+    identity::LogIdentity,
+    metrics::LogMetrics,
+    trace::{QUICK, int, step},
+};
 
 /// The maximum number of caller spans that a group commit's span links to.
 const LINKS: usize = 64;
+/// Callers that had to wait for an earlier commit link to it if it took at least this long.
+const NOTICEABLE: Duration = Duration::from_millis(2);
 
 /// The span of an open.
 pub(super) fn open_span(log: &LogIdentity) -> Span {
@@ -30,7 +37,7 @@ pub(super) fn open_span(log: &LogIdentity) -> Span {
 
 /// Records in the current span how many records the commit carries.
 pub(super) fn record_batch_size(records: usize) {
-    Span::current().record("records", records);
+    Span::current().record("records", int(records));
 }
 
 /// The findings of recovery, reported once the open has succeeded.
@@ -49,42 +56,69 @@ impl Recovering {
     }
 
     pub(super) fn report(self, metrics: &LogMetrics, span: &Span) {
-        span.record("bytes_scanned", self.scanned).record("bytes_truncated", self.cut);
-        span.record("gaps", self.gaps);
+        span.record("bytes_scanned", int(self.scanned)).record("bytes_truncated", int(self.cut));
+        span.record("gaps", int(self.gaps));
         metrics.opened(self.scanned, self.cut, self.gaps);
     }
 }
 
 impl Inner {
-    /// Creates the span of a commit. With a single caller, it is a child of that caller's span. With several, it has no
-    /// parent and links to each caller.
-    pub(super) fn commit_span(&self, members: &[QueuedCommit]) -> Span {
-        let parent: Option<Id> = match members {
-            [only] => only.span.id(),
-            _ => None,
-        };
+    /// Creates the span of a commit, which begins with the time that it has `waited` for the sync policy.
+    ///
+    /// If only one caller is traced, it is a child of that caller's span. Otherwise it has no parent, and it is linked
+    /// with the callers in both directions.
+    pub(super) fn commit_span(&self, members: &[QueuedCommit], waited: Duration) -> Span {
+        let callers = members.iter().flat_map(QueuedCommit::spans);
+        let is_shared = callers.clone().nth(1).is_some();
+        let parent = callers.clone().next().filter(|_| !is_shared).and_then(Span::id);
+        let waited_ns = (waited >= QUICK).then(|| int(waited.as_nanos()));
         let span = tracing::debug_span!(
             parent: parent,
             "log.commit",
             log = %self.options.identity,
             codec = self.codecs().writing.name(),
-            batches = members.len(),
+            otel.only_if_linked = members.iter().all(|member| member.is_untraced).then_some(true),
+            waited_ns,
+            batches = int(members.len()),
             records = Empty,
             bytes = Empty,
         );
-        if members.len() > 1 && !span.is_disabled() {
-            for member in members.iter().take(LINKS) {
-                span.follows_from(&member.span);
+        if span.is_disabled() {
+            return span;
+        }
+        if is_shared {
+            for (index, caller) in callers.enumerate() {
+                caller.follows_from(&span);
+                if index < LINKS {
+                    span.follows_from(caller);
+                }
             }
         }
+        if waited_ns.is_some() {
+            let name = format_args!("sync.wait {}", self.options.sync.name());
+            drop(tracing::trace_span!(parent: &span, "step", otel.name = name, waited_ns));
+        }
         span
+    }
+
+    /// Links the callers that are queued to the commit that has held them up since `began`.
+    pub(super) fn link_waiting(&self, commit: &Span, began: Duration) {
+        if !commit.is_disabled() && self.now().saturating_sub(began) >= NOTICEABLE {
+            self.group_commit.link_waiting(commit);
+        }
     }
 
     /// Creates the span of a sweep's file operations, or a disabled one if the sweep deletes nothing.
     pub(super) fn sweep_span(&self, swept: Option<&Swept>) -> Span {
         match swept.filter(|swept| swept.segments > 0) {
             Some(Swept { segments, bytes, records }) => {
-                tracing::debug_span!("log.sweep", log = %self.options.identity, segments, bytes, records)
+                tracing::debug_span!(
+                    "log.sweep",
+                    log = %self.options.identity,
+                    segments = int(*segments),
+                    bytes = int(*bytes),
+                    records = int(*records),
+                )
             }
             None => Span::none(),
         }
@@ -97,10 +131,12 @@ impl Inner {
             return Ok(());
         }
         let since = self.now();
+        let writing = step("write").entered();
         writer.anchor(context.disk)?;
         let written = writer.write(context);
+        drop(writing);
         self.metrics.flushed(self.now().saturating_sub(since), bytes - writer.waiting_bytes().min(bytes));
-        Span::current().record("bytes", bytes);
+        Span::current().record("bytes", int(bytes));
         tracing::trace!("write");
         written.map_err(Failure::Clean)
     }

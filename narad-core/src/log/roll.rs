@@ -68,6 +68,7 @@ impl Inner {
 
     /// Starts the segment for the frames from `base` on and seals the previous one.
     pub(super) fn roll(&self, writer: &mut Writer, base: Offset) -> Result<()> {
+        let _step = crate::trace::step("log.roll").entered();
         if self.view.read().segments.is_empty() {
             self.settle_dir_name()?;
         }

@@ -75,12 +75,17 @@ impl Histogram {
 
     /// Counts one duration.
     pub fn observe(&self, duration: Duration) {
+        self.observe_many(duration, 1);
+    }
+
+    /// Adds the same observation so many `times`.
+    pub(super) fn observe_many(&self, duration: Duration, times: u64) {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let counts = self.counts.get_or_init(|| (0..=self.bounds.len()).map(|_| AtomicU64::new(0)).collect());
         let bucket = self.bounds.partition_point(|bound| *bound < nanos);
         if let Some(count) = counts.get(bucket) {
-            count.fetch_add(1, Ordering::Relaxed);
-            self.sum_nanos.fetch_add(nanos, Ordering::Relaxed);
+            count.fetch_add(times, Ordering::Relaxed);
+            self.sum_nanos.fetch_add(nanos.saturating_mul(times), Ordering::Relaxed);
         }
     }
 

@@ -12,6 +12,7 @@ pub mod series;
 pub mod text;
 mod timed;
 
+pub(crate) use self::calls::FrequentCalls;
 pub use self::{
     calls::PluginCalls,
     histogram::{CALL_BOUNDS, Histogram, HistogramSnapshot, WAIT_BOUNDS},

@@ -115,12 +115,8 @@ impl Metrics {
     }
 
     /// Returns the counters of a plugin's operation, created on first use.
-    pub(crate) fn calls(
-        &self,
-        kind: &'static str,
-        plugin: &str,
-        operation: &'static str,
-    ) -> Arc<PluginCalls> {
+    #[doc(hidden)]
+    pub fn calls(&self, kind: &'static str, plugin: &str, operation: &'static str) -> Arc<PluginCalls> {
         let mut calls = self.calls.lock();
         let mut key = (kind, Arc::from(plugin), operation);
         if let Some(known) = calls.get(&key) {

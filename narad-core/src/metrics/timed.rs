@@ -1,4 +1,6 @@
 //! Wrappers around plugins. They time and count each call by the plugin's name, and change nothing else.
+//!
+//! The calls that no log makes, such as `maintain`, are counted where they are made.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,10 +28,15 @@ impl Metrics {
     }
 
     /// Wraps a sync policy.
-    pub(crate) fn timed_sync(&self, inner: Arc<dyn SyncPolicy>) -> Arc<dyn SyncPolicy> {
+    #[doc(hidden)]
+    pub fn timed_sync(&self, inner: Arc<dyn SyncPolicy>) -> Arc<dyn SyncPolicy> {
         let calls = |operation| self.calls("sync", inner.name(), operation);
-        let (decide, synced) = (calls("decide"), calls("synced"));
-        Arc::new(TimedSync { inner, decide, synced })
+        Arc::new(TimedSync {
+            decide: calls("decide"),
+            synced: calls("synced"),
+            commit_wait: calls("commit_wait"),
+            inner,
+        })
     }
 
     /// Wraps a wake notifier, so that each call is timed and counted by the notifier's name. A log does this with its
@@ -140,6 +147,7 @@ struct TimedSync {
     inner: Arc<dyn SyncPolicy>,
     decide: Arc<PluginCalls>,
     synced: Arc<PluginCalls>,
+    commit_wait: Arc<PluginCalls>,
 }
 
 impl SyncPolicy for TimedSync {
@@ -155,9 +163,8 @@ impl SyncPolicy for TimedSync {
         self.synced.time(|| self.inner.synced(synced));
     }
 
-    /// Not timed: reading the clock would cost more than the answer.
     fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
-        self.inner.commit_wait(commit)
+        self.commit_wait.time(|| self.inner.commit_wait(commit))
     }
 }
 

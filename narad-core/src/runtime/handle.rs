@@ -164,9 +164,9 @@ impl Runtime {
         W: FnOnce() -> T + Send + 'static,
     {
         let (deliver, promise) = promise();
-        let span = tracing::Span::current();
+        let scope = crate::trace::Scope::current();
         self.spawn_as(Label { name: group, scan }, move || {
-            deliver.deliver(span.in_scope(|| catch_unwind(AssertUnwindSafe(work))));
+            deliver.deliver(scope.call(|| catch_unwind(AssertUnwindSafe(work))));
         });
         async move {
             match promise.await {

@@ -19,7 +19,8 @@ impl Store {
     /// `WrongKey` if the codec fails or panics.
     pub fn check_keys(&self, spec: &TopicSpec) -> Result<(), RegistryError> {
         let frames = TopicFrames { store: &self.inner, spec };
-        catch_unwind(AssertUnwindSafe(|| spec.codec.check_keys(&frames)))
+        let calls = self.inner.runtime.metrics().calls("codec", spec.codec.name(), "check_keys");
+        catch_unwind(AssertUnwindSafe(|| calls.time_fallible(|| spec.codec.check_keys(&frames))))
             .unwrap_or_else(|_| Err("its check panicked".into()))
             .map_err(|source| RegistryError::WrongKey { name: spec.codec.name().to_owned(), source })
     }

@@ -76,7 +76,8 @@ fn each_codec(store: &Inner, topic: &Topic) {
 
 fn maintain(store: &Inner, topic: &Topic, codec: &dyn Codec, logs: &[Arc<OpenLog>]) {
     let called = catch_unwind(AssertUnwindSafe(|| {
-        if !codec.wants_sample() {
+        let calls = |operation| store.runtime.metrics().calls("codec", codec.name(), operation);
+        if !calls("wants_sample").time(|| codec.wants_sample()) {
             return Ok(None);
         }
         let ends: Vec<Offset> = logs.iter().map(|open| open.log.high_watermark()).collect();
@@ -84,10 +85,9 @@ fn maintain(store: &Inner, topic: &Topic, codec: &dyn Codec, logs: &[Arc<OpenLog
             logs.iter().zip(&ends).filter(|(open, end)| open.sampled.load(Ordering::Relaxed) < end.get());
         let records = sample(store, codec, grown.map(|(open, _)| &**open).collect());
         if records.is_empty() {
-            return codec.renew_files().map(|()| None);
+            return calls("renew_files").time_fallible(|| codec.renew_files()).map(|()| None);
         }
-        let calls = store.runtime.metrics().calls("codec", codec.name(), "maintain");
-        calls.time_fallible(|| codec.maintain(&Sample::new(&records))).map(|()| Some(ends))
+        calls("maintain").time_fallible(|| codec.maintain(&Sample::new(&records))).map(|()| Some(ends))
     }));
     match called {
         Ok(Ok(None)) => {}

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use narad_core::{
+    internal::trace::step,
     metrics::series::{Families, Source},
     plugin::Registry,
     runtime::Runtime,
@@ -11,6 +12,7 @@ use narad_core::{
 };
 use narad_produce_log::ThreadLender;
 use narad_security::{Access, AccessKey, Caller, quotas::InFlightLimit};
+use tracing::Instrument;
 
 use crate::{
     BrokerError,
@@ -196,7 +198,7 @@ impl Broker {
     /// # Errors
     /// `Throttled`, `TooManyLogins`, `AuthenticatorFailed`; a failure of the metastore.
     pub async fn authenticate(&self, name: &str, password: &Secret) -> Result<Option<Caller>, BrokerError> {
-        self.0.users.log_in(name, password).await
+        self.0.users.log_in(name, password).instrument(step("login")).await
     }
 
     /// Returns the caller for an API token. `None` if the token is wrong or has expired.
@@ -204,7 +206,7 @@ impl Broker {
     /// # Errors
     /// `AuthenticatorFailed`; a failure of the metastore.
     pub async fn authenticate_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
-        self.0.users.log_in_with_token(token).await
+        self.0.users.log_in_with_token(token).instrument(step("login")).await
     }
 
     /// Returns the access key with this id, for a protocol whose clients sign their requests. `None` if there is no such
@@ -213,7 +215,7 @@ impl Broker {
     /// # Errors
     /// A failure of the metastore.
     pub async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, BrokerError> {
-        self.0.users.access_key(id).await
+        self.0.users.access_key(id).instrument(step("login")).await
     }
 
     /// Returns the caller with its current rights, or `None` if its login is no longer valid.
@@ -221,7 +223,7 @@ impl Broker {
     /// # Errors
     /// `AuthenticatorFailed`; a failure of the metastore.
     pub async fn renew(&self, caller: &Caller) -> Result<Option<Caller>, BrokerError> {
-        self.0.users.renew(caller).await
+        self.0.users.renew(caller).instrument(step("login")).await
     }
 
     /// Returns which callers may use this broker.

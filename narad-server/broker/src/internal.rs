@@ -47,6 +47,6 @@ pub fn set_authenticator(broker: &Broker, authenticator: impl Authenticate) {
 
 /// Gives a broker its check for messages. Call it once, before any front end serves.
 pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
-    broker.0.messages.set_check(Box::new(check));
+    broker.0.messages.set_check(check);
     broker.0.topics.has_message_check.store(true, std::sync::atomic::Ordering::Relaxed);
 }

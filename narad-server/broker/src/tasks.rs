@@ -3,9 +3,8 @@
 use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
-use narad_core::identity::PartitionId;
+use narad_core::{identity::PartitionId, internal::trace::Scope};
 use tokio::time::{sleep, timeout};
-use tracing::{Instrument, Span};
 
 use crate::BrokerError;
 
@@ -16,8 +15,8 @@ const PARTITIONS_AT_ONCE: usize = 8;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, BrokerError> {
-    let span = Span::current();
-    tokio::task::spawn_blocking(move || span.in_scope(work)).await.map_err(|_| BrokerError::Stopped)
+    let scope = Scope::current();
+    tokio::task::spawn_blocking(move || scope.call(work)).await.map_err(|_| BrokerError::Stopped)
 }
 
 /// Runs `work` to completion even if the caller disconnects, so that no change is left half done.
@@ -27,7 +26,7 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
     // In a box, tokio's task is compiled for each result, not for each caller.
     let work = work.boxed();
     // The log lines of `work`, and what it does in the engine, belong to the caller's trace.
-    tokio::spawn(work.in_current_span()).await.map_err(|_| BrokerError::Stopped)?
+    tokio::spawn(Scope::current().run(work)).await.map_err(|_| BrokerError::Stopped)?
 }
 
 /// Runs `work`, which can wait for the bucket, for at most `patience`. `None` means no limit.

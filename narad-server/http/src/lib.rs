@@ -30,5 +30,7 @@ pub use tls::{Tls, TlsError, TlsStream};
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
+    pub use narad_core::internal::trace::Scope;
+
     pub use crate::tls::reload_certificates;
 }

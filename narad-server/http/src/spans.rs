@@ -1,16 +1,18 @@
 //! Creates tracing spans for requests. Their names follow OpenTelemetry's conventions for HTTP.
 
 use axum::http::{HeaderMap, header::HOST};
-use narad_produce_log::spans;
-use opentelemetry::{
-    Context,
-    trace::{SpanContext, TraceContextExt},
+use narad_core::internal::trace::has_sampler;
+use narad_produce_log::{internal::incoming, spans};
+use opentelemetry::trace::{SpanContext, TraceContextExt};
+use tracing::{
+    Level, Span,
+    field::{Empty, display},
+    level_filters::LevelFilter,
 };
-use tracing::{Span, field::Empty};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// Creates the span of a request. It belongs to the trace that the request's `traceparent` names, if there is one. If
-/// the `route` is not known yet, [`routed`] adds it later.
+/// Creates the span of a request, which is disabled if the request is not sampled. It belongs to the trace that the
+/// request's `traceparent` names, if there is one. If the `route` is not known yet, [`routed`] adds it later.
 pub fn request(
     method: &'static str,
     route: Option<&str>,
@@ -18,53 +20,74 @@ pub fn request(
     path: &str,
     headers: &HeaderMap,
 ) -> Span {
-    let span = tracing::debug_span!(
-        parent: None,
-        "request",
-        otel.name = Empty,
-        otel.kind = "server",
-        otel.status_code = Empty,
-        http.request.method = method,
-        http.route = Empty,
-        server.address = Empty,
-        url.scheme = scheme,
-        url.path = path,
-        http.response.status_code = Empty,
-    );
-    if !span.is_disabled() {
-        if let Some(host) = headers.get(HOST).and_then(|host| host.to_str().ok()) {
-            let address = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
-            span.record("server.address", address.map_or(host, |(address, _)| address));
-        }
-        if let Some(route) = route {
-            span.record("otel.name", format!("{method} {route}").as_str());
-            span.record("http.route", route);
-        }
-        if let Some(parent) = parent(headers) {
-            // This fails only for a span that has begun already.
-            let _ = span.set_parent(Context::new().with_remote_span_context(parent));
-        }
+    if LevelFilter::current() < Level::DEBUG {
+        return Span::none();
     }
-    span
+    incoming(parent(headers), |origin| {
+        let (address, port) = headers.get(HOST).and_then(|host| host.to_str().ok()).map(split_host).unzip();
+        tracing::debug_span!(
+            parent: None,
+            "request",
+            otel.name = route.map(|route| display(Name { method, route })),
+            otel.kind = "server",
+            otel.status_code = Empty,
+            otel.trace_id = origin.trace_id,
+            otel.parent_id = origin.parent_id,
+            otel.trace_state = origin.trace_state.as_deref(),
+            otel.link = Empty,
+            http.request.method = if method == "other" { "_OTHER" } else { method },
+            http.route = route,
+            server.address = address,
+            server.port = port.flatten().map(i64::from),
+            url.scheme = scheme,
+            url.path = path,
+            http.response.status_code = Empty,
+            "error.type" = Empty,
+        )
+    })
+}
+
+/// The name of a request's span.
+struct Name<'a> {
+    method: &'a str,
+    route: &'a str,
+}
+
+impl std::fmt::Display for Name<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.method, self.route)
+    }
+}
+
+/// Splits a `Host` header into its address and its port, if it has one.
+fn split_host(host: &str) -> (&str, Option<u16>) {
+    let parts = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    parts.map_or((host, None), |(address, port)| (address, port.parse().ok()))
 }
 
 /// Adds the `route` of a running request, if [`request`] did not know it.
 pub fn routed(span: &Span, method: &'static str, route: &str) {
-    if !span.is_disabled() {
-        // Once a span has begun, its name is no longer a field.
-        span.context().span().update_name(format!("{method} {route}"));
-        span.record("http.route", route);
+    if span.is_disabled() {
+        return;
     }
+    let name = Name { method, route };
+    if has_sampler() {
+        span.record("otel.name", display(name));
+    } else {
+        // For `tracing-opentelemetry`, the name of a span that has begun is no longer a field.
+        span.context().span().update_name(name.to_string());
+    }
+    span.record("http.route", route);
 }
 
-/// Records the status of the answer.
+/// Records the status of the answer. By the conventions, only 500 and above are errors of a server.
 pub fn answered(span: &Span, status: u16) {
     if span.is_disabled() {
         return;
     }
-    span.record("http.response.status_code", status);
+    span.record("http.response.status_code", i64::from(status));
     if status >= 500 {
-        span.record("otel.status_code", "ERROR");
+        spans::failed(span, &status.to_string());
     }
 }
 
@@ -82,6 +105,14 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("traceparent", traceparent.parse().unwrap());
         parent(&headers)
+    }
+
+    #[test]
+    fn a_host_has_an_address_and_may_have_a_port() {
+        assert_eq!(split_host("broker:7942"), ("broker", Some(7942)));
+        assert_eq!(split_host("[::1]:80"), ("[::1]", Some(80)));
+        assert_eq!(split_host("[::1]"), ("[::1]", None));
+        assert_eq!(split_host("broker:http"), ("broker", None));
     }
 
     #[test]

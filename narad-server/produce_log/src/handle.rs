@@ -13,6 +13,7 @@ use narad_core::{
     Error,
     format::Offset,
     identity::Incarnation,
+    internal::trace::step,
     log::{Log, LogOptions},
     runtime::Runtime,
 };
@@ -88,8 +89,10 @@ impl ProduceLog {
         partitions: Arc<dyn Partitions>,
         options: ProduceLogOptions,
     ) -> Result<Self, Error> {
-        let options = Arc::new(options);
-        let (name, opening, bounds) = (options.name, runtime.clone(), Arc::clone(&options));
+        let (name, opening, bounds) = (options.name, runtime.clone(), options.clone());
+        // The lanes ask the policy too. The log counts its own calls.
+        let sync = options.sync.clone().map(|sync| runtime.metrics().timed_sync(sync));
+        let options = Arc::new(ProduceLogOptions { sync, ..options });
         let work = move || open_log(&opening, &dir, &bounds);
         let Opened { produce_log, retention, file, checkpoint, commit_notes, parked, mut found } =
             runtime.run_blocking(name, work).await?;
@@ -339,7 +342,7 @@ impl Inner {
         noted: Option<Arc<NotedCommit>>,
     ) -> Result<Offset, ProduceLogError> {
         let (messages, batch) =
-            destination::records_of(messages, bytes).await.map_err(ProduceLogError::Failed)?;
+            destination::records_of(messages, bytes, &self.runtime).await.map_err(ProduceLogError::Failed)?;
         let (request, answered) = Requests::one(messages, room, noted);
         let outcome = self.bundles.commit(request, batch);
         let first = match answered.await {
@@ -413,6 +416,7 @@ impl Inner {
             return Ok(room);
         }
         let wait = async {
+            let _step = step("backlog.wait");
             let room = Arc::clone(&self.lanes.pending).acquire_many_owned(permits).await;
             let room = room.map_err(|_| ProduceLogError::Closed)?;
             loop {

@@ -32,6 +32,7 @@ pub mod partitions;
 pub mod spans;
 mod staged;
 mod thread_lender;
+mod trace_context;
 
 pub use error::ProduceLogError;
 pub use handle::ProduceLog;
@@ -49,6 +50,7 @@ pub mod internal {
     pub use crate::{
         handle::{append_at, clear_of_all_working, count_waiting, finish_topic},
         lanes::Waiting,
+        trace_context::{Origin, incoming},
     };
 }
 

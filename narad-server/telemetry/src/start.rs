@@ -40,6 +40,8 @@ pub fn start(log: &settings::Log, telemetry: &settings::Telemetry, node_id: &str
     if is_first {
         logging::keep_saying(repeated);
         stderr::report_panics();
+        #[cfg(feature = "otlp")]
+        otlp.sample_requests();
     }
     #[cfg(feature = "otlp")]
     otlp::warn_of(&unusable);

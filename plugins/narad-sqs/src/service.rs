@@ -17,12 +17,13 @@ use narad_broker::{
 };
 use narad_http::{
     ApiError, Link, Peer,
+    internal::Scope,
     protocol::{self, Protocol},
     settings::Http,
     spans,
 };
 use parking_lot::Mutex;
-use tracing::{Instrument, Span};
+use tracing::Span;
 
 use crate::{
     actions::{self, Action, Context, State},
@@ -172,14 +173,14 @@ impl Protocol for Service {
         let (mut action, mut session) = (None, None);
         let mut dialect = None;
         // Pinned, because the future is large and would be copied into its span.
-        let outcome = pin!(async {
-            let admitted = self.admit(&parts, body, guest?, peer).await?;
-            session = Some(admitted.session.clone());
-            dialect = Some(Dialect::of(&parts, Some(&admitted.body)));
-            self.run(&parts, admitted, peer, link, &mut action).await
-        })
-        .instrument(span.clone())
-        .await;
+        let outcome = Scope::of_request(span.clone())
+            .run(pin!(async {
+                let admitted = self.admit(&parts, body, guest?, peer).await?;
+                session = Some(admitted.session.clone());
+                dialect = Some(Dialect::of(&parts, Some(&admitted.body)));
+                self.run(&parts, admitted, peer, link, &mut action).await
+            }))
+            .await;
         if let Err(fault) = &outcome {
             refusals::log(fault, &parts, peer.0);
         }

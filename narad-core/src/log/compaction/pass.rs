@@ -11,6 +11,7 @@ use crate::{
     error::{Error, Result},
     format::{Offset, RecordRef},
     log::{Inner, codecs::Codecs},
+    metrics::FrequentCalls,
     plugin::{CompactionPolicy, Role},
     segment::{Segment, Stored},
 };
@@ -51,6 +52,7 @@ pub(super) struct Pass<'a> {
 /// Says which records stay.
 pub(super) struct Judge<'a> {
     policy: &'a dyn CompactionPolicy,
+    roles: FrequentCalls,
     keys: Keys,
     pub(super) marks: Marks,
     /// The offsets that `keys` covers.
@@ -157,6 +159,7 @@ impl<'a> Pass<'a> {
     /// Reads the dirty records below `below`, as far as their keys fit.
     fn map_keys(&self, sources: &[Arc<Segment>], marks: Marks, below: Offset) -> Result<Judge<'a>, Halt> {
         let policy = self.order.policy;
+        let roles = FrequentCalls::new(self.log.runtime.metrics().calls("compaction", policy.name(), "role"));
         let start = self.log.view.read().start;
         let mut dirty = marks.clean_below().max(start).min(below)..below;
         let mut keys = Keys::new();
@@ -167,7 +170,7 @@ impl<'a> Pass<'a> {
             self.read(source, dirty.start, |offset, stored| {
                 if let Stored::Record(record) = stored
                     && dirty.contains(&offset)
-                    && let Role::State(key) | Role::Tombstone(key, _) = role(policy, record)
+                    && let Role::State(key) | Role::Tombstone(key, _) = role(policy, &roles, record)
                     && !keys.insert(&key, offset)
                 {
                     dirty.end = offset;
@@ -178,13 +181,22 @@ impl<'a> Pass<'a> {
         // The newest record always stays, so that a reader reaches the end.
         let newest = Offset::new(self.log.high_watermark().get().saturating_sub(1)).unwrap_or_default();
         let held_from = newest.min((self.order.unread_from)());
-        Ok(Judge { policy, keys, marks, dirty, start, held_from, now_ms: self.log.runtime.clock().unix_ms() })
+        Ok(Judge {
+            policy,
+            roles,
+            keys,
+            marks,
+            dirty,
+            start,
+            held_from,
+            now_ms: self.log.runtime.clock().unix_ms(),
+        })
     }
 }
 
 /// A record that this version cannot parse stays as it is.
-fn role<'r>(policy: &dyn CompactionPolicy, record: &'r [u8]) -> Role<'r> {
-    RecordRef::parse(record).map_or(Role::Keep, |record| policy.role(record))
+fn role<'r>(policy: &dyn CompactionPolicy, calls: &FrequentCalls, record: &'r [u8]) -> Role<'r> {
+    RecordRef::parse(record).map_or(Role::Keep, |record| calls.count(|| policy.role(record)))
 }
 
 impl Judge<'_> {
@@ -195,7 +207,7 @@ impl Judge<'_> {
         if offset >= self.dirty.end {
             return Ok(Verdict::Stays);
         }
-        let (key, replaces, life) = match role(self.policy, record) {
+        let (key, replaces, life) = match role(self.policy, &self.roles, record) {
             Role::Keep => return Ok(Verdict::Stays),
             Role::Event(key) => (key, false, None),
             Role::State(key) => (key, true, None),

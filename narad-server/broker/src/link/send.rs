@@ -2,11 +2,13 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use narad_core::internal::trace::is_traced;
 use narad_produce_log::spans;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -14,6 +16,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
 };
+use tracing::{Instrument, Span, field::Empty};
 
 use super::{
     clocks::Clocks,
@@ -99,6 +102,17 @@ impl Link {
         shard: Option<u32>,
         request: Request<'_>,
     ) -> Result<Reply<A>, CallError> {
+        let span = if is_traced() { span_of(request.name, to) } else { Span::none() };
+        let reply = pin!(self.send_in_time(to, shard, request)).instrument(span.clone()).await;
+        reply.inspect_err(|error| spans::failed(&span, outcome_of(error)))
+    }
+
+    async fn send_in_time<A: DeserializeOwned + Send>(
+        &self,
+        to: &Arc<str>,
+        shard: Option<u32>,
+        request: Request<'_>,
+    ) -> Result<Reply<A>, CallError> {
         if shard.is_none() || request.is_waiting {
             let answered = self.exchange(to, self.header(request.name, shard), &request).await;
             return self.read_reply(to, request.name, answered);
@@ -166,8 +180,7 @@ impl Link {
             Ok(Reply { outcome: Some(Err(Refusal::Late)), .. }) => "late",
             Ok(Reply { outcome: Some(Err(_)), .. }) => "refused",
             Ok(_) => "not_owner",
-            Err(CallError::NotSent(_)) => "not_sent",
-            Err(CallError::Lost(_)) => "lost",
+            Err(error) => outcome_of(error),
         };
         *self.counts.lock().entry((name, outcome)).or_default() += 1;
         reply
@@ -220,6 +233,26 @@ impl Link {
         // Without a version, the node has nothing to catch up with.
         let header = Header { version: 0, traceparent: None, ..self.header(wire::PING, None) };
         wire::request(&header, &Ping {}).unwrap_or_default()
+    }
+}
+
+/// Creates the span of the call `name`, at the node that calls.
+fn span_of(name: &str, to: &str) -> Span {
+    tracing::debug_span!(
+        "call",
+        otel.name = format_args!("call {name}"),
+        otel.kind = "client",
+        otel.status_code = Empty,
+        narad.node = to,
+        "error.type" = Empty,
+    )
+}
+
+/// Returns the name of a failure, in metrics and spans.
+fn outcome_of(error: &CallError) -> &'static str {
+    match error {
+        CallError::NotSent(_) => "not_sent",
+        CallError::Lost(_) => "lost",
     }
 }
 

@@ -1,8 +1,11 @@
 //! Asks the [`MessageCheck`] of a custom broker, and applies its verdict.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    any::type_name,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
-use narad_core::format::Headers;
+use narad_core::{format::Headers, internal::trace::step};
 use narad_produce_log::Staged;
 use narad_queue::headers::PREFIX;
 use narad_security::Caller;
@@ -27,8 +30,8 @@ pub(super) fn fits_produce(message: &Staged) -> Result<(), BrokerError> {
 
 impl Messages {
     /// Sets the check of all later messages, unless there is one.
-    pub(crate) fn set_check(&self, check: Box<dyn MessageCheck>) {
-        _ = self.check.set(check);
+    pub(crate) fn set_check<C: MessageCheck>(&self, check: C) {
+        _ = self.check.set((Box::new(check), type_name::<C>()));
     }
 
     pub(crate) fn has_check(&self) -> bool {
@@ -46,7 +49,8 @@ impl Messages {
         caller: &Caller,
         fits: Fits,
     ) -> Result<(), BrokerError> {
-        let Some(check) = self.check.get() else { return Ok(()) };
+        let Some((check, name)) = self.check.get() else { return Ok(()) };
+        let _step = step(format_args!("hook.check {name}")).entered();
         let checked = staged.iter_mut().enumerate().try_for_each(|(index, message)| {
             let Staged { key, payload, headers, .. } = &*message;
             let incoming = Incoming { caller, topic: &entry.topic, key, payload, headers };

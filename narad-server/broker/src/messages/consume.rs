@@ -14,6 +14,7 @@ use tracing::Instrument;
 use super::{
     Messages,
     headers::{hide_own, trace_context},
+    traced,
 };
 use crate::{
     BrokerError,
@@ -63,8 +64,14 @@ impl Messages {
         runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let span = spans::messaging(Operation::Receive, &entry.topic.name);
-        let deliveries = pin!(self.consume_of(&entry, group, request, runs)).instrument(span.clone()).await?;
+        let span = spans::of_group(Operation::Receive, "receive", &entry.topic.name, group);
+        let consumed = pin!(self.consume_of(&entry, group, request, runs)).instrument(span.clone()).await;
+        let deliveries = consumed.inspect_err(|error| {
+            // For a missing group, the session creates it and consumes again.
+            if !matches!(error, BrokerError::NoGroup { .. }) {
+                traced::failed(&span, error);
+            }
+        })?;
         let sizes = deliveries.iter().map(|one| (one.partition.0, one.record.payload.len()));
         spans::messages(&span, sizes);
         if !span.is_disabled() {

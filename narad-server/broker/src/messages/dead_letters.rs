@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     iter::zip,
+    pin::pin,
     sync::{Arc, Weak},
 };
 
@@ -15,8 +16,9 @@ use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
     leases::{DeadLetter, DeadLetters, Receipt},
 };
+use tracing::Instrument;
 
-use super::{Messages, settle::lease_error};
+use super::{Messages, settle::lease_error, traced};
 use crate::{BrokerError, shard::Outcomes, topics::TopicEntry};
 
 /// The headers with the original topic, partition and offset of a dead message.
@@ -111,6 +113,20 @@ impl Messages {
             ));
         }
         let entry = self.topics.get(topic).await?;
+        let span = traced::settling_each("reject", &entry, group, receipts.len());
+        let rejected = pin!(self.reject_of(&entry, group, receipts, reason)).instrument(span.clone()).await;
+        rejected
+            .inspect(|outcomes| traced::failed_if_any(&span, outcomes))
+            .inspect_err(|error| traced::failed(&span, error))
+    }
+
+    async fn reject_of(
+        &self,
+        entry: &TopicEntry,
+        group: Option<&str>,
+        receipts: &[Receipt],
+        reason: &str,
+    ) -> Result<Outcomes, BrokerError> {
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
         if let Err(BrokerError::NoTopic(_)) = self.topics.get(&name).await {
             return Err(BrokerError::DeadLetterGone {

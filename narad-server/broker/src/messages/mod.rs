@@ -18,6 +18,7 @@ mod settle;
 mod staging;
 mod state;
 mod tombstones;
+mod traced;
 
 pub use self::{
     consume::{LONGEST_LEASE, SHORTEST_LEASE},

@@ -16,6 +16,7 @@ use super::{
     Message, MessageList, Messages, Payer,
     check::{Fits, fits_produce},
     quotas::wait_for_original,
+    traced,
 };
 use crate::{
     BrokerError,
@@ -213,7 +214,8 @@ pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
         staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
     let span = spans::messaging(Operation::Send, &entry.topic.name);
     spans::messages(&span, staged.iter().map(|one| (one.partition.0, one.payload.len())));
-    let written = pin!(call(staged)).instrument(span).await.inspect_err(|error| {
+    let written = pin!(call(staged)).instrument(span.clone()).await.inspect_err(|error| {
+        traced::failed(&span, error);
         if let Some(reason) = reason(error) {
             entry.life.reject(reason, sizes.len() as u64);
         }

@@ -3,11 +3,10 @@
 use std::{pin::pin, sync::atomic::Ordering};
 
 use narad_meta::{TableChange, TopicChange};
-use narad_produce_log::spans::{self, Operation};
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
 use tracing::Instrument;
 
-use super::{LONGEST_LEASE, Messages, settle::lease_error};
+use super::{LONGEST_LEASE, Messages, settle::lease_error, traced};
 use crate::{BrokerError, shard::PURGE, topics::TopicEntry};
 
 impl Messages {
@@ -57,9 +56,13 @@ impl Messages {
             return Err(BrokerError::invalid("visibility", "a lease lasts at most 12 hours"));
         }
         let entry = self.topics.get(topic).await?;
-        let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        let amended = pin!(self.shards.amend(&entry.hosted, group, changes, proof)).instrument(span).await;
-        let outcomes = amended.map_err(lease_error)?;
+        let span = traced::settling_each(traced::name_of_all(changes), &entry, group, changes.len());
+        let amended =
+            pin!(self.shards.amend(&entry.hosted, group, changes, proof)).instrument(span.clone()).await;
+        let outcomes = amended.map_err(lease_error).inspect_err(|error| traced::failed(&span, error))?;
+        if outcomes.contains(&Amended::LeaseGone) {
+            traced::failed(&span, &BrokerError::LeaseGone);
+        }
         for change in changes.iter().zip(&outcomes) {
             if let ((_, Amend::Renew(length)), Amended::Done) = change {
                 let counter = if length.is_zero() { &entry.life.released } else { &entry.life.extended };

@@ -6,12 +6,14 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use narad_core::internal::trace::step;
 use narad_produce_log::Staged;
 use narad_security::{
     Caller,
     quotas::{Amount, Exceeded, Owner, RateLimits, Scope},
 };
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use super::Messages;
 use crate::{BrokerError, topics::TopicEntry};
@@ -32,6 +34,7 @@ pub(crate) enum Payer {
 /// Waits for the requests that have just filled a topic. The refused one may be the repeat of one of them.
 pub(super) async fn wait_for_original(entry: &TopicEntry, refusal: &BrokerError) {
     if matches!(refusal, BrokerError::Quota(Exceeded::Storage { .. })) {
+        let _step = step("quota");
         _ = timeout(ORIGINAL_WAIT, entry.life.admitted.settled()).await;
     }
 }
@@ -63,7 +66,7 @@ impl Messages {
             self.shards.want_room(&entry.hosted, None, false);
             return Ok(());
         }
-        Ok(self.count(entry, staged, caller.as_ref(), owner).await?)
+        Ok(self.count(entry, staged, caller.as_ref(), owner).instrument(step("quota")).await?)
     }
 
     /// Counts a final refusal by a quota. If the topic is full, asks its retention to make room.

@@ -2,11 +2,10 @@
 
 use std::{pin::pin, sync::atomic::Ordering};
 
-use narad_produce_log::spans::{self, Operation};
 use narad_queue::leases::{Receipt, Settle};
 use tracing::Instrument;
 
-use super::Messages;
+use super::{Messages, traced};
 use crate::{
     BrokerError,
     shard::Outcomes,
@@ -26,9 +25,10 @@ impl Messages {
         how: Settle,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        let settled = pin!(self.shards.settle(&entry.hosted, group, receipt, how)).instrument(span).await;
-        settled.map_err(lease_error)?;
+        let span = traced::settling(traced::name_of(how), &entry, group);
+        let settled =
+            pin!(self.shards.settle(&entry.hosted, group, receipt, how)).instrument(span.clone()).await;
+        settled.map_err(lease_error).inspect_err(|error| traced::failed(&span, error))?;
         count(&entry.life, how, 1);
         Ok(())
     }
@@ -42,12 +42,13 @@ impl Messages {
         how: Settle,
     ) -> Result<Outcomes, BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let span = spans::messaging(Operation::Settle, &entry.topic.name);
-        span.record("messaging.batch.message_count", receipts.len());
+        let span = traced::settling_each(traced::name_of(how), &entry, group, receipts.len());
         let outcomes =
-            pin!(self.shards.settle_each(&entry.hosted, group, receipts, how)).instrument(span).await;
+            pin!(self.shards.settle_each(&entry.hosted, group, receipts, how)).instrument(span.clone()).await;
         count(&entry.life, how, outcomes.iter().flatten().count() as u64);
-        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect())
+        let outcomes: Outcomes = outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect();
+        traced::failed_if_any(&span, &outcomes);
+        Ok(outcomes)
     }
 }
 

@@ -14,8 +14,8 @@ pub(crate) struct Messages {
     pub(super) shards: Arc<Shards>,
     /// True if messages get the trace context of their request.
     pub(super) trace_headers: bool,
-    /// The check of a custom broker.
-    pub(super) check: OnceLock<Box<dyn MessageCheck>>,
+    /// The check of a custom broker, and the name of its type.
+    pub(super) check: OnceLock<(Box<dyn MessageCheck>, &'static str)>,
 }
 
 impl Messages {

@@ -1,12 +1,12 @@
 //! Answers the calls of other nodes, and lists those of this folder.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use narad_core::internal::trace::Scope;
 use narad_produce_log::spans;
 use tokio::time::sleep;
-use tracing::Instrument;
 
 use super::{
     Shards, append_at,
@@ -53,7 +53,7 @@ impl Shards {
             .traceparent
             .as_ref()
             .map_or_else(tracing::Span::none, |parent| spans::call_of_node(C::NAME, &header.from, parent));
-        let outcome = run.instrument(span).await;
+        let outcome = Scope::of_request(span).run(pin!(run)).await;
         let owner = header
             .shard
             .filter(|_| outcome.is_none())

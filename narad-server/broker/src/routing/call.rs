@@ -4,7 +4,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, OptionFuture, join_all, select_ok};
-use narad_core::identity::{Incarnation, PartitionId};
+use narad_core::{
+    identity::{Incarnation, PartitionId},
+    internal::trace::step,
+};
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
@@ -387,6 +390,7 @@ impl Shards {
             if is_planned && patience == HAND_OVER {
                 until = (Instant::now() + HAND_OVER).min(begun + PLANNED);
             }
+            let _step = step("shard.wait");
             let changed = next_chance(&mut here, view.as_mut(), owner.is_some());
             if Instant::now() >= until || timeout_at(until, changed).await.is_err() {
                 return (0, Err(Box::pin(self.away(shard, &why)).await));

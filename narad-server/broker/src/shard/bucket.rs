@@ -3,7 +3,7 @@
 
 use std::{future::pending, io, pin::Pin, time::Duration};
 
-use narad_core::{disk::Replica, runtime::Runtime};
+use narad_core::{disk::Replica, internal::trace::step, runtime::Runtime};
 use tokio::time::{sleep, timeout};
 
 use super::Shard;
@@ -91,6 +91,7 @@ impl Bucket {
     /// `ReplicaAway`.
     pub(super) async fn prove_ownership(&self) -> Result<(), BrokerError> {
         let Some(replica) = self.replica() else { return Ok(()) };
+        let _step = step("bucket.wait");
         timeout(PATIENCE, replica.prove_ownership())
             .await
             .ok()
@@ -148,6 +149,7 @@ impl Shard {
 }
 
 async fn confirmed(wait: impl Future<Output = io::Result<()>>) -> Result<(), BrokerError> {
+    let _step = step("bucket.wait");
     match timeout(PATIENCE, wait).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) | Err(_) => Err(BrokerError::Unconfirmed),

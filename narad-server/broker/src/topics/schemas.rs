@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use narad_core::{identity::Incarnation, runtime::Runtime};
+use narad_core::{identity::Incarnation, internal::trace::step, runtime::Runtime};
 use narad_meta::{SchemaChange, SchemaVersion, Topic, TopicChange};
 use narad_produce_log::Staged;
 use narad_schema::{Checker, Checkers, Schema};
@@ -118,6 +118,10 @@ impl Schemas {
         entry: &TopicEntry,
         staged: &[Staged],
     ) -> Result<Option<(usize, BrokerError)>, BrokerError> {
+        if entry.topic.schema_version == 0 {
+            return Ok(None);
+        }
+        let _step = step("schema");
         let Some(checker) = self.checker(entry).await? else { return Ok(None) };
         let payloads = staged.iter().map(|message| &message.payload);
         let takes_tombstones = entry.hosted.is_compacted;
@@ -138,9 +142,6 @@ impl Schemas {
     }
 
     async fn checker(&self, entry: &TopicEntry) -> Result<Option<Arc<Checker>>, BrokerError> {
-        if entry.topic.schema_version == 0 {
-            return Ok(None);
-        }
         match self.cached(&entry.topic) {
             None => Box::pin(self.compile(entry)).await,
             cached => Ok(cached),

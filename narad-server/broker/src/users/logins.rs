@@ -1,15 +1,16 @@
 //! Finds the caller for credentials: among the stored users, or by asking the authenticator of a custom broker.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{any::type_name, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use narad_core::{plugin::PluginError, units::secret::Secret};
+use narad_core::{internal::trace::step, plugin::PluginError, units::secret::Secret};
 use narad_meta::internal::external_user;
 use narad_security::{
     Caller, check_grants,
     internal::{Shown, external_caller, is_stored_token, is_stored_user, shown_by},
 };
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use super::Users;
 use crate::{
@@ -32,8 +33,9 @@ pub(crate) trait AnyAuthenticator: Send + Sync {
 
 impl<A: Authenticate> AnyAuthenticator for A {
     fn ask<'a>(&'a self, credentials: Credentials<'a>) -> BoxFuture<'a, Answer> {
+        let span = step(format_args!("hook.authenticate {}", type_name::<A>()));
         // In the block, so that a panic before the future exists is caught too.
-        Box::pin(async move { self.authenticate(credentials).await })
+        Box::pin(async move { self.authenticate(credentials).await }.instrument(span))
     }
 }
 

@@ -19,11 +19,14 @@ use axum::{
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use narad_broker::{Broker, metric_names};
-use narad_core::metrics::{
-    Histogram, WAIT_BOUNDS,
-    series::{Families, Labels},
+use narad_core::{
+    internal::trace::Scope,
+    metrics::{
+        Histogram, WAIT_BOUNDS,
+        series::{Families, Labels},
+    },
 };
-use tracing::{Instrument, Span};
+use tracing::Span;
 
 use crate::{App, METRICS, PRODUCE, spans};
 
@@ -108,7 +111,7 @@ impl<'a> Counted<'a> {
         self,
         answer: Pin<&mut impl Future<Output = Result<Response, Response>>>,
     ) -> Response {
-        let (Ok(mut response) | Err(mut response)) = answer.instrument(self.span.clone()).await;
+        let (Ok(mut response) | Err(mut response)) = Scope::of_request(self.span.clone()).run(answer).await;
         let Self { counts, route, method, since, ref span } = self;
         // For a custom route, only its own router knows which route matched.
         let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();

@@ -63,6 +63,7 @@ impl Lanes {
         let span = spans::messaging(Operation::Commit, &target.topic);
         spans::messages(&span, repeat_n((target.partition.0, load.payload_bytes), count));
         load.traces.drain(..).for_each(|cause| spans::link(&span, cause));
+        let _listed = self.waits.commit(target, span.clone());
         let commit = |log: Log| {
             let offsets = load.places.iter().take(count).map(|place| place.offset);
             let noted = self.commit_notes.as_ref().map(|notes| notes.of(target, offsets));
@@ -72,7 +73,10 @@ impl Lanes {
         match committed.instrument(span.clone()).await {
             Lookup::Here(offsets) => spans::offset(&span, offsets.start),
             Lookup::Gone => return Err(Stop::Gone),
-            Lookup::Unavailable(error) => return Err(Stop::Refused(error)),
+            Lookup::Unavailable(error) => {
+                spans::failed(&span, "failed");
+                return Err(Stop::Refused(error));
+            }
         }
         load.places.drain(..count);
         Ok(())

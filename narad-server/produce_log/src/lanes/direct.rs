@@ -18,6 +18,7 @@ use std::{
 use narad_core::{
     Error,
     format::{Batch, Offset},
+    internal::trace::{Scope, step},
     log::{CommitObserver, Log},
 };
 use parking_lot::Mutex;
@@ -25,7 +26,7 @@ use tokio::{
     sync::{OwnedRwLockReadGuard, Semaphore},
     time::{Instant, timeout},
 };
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use super::Lanes;
 use crate::{
@@ -103,6 +104,7 @@ impl Direct {
     pub(crate) async fn let_copy_finish(&self) {
         let began = Instant::now();
         let Some(longest) = self.copy_waits.lock().begin(began) else { return };
+        let _wait = self.lanes.waits.wait(None, None);
         _ = timeout(longest, self.lanes.emptied()).await;
         self.copy_waits.lock().end(began.elapsed());
     }
@@ -143,9 +145,9 @@ impl Direct {
         };
         let readers_first = self.lanes.partitions.is_read(&message.topic, message.id);
         commit_with(messages, bytes, |batch| {
-            let span = Span::current();
+            let scope = Scope::current();
             let committed =
-                loan.run(readers_first, move || span.in_scope(|| log.commit_observed(batch, observer)));
+                loan.run(readers_first, move || scope.call(|| log.commit_observed(batch, observer)));
             // If the commit did not finish, this error makes the produce log take the message.
             async { committed.await.unwrap_or(Err(Error::Closed)) }
         })
@@ -220,6 +222,7 @@ impl Direct {
         expected: Option<Offset>,
     ) -> Result<Offset, ProduceLogError> {
         let (lanes, end) = (&self.lanes, self.lanes.state.lock().logged);
+        let wait = lanes.waits.wait(Some(route.id), Some(route.partition));
         let turn = lanes.until(|state| {
             if state.has_passed(&route, end) {
                 return Some(Ok(state.with_lane(&route, |lane| Arc::clone(&lane.turn))));
@@ -229,6 +232,7 @@ impl Direct {
             failure.map(|failure| Err(failure.error.clone()))
         });
         let turn = timeout(lanes.options.produce_wait, async { Ok(turn.await?.read_owned().await) }).await;
+        drop(wait);
         let _turn = turn.map_err(|_| ProduceLogError::Full)?.map_err(ProduceLogError::Failed)?;
         self.prevent_repeats(&route).await?;
         let Route { topic, id, partition } = &route;
@@ -249,6 +253,7 @@ impl Direct {
         }
         let released = lanes.parked.has_releases().then_some(Offset::ZERO);
         let Some(end) = lanes.checkpoint_needed_by(route).or(released) else { return Ok(()) };
+        let _step = step("checkpoint.wait");
         let passed = Box::pin(timeout(lanes.options.produce_wait, self.checkpoints.sync_past(end))).await;
         passed.map_err(|_| ProduceLogError::Full)?.map_err(refuse)
     }
@@ -298,7 +303,11 @@ where
     messages.iter().for_each(|message| batch.push_parts(message.parts()));
     let committed = span.in_scope(|| begin(batch));
     let of_commit = span.clone();
-    let first =
-        async move { committed.await.map(|all| all.start).inspect(|&at| spans::offset(&of_commit, at)) };
+    let first = async move {
+        let first = committed.await.map(|all| all.start);
+        first
+            .inspect(|&at| spans::offset(&of_commit, at))
+            .inspect_err(|_| spans::failed(&of_commit, "failed"))
+    };
     Box::pin(first.instrument(span))
 }

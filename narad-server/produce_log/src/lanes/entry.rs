@@ -8,6 +8,7 @@ use std::{
 
 use narad_core::{
     format::{Offset, RecordParts},
+    internal::trace::is_traced,
     log::CommitObserver,
 };
 use opentelemetry::trace::SpanContext;
@@ -31,7 +32,10 @@ pub(crate) struct Requests {
     answers: SmallVec<[oneshot::Sender<Offset>; 1]>,
     /// Makes the requests count as in flight, even if their producers have gone. `None` beside a slow direct commit.
     room: Option<OwnedSemaphorePermit>,
-    trace: Option<SpanContext>,
+    /// The spans of the traced requests, which wait for the commit.
+    spans: Vec<Span>,
+    /// The places in `messages` of the sampled requests, in order.
+    traces: Vec<(Range<usize>, SpanContext)>,
     /// The note of a slow direct commit of the same message.
     noted: Option<Arc<NotedCommit>>,
 }
@@ -45,17 +49,18 @@ impl Requests {
         noted: Option<Arc<NotedCommit>>,
     ) -> (Self, oneshot::Receiver<Offset>) {
         let (answer, answered) = oneshot::channel();
-        (Self { messages, answers: [answer].into(), room, trace: spans::current(), noted }, answered)
+        let spans = is_traced().then(Span::current).into_iter().collect();
+        let traces = spans::current().map(|trace| (0..messages.len(), trace)).into_iter().collect();
+        (Self { messages, answers: [answer].into(), room, spans, traces, noted }, answered)
     }
 
     pub(super) fn count(&self) -> usize {
         self.answers.len()
     }
 
-    /// Returns false if the request needs an entry of its own: for its span, or because a slow direct commit needs its
-    /// offset.
+    /// Returns false if the request needs an entry of its own, because a slow direct commit needs its offset.
     pub(super) fn may_join(&self) -> bool {
-        self.room.is_some() && self.trace.is_none() && Span::current().is_disabled()
+        self.room.is_some()
     }
 
     pub(super) fn reserve(&mut self, requests: usize) {
@@ -64,11 +69,27 @@ impl Requests {
     }
 
     pub(super) fn add(&mut self, other: Self) {
+        let before = self.messages.len();
+        self.traces
+            .extend(other.traces.into_iter().map(|(at, trace)| (before + at.start..before + at.end, trace)));
+        self.spans.extend(other.spans);
         self.answers.extend(other.answers);
         self.messages.extend(other.messages);
         if let (Some(room), Some(more)) = (&mut self.room, other.room) {
             room.merge(more);
         }
+    }
+
+    /// Returns the messages in order, in parts that have one trace or none.
+    fn by_trace(&self) -> impl Iterator<Item = (&[Staged], Option<&SpanContext>)> {
+        let part = |at: Range<usize>| self.messages.get(at).unwrap_or_default();
+        let rest = self.traces.last().map_or(0, |(at, _)| at.end)..self.messages.len();
+        let mut end = 0;
+        let parts = self.traces.iter().flat_map(move |(at, trace)| {
+            let untraced = std::mem::replace(&mut end, at.end)..at.start;
+            [(part(untraced), None), (part(at.clone()), Some(trace))]
+        });
+        parts.chain([(part(rest), None)])
     }
 }
 
@@ -78,18 +99,23 @@ pub(super) struct Entry {
     lanes: Arc<Lanes>,
     requests: Mutex<Option<Requests>>,
     callers: usize,
+    spans: Vec<Span>,
     noted: Option<Arc<NotedCommit>>,
 }
 
 impl Entry {
     pub(super) fn new(lanes: Arc<Lanes>, mut requests: Requests) -> Arc<Self> {
         let (callers, noted) = (requests.count(), requests.noted.take());
-        Arc::new(Self { lanes, requests: Mutex::new(Some(requests)), callers, noted })
+        let spans = std::mem::take(&mut requests.spans);
+        Arc::new(Self { lanes, requests: Mutex::new(Some(requests)), callers, spans, noted })
     }
 
-    fn enter(&self, state: &mut State, Requests { messages, trace, .. }: &Requests) {
+    fn enter(&self, state: &mut State, requests: &Requests) {
         let mut last_topic = None;
-        for run in messages.chunk_by(Staged::goes_with) {
+        let runs = requests
+            .by_trace()
+            .flat_map(|(part, trace)| part.chunk_by(Staged::goes_with).map(move |run| (run, trace)));
+        for (run, trace) in runs {
             let Some(route) = run.first().map(Route::of) else { continue };
             if last_topic.replace(route.id) != Some(route.id) {
                 state.arrivals.note_topic(route.id);
@@ -98,7 +124,7 @@ impl Entry {
             let places = (0..).map(|n| first.saturating_add(n)).zip(run);
             let messages =
                 places.map(|(offset, one)| (Place { offset, pinned: one.pinned }, Some(one.parts())));
-            self.lanes.enter(state, route, messages, trace.as_ref());
+            self.lanes.enter(state, route, messages, trace);
             state.entered = first.saturating_add(run.len() as u64);
         }
     }
@@ -107,6 +133,10 @@ impl Entry {
 impl CommitObserver for Entry {
     fn callers(&self) -> usize {
         self.callers
+    }
+
+    fn spans(&self) -> Option<&[Span]> {
+        Some(&self.spans)
     }
 
     fn begins(&self, start: Offset) {

@@ -21,6 +21,7 @@ mod repeats;
 mod slots;
 mod table;
 mod waiting;
+mod waits;
 
 pub(crate) use bundle::Bundles;
 pub(crate) use direct::{Direct, SlowCommit, Tried};

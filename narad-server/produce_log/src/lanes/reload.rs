@@ -8,6 +8,7 @@ use narad_core::{
     Error,
     format::{Offset, Record},
     log::Log,
+    metrics::PluginCalls,
     store::TopicSpec,
 };
 
@@ -107,7 +108,10 @@ impl Lanes {
         }
         let (mut packed, lacks) = if messages.iter().any(|one| one.encrypted) {
             match self.partitions.topic(&route.topic, route.id).await {
-                Lookup::Here(topic) => off_thread(move || pack(messages, Some(&topic), limit)).await,
+                Lookup::Here(topic) => {
+                    let calls = self.runtime.metrics().calls("codec", topic.codec.name(), "decode");
+                    off_thread(move || pack(messages, Some((&topic, &calls)), limit)).await
+                }
                 Lookup::Gone => return Err(Stop::Gone),
                 Lookup::Unavailable(error) => return Err(Stop::Refused(error)),
             }
@@ -136,14 +140,17 @@ async fn read_range(log: &Log, offsets: Range<Offset>) -> Result<(Vec<Record>, O
 
 /// Makes a load of messages. It gets their content up to `limit` bytes, or up to a message that cannot be decoded yet;
 /// then the reason is returned too. A message may be many times as large as in the produce log.
-fn pack(messages: Vec<Logged>, topic: Option<&Arc<TopicSpec>>, limit: usize) -> (Load, Option<Error>) {
+fn pack(
+    messages: Vec<Logged>,
+    topic: Option<(&Arc<TopicSpec>, &Arc<PluginCalls>)>,
+    limit: usize,
+) -> (Load, Option<Error>) {
     let (mut load, mut lacks) = (Load::default(), None);
     for Logged { place, message, encrypted, .. } in messages {
         if lacks.is_none() && (load.batch.is_empty() || load.batch.size() < limit) {
-            match topic
-                .filter(|_| encrypted)
-                .map(|topic| topic.decode_detached(place.offset, &message.payload))
-            {
+            match topic.filter(|_| encrypted).map(|(topic, calls)| {
+                calls.time_fallible(|| topic.decode_detached(place.offset, &message.payload))
+            }) {
                 None => load.fill(message.parts()),
                 Some(Ok(clear)) => load.fill(clear.parts()),
                 Some(Err(error @ (Error::Lacking { .. } | Error::UnknownCodec { .. }))) => {

@@ -19,6 +19,7 @@ use tokio::{
 
 use super::{
     FailingPartition, Waiting, entry::Requests, failing::Failing, lane::Lane, repeats::Repeats, slots::Slots,
+    waits::Waits,
 };
 use crate::{
     ProduceLogOptions,
@@ -48,6 +49,7 @@ pub(crate) struct Lanes {
     /// Shared while messages are read, and exclusive while they get a new copy. The old one may be deleted next.
     pub(super) moving: RwLock<()>,
     pub(super) slots: Slots,
+    pub(super) waits: Waits,
     /// One permit for each byte that may wait for an fsync.
     pub(crate) pending: Arc<Semaphore>,
     pub(super) state: Mutex<State>,
@@ -140,6 +142,7 @@ impl Lanes {
         };
         Arc::new(Self {
             slots: Slots::new(options.parallel_commits),
+            waits: Waits::default(),
             pending: Arc::new(Semaphore::new(options.pending_bytes as usize)),
             runtime,
             produce_log,
@@ -195,6 +198,7 @@ impl Lanes {
     /// Waits for the messages of one topic, or of all, that the produce log has now. Once they are in their lanes, it
     /// neither hurries other topics nor wakes for their commits.
     pub(crate) async fn clear_of(&self, id: Option<Incarnation>, skips_stuck: bool) {
+        let _wait = self.waits.wait(id, None);
         let end = self.state.lock().logged;
         for route in self.until(|state| (state.entered >= end).then(|| state.hurry_topic(id, end))).await {
             while let Some(progress) = self.progress_below(&route, end) {

@@ -22,6 +22,9 @@ use narad_core::{
     Error,
     format::{Batch, RecordParts},
     identity::{Incarnation, PartitionId},
+    internal::trace::Scope,
+    metrics::Metrics,
+    runtime::Runtime,
 };
 use smallvec::SmallVec;
 
@@ -77,13 +80,23 @@ pub(crate) struct Address {
 }
 
 /// Returns the messages, and the batch of their records. `bytes` is the sum of their [`stored_len`].
-pub(crate) async fn records_of(messages: Vec<Staged>, bytes: usize) -> Result<(Vec<Staged>, Batch), Error> {
+pub(crate) async fn records_of(
+    messages: Vec<Staged>,
+    bytes: usize,
+    runtime: &Runtime,
+) -> Result<(Vec<Staged>, Batch), Error> {
     let encrypts = messages.iter().any(|message| message.encrypt_for.is_some());
-    let work = move || encode_all(&messages, bytes).map(|batch| (messages, batch));
-    if encrypts && bytes > SMALL { off_thread(work).await } else { work() }
+    let work = move |runtime: &Runtime| {
+        encode_all(&messages, bytes, runtime.metrics()).map(|batch| (messages, batch))
+    };
+    if !encrypts || bytes <= SMALL {
+        return work(runtime);
+    }
+    let runtime = runtime.clone();
+    off_thread(move || work(&runtime)).await
 }
 
-fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
+fn encode_all(messages: &[Staged], bytes: usize, metrics: &Metrics) -> Result<Batch, Error> {
     let mut batch = Batch::with_room(messages.len(), bytes);
     let mut field = KeyField::new();
     for message in messages {
@@ -93,7 +106,10 @@ fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
         })?;
         match &message.encrypt_for {
             None => batch.push_parts(RecordParts { key: Some(&field), ..message.parts() }),
-            Some(topic) => batch.push(&field, &topic.encode_detached(message.parts())?),
+            Some(topic) => {
+                let calls = metrics.calls("codec", topic.codec.name(), "encode");
+                batch.push(&field, &calls.time_fallible(|| topic.encode_detached(message.parts()))?);
+            }
         }
     }
     Ok(batch)
@@ -101,7 +117,11 @@ fn encode_all(messages: &[Staged], bytes: usize) -> Result<Batch, Error> {
 
 /// Runs a codec on a thread where it holds up no other task. A panic continues in the caller.
 pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+    let scope = Scope::current();
+    match tokio::task::spawn_blocking(move || scope.call(work))
+        .await
+        .map_err(tokio::task::JoinError::try_into_panic)
+    {
         Ok(done) => done,
         Err(Ok(panic)) => resume_unwind(panic),
         // The tokio runtime shuts down, and drops this task too.

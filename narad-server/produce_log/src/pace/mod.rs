@@ -7,7 +7,7 @@
 //! | --- | --- | --- |
 //! | lone commit | one message of up to 64 KiB, if no other request runs and all lanes are empty | up to 20 ms for the copy of the message before it, and at most 2 % of the time (`wait_budget.rs`) |
 //! | bulk commit | 64 KiB to 2 MiB for one partition | up to 50 ms for a slot |
-//! | produce log, in a bundle | up to 4 KiB without a span, if a bundle is open or recent commits had 8 requests | while the bundle grows, up to 1 ms and half the requests of recent commits (22 to 128) |
+//! | produce log, in a bundle | up to 4 KiB, if a bundle is open or recent commits had 8 requests | while the bundle grows, up to 1 ms and half the requests of recent commits (22 to 128) |
 //! | produce log, alone | all others | only as the sync policy says |
 //!
 //! A slow commit closes its way for a while. After a lone commit of over 1 ms, the next one runs on a worker. After one

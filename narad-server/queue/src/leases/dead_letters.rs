@@ -12,6 +12,7 @@ use narad_core::{
     Error,
     format::{Offset, Record},
     identity::{Incarnation, PartitionId},
+    internal::trace::Scope,
     store::TopicSpec,
 };
 use narad_produce_log::partitions::with_open_log;
@@ -255,14 +256,14 @@ impl Shared {
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
         let running = self.moves_stopped.subscribe();
         // Spawn a task, so that the move finishes even if the caller disconnects.
-        let moved = tokio::spawn(async move {
+        let moves = Box::pin(async move {
             let (_running, mut moved) = (running, Vec::new());
             while moved.len() < dead.len() {
                 shared.move_next(&queue, &dead, &mut moved).await;
             }
             moved
         });
-        let mut moved = moved.await.unwrap_or_default().into_iter();
+        let mut moved = tokio::spawn(Scope::current().run(moves)).await.unwrap_or_default().into_iter();
         let outcome = |dead: Option<Dead>| {
             dead.ok_or(QueueError::Gone)?;
             if moved.next() == Some(true) { Ok(()) } else { Err(QueueError::NotMoved) }

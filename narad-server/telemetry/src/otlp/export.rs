@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::metrics::series::Source;
+use narad_core::{internal::trace::set_sampler, metrics::series::Source};
 use opentelemetry::KeyValue;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 use opentelemetry_sdk::Resource;
@@ -34,6 +34,8 @@ pub(crate) struct Otlp {
     pub(super) resource: Resource,
     pub(super) metrics: Option<Target>,
     pub(super) interval: Duration,
+    /// `None` if no traces are sent.
+    sampler: Option<Arc<traces::Sampler>>,
     ending: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -52,6 +54,7 @@ impl Otlp {
             resource,
             metrics: targets.metrics,
             interval: targets.interval,
+            sampler: None,
             ending: watch::Sender::new(false),
             tasks: Vec::new(),
         };
@@ -76,12 +79,13 @@ impl Otlp {
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
     {
         let gate = Gate::new();
-        let (layer, spans) = traces::layer(&self.resource, gate.clone());
-        let resource = self.attributes();
+        let sampler = Arc::clone(self.sampler.insert(Arc::default()));
+        let (layer, spans) = traces::layer(sampler, gate.clone());
+        let resource = encodable(self.attributes());
         let want = move |more| gate.set(more);
         let ending = self.ending.subscribe();
         self.tasks.push(tokio::spawn(async move {
-            let send = |batch| transport.deliver(encoded(traces::request(batch, &resource)), &ending);
+            let send = |batch: Vec<_>| transport.deliver(traces::requests(&batch, &resource), &ending);
             queue::send_all(spans, ending.clone(), want, send).await;
         }));
         layer
@@ -101,6 +105,15 @@ impl Otlp {
         layer
     }
 
+    /// Lets requests ask the sampler before they create a span. Call it once the layers are those of the process.
+    pub(crate) fn sample_requests(&self) {
+        let Some(sampler) = self.sampler.clone() else { return };
+        set_sampler(Box::new(move |parent| {
+            let (trace_id, is_sampled) = sampler.decide(parent);
+            is_sampled.then_some(trace_id)
+        }));
+    }
+
     /// Sends the metrics of `source` at regular intervals and once at the end.
     pub(crate) fn send_series(&mut self, source: Arc<dyn Source>) {
         let Some(target) = self.metrics.take() else { return };
@@ -108,7 +121,7 @@ impl Otlp {
             Ok(transport) => transport,
             Err(reason) => return warn_of(&[Unusable { name: "metrics over OTLP".to_owned(), reason }]),
         };
-        let writer = Writer::new(of_series(self.attributes()));
+        let writer = Writer::new(encodable(self.attributes()));
         let (mut ending, every) = (self.ending.subscribe(), self.interval);
         self.tasks.push(tokio::spawn(async move {
             let mut ticks = interval_at(Instant::now() + every, every);
@@ -142,8 +155,8 @@ impl Otlp {
     }
 }
 
-/// Converts the resource for metrics requests.
-fn of_series(attributes: ResourceAttributesWithSchema) -> opentelemetry_proto::tonic::resource::v1::Resource {
+/// Converts the resource for the requests of spans and metrics.
+fn encodable(attributes: ResourceAttributesWithSchema) -> opentelemetry_proto::tonic::resource::v1::Resource {
     opentelemetry_proto::tonic::resource::v1::Resource {
         attributes: attributes.attributes.0,
         ..Default::default()

@@ -25,6 +25,9 @@ use tracing_subscriber::{
 use super::queue::Queue;
 use crate::logging::steady::{Steady, Verdict};
 
+/// The most events that wait for the collector.
+const WAITING: usize = 2048;
+
 /// An event and its instrumentation scope.
 pub(super) type Record = (SdkLogRecord, InstrumentationScope);
 
@@ -33,7 +36,7 @@ pub(super) fn layer<S>(resource: &Resource) -> (Box<dyn Layer<S> + Send + Sync>,
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
-    let (queue, waiting) = Queue::new("logs_dropped");
+    let (queue, waiting) = Queue::new("logs_dropped", WAITING);
     let provider = SdkLoggerProvider::builder()
         .with_log_processor(Events(queue))
         .with_resource(resource.clone())

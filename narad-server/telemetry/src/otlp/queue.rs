@@ -5,17 +5,17 @@ use std::{fmt::Debug, pin::pin, time::Duration};
 
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::failures;
 
-/// The maximum number of items in the queue.
-const WAITING: usize = 2048;
-/// The maximum number of items in one batch.
-const BATCH: usize = 512;
+/// The queue holds this many full batches.
+const BATCHES: usize = 4;
 /// How long a batch that is not full waits for more items.
 const LINGER: Duration = Duration::from_secs(1);
+/// How often to check the queue during that wait.
+const TICK: Duration = Duration::from_millis(10);
 /// How often to check the queue while a batch is being sent.
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -28,9 +28,9 @@ pub(super) struct Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Creates a queue and its receiving end.
-    pub(super) fn new(dropped: &'static str) -> (Self, mpsc::Receiver<T>) {
-        let (items, waiting) = mpsc::channel(WAITING);
+    /// Creates a queue for `capacity` items, and its receiving end.
+    pub(super) fn new(dropped: &'static str, capacity: usize) -> (Self, mpsc::Receiver<T>) {
+        let (items, waiting) = mpsc::channel(capacity);
         (Self { items, dropped }, waiting)
     }
 
@@ -53,28 +53,22 @@ pub(super) async fn send_all<T, F>(
 ) where
     F: Future<Output = bool>,
 {
-    let mut batch = Vec::new();
+    let (mut batch, full) = (Vec::new(), waiting.max_capacity() / BATCHES);
     loop {
-        if batch.is_empty() {
-            tokio::select! {
-                taken = waiting.recv_many(&mut batch, BATCH) => if taken == 0 { return },
-                () = ended(&mut ending) => {
-                    if waiting.is_empty() {
-                        return;
-                    }
+        tokio::select! {
+            taken = waiting.recv_many(&mut batch, full) => if taken == 0 { return },
+            () = ended(&mut ending) => {
+                if waiting.is_empty() {
+                    return;
                 }
             }
         }
+        // The task looks now and then. If it waited for items, each of them would wake it.
         let until = Instant::now() + LINGER;
-        while batch.len() < BATCH && !*ending.borrow() {
-            let room = BATCH - batch.len();
-            tokio::select! {
-                taken = waiting.recv_many(&mut batch, room) => if taken == 0 { break },
-                () = sleep_until(until) => break,
-                () = ended(&mut ending) => break,
-            }
+        while batch.len() + waiting.len() < full && Instant::now() < until && !*ending.borrow() {
+            sleep(TICK).await;
         }
-        while batch.len() < BATCH
+        while batch.len() < full
             && let Ok(item) = waiting.try_recv()
         {
             batch.push(item);
@@ -99,7 +93,7 @@ async fn watching<T>(
     loop {
         match timeout(LOOK, &mut sending).await {
             Ok(goes_on) => return goes_on,
-            Err(_) if waiting.len() >= WAITING => want(false),
+            Err(_) if waiting.capacity() == 0 => want(false),
             Err(_) => {}
         }
     }
@@ -116,12 +110,16 @@ mod tests {
     use std::sync::Arc;
 
     use parking_lot::Mutex;
+    use tokio::time::sleep_until;
 
     use super::*;
 
+    const WAITING: usize = 2048;
+    const BATCH: usize = WAITING / BATCHES;
+
     #[tokio::test(start_paused = true)]
     async fn items_leave_in_batches_and_what_waits_leaves_at_the_end() {
-        let (queue, waiting) = Queue::new("test_dropped");
+        let (queue, waiting) = Queue::new("test_dropped", WAITING);
         let (end, ending) = watch::channel(false);
         let sent = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&sent);
@@ -143,7 +141,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_offer_never_waits_and_what_does_not_fit_is_counted_and_no_more_is_wanted() {
-        let (queue, waiting) = Queue::new("test_overflow");
+        let (queue, waiting) = Queue::new("test_overflow", WAITING);
         let (_end, ending) = watch::channel(false);
         let wanted = Arc::new(Mutex::new(true));
         let told = Arc::clone(&wanted);
@@ -168,7 +166,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn items_are_wanted_and_kept_while_the_collector_is_away() {
-        let (queue, waiting) = Queue::new("test_away");
+        let (queue, waiting) = Queue::new("test_away", WAITING);
         let (end, ending) = watch::channel(false);
         let (sent, back) = (Arc::new(Mutex::new(Vec::new())), Instant::now() + Duration::from_secs(60));
         let seen = Arc::clone(&sent);

@@ -1,0 +1,64 @@
+//! The spans of consumers' calls, and the errors of all calls with messages.
+
+use narad_core::internal::trace::int;
+use narad_produce_log::spans::{self, Operation};
+use narad_queue::leases::{Amend, Receipt, Settle};
+use tracing::Span;
+
+use crate::{BrokerError, ErrorKind, topics::TopicEntry};
+
+/// Creates the span of a call that settles leases. `name` tells its kinds apart.
+pub(super) fn settling(name: &str, entry: &TopicEntry, group: Option<&str>) -> Span {
+    spans::of_group(Operation::Settle, name, &entry.topic.name, group)
+}
+
+/// Like [`settling`], for a list of `count` leases.
+pub(super) fn settling_each(name: &str, entry: &TopicEntry, group: Option<&str>, count: usize) -> Span {
+    let span = settling(name, entry, group);
+    span.record("messaging.batch.message_count", int(count));
+    span
+}
+
+pub(super) fn name_of(how: Settle) -> &'static str {
+    match how {
+        Settle::Ack => "ack",
+        Settle::Extend => "extend",
+        Settle::Release { .. } => "nack",
+        Settle::Undelivered => "release",
+    }
+}
+
+/// Returns the name that all changes have, or `settle` if they differ.
+pub(super) fn name_of_all(changes: &[(Receipt, Amend)]) -> &'static str {
+    let mut names = changes.iter().map(|(_, how)| match how {
+        Amend::Ack => "ack",
+        Amend::Renew(length) if length.is_zero() => "nack",
+        Amend::Renew(_) => "extend",
+        _ => "settle",
+    });
+    names.next().filter(|first| names.all(|name| name == *first)).unwrap_or("settle")
+}
+
+/// Marks the span as failed, with the kind of the error as `error.type`.
+pub(super) fn failed(span: &Span, error: &BrokerError) {
+    let kind = match error.kind() {
+        ErrorKind::Invalid => "invalid",
+        ErrorKind::Forbidden => "forbidden",
+        ErrorKind::NotFound => "not_found",
+        ErrorKind::Conflict => "conflict",
+        ErrorKind::Mismatch => "mismatch",
+        ErrorKind::Gone => "gone",
+        ErrorKind::TooLarge => "too_large",
+        ErrorKind::TooMany => "too_many",
+        ErrorKind::Unavailable => "unavailable",
+        ErrorKind::Failed => "failed",
+    };
+    spans::failed(span, kind);
+}
+
+/// Marks the span with the first error of `outcomes`, if there is one.
+pub(super) fn failed_if_any(span: &Span, outcomes: &[Result<(), BrokerError>]) {
+    if let Some(error) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {
+        failed(span, error);
+    }
+}
