@@ -1,13 +1,13 @@
 //! Tests the engine's counters, and that a topic's counters are removed with the topic.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::{AtomicU64, Ordering}};
 
 use narad_core::{
-    format::{Batch, CodecNumber},
+    format::{Batch, CodecNumber, Offset, RecordRef},
     identity::{Incarnation, PartitionId},
     log::{Log, LogOptions},
     metrics::PluginCalls,
-    plugin::{Codec, FrameContext, PluginError},
+    plugin::{Codec, CompactionPolicy, CompactionView, FrameContext, PluginError, Role, SyncDecision, SyncPolicy, Unsynced},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk},
@@ -38,6 +38,32 @@ impl Codec for Moody {
         let lost = usize::from(stored.last() == Some(&b'l'));
         out.extend_from_slice(&stored[lost..]);
         Ok(())
+    }
+}
+
+impl SyncPolicy for Moody {
+    fn name(&self) -> &str {
+        "moody"
+    }
+    fn decide(&self, _: &Unsynced) -> SyncDecision {
+        SyncDecision::Now
+    }
+}
+
+/// Counts how often it is asked for a role.
+#[derive(Debug, Default)]
+struct Asked(AtomicU64);
+
+impl CompactionPolicy for Asked {
+    fn name(&self) -> &str {
+        "moody"
+    }
+    fn role<'r>(&self, _: RecordRef<'r>) -> Role<'r> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Role::Keep
+    }
+    fn decide(&self, _: &CompactionView<'_>) -> Option<Offset> {
+        None
     }
 }
 
@@ -87,6 +113,25 @@ fn a_log_counts_its_fsyncs_and_its_writes_and_every_call_into_its_codec() {
     let recovered = counted[0].recovered();
     assert_eq!((recovered.opens, recovered.cut_bytes, recovered.gaps), (3, 0, 0));
     assert!(recovered.scanned_bytes > 0);
+}
+
+#[test]
+fn the_wait_of_each_commit_and_the_role_of_each_record_count_as_calls() {
+    let runtime = runtime();
+    let asked = Arc::new(Asked::default());
+    let mut options = LogOptions::new("orders", Arc::new(Moody));
+    options.sync = Arc::new(Moody);
+    options.compaction = Some(asked.clone());
+    let log = Log::open(&runtime, std::path::Path::new("/log"), options).unwrap();
+
+    for _ in 0..100 {
+        log.commit(Batch::of(b"key", b"good")).unwrap();
+    }
+    log.compact_all().unwrap();
+
+    assert_eq!(calls(&runtime, "commit_wait"), (100, 0));
+    assert!(asked.0.load(Ordering::Relaxed) >= 100);
+    assert_eq!(calls(&runtime, "role"), (asked.0.load(Ordering::Relaxed), 0));
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::real_broker::{Broker, Client, serve};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
+const REFERENCE: &str = include_str!("../../../docs/reference/telemetry.md");
 
 fn sending_to(endpoint: &str, data_dir: &std::path::Path) -> Command {
     let mut command = serve(data_dir);
@@ -156,8 +157,8 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     // Only this project's spans, without any message content.
     let known = |span: &Span| {
         let name = span.name.split(' ').next().unwrap();
-        ["GET", "POST", "send", "receive", "commit", "settle", "log.commit", "log.open", "log.sweep"]
-            .contains(&name)
+        let is_plugin = ["codec.", "retention.", "sync.", "wake."].iter().any(|kind| name.starts_with(kind));
+        is_plugin || REFERENCE.contains(&format!("`{name}")) || ["GET", "POST"].contains(&name)
     };
     let strange: Vec<_> = received.spans.iter().filter(|span| !known(span)).map(|span| &span.name).collect();
     assert!(strange.is_empty(), "{strange:?}");
@@ -167,7 +168,7 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shared_commit_links_to_each_of_its_producers() {
+async fn a_shared_commit_and_its_producers_link_to_each_other() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
@@ -184,12 +185,84 @@ async fn a_shared_commit_links_to_each_of_its_producers() {
     futures_util::future::try_join_all((0..16).map(produce)).await.unwrap();
 
     let is_shared = |span: &Span| span.name == "log.commit" && span.links.len() > 1;
-    let received = until(&receiver, |received| received.spans.iter().any(is_shared)).await;
+    let sends = |received: &Received| received.spans.iter().filter(|span| span.name == "send t").count();
+    let received = until(&receiver, |received| sends(received) == 16 && received.spans.iter().any(is_shared)).await;
     let commit = received.spans.iter().find(|span| is_shared(span)).unwrap();
-    let links = Some(commit.links.len().to_string());
-    assert_eq!((of(commit, "batches"), of(commit, "records")), (links.clone(), links));
+    assert_eq!(of(commit, "records"), Some(commit.links.len().to_string()));
+    for link in &commit.links {
+        let caller = received.spans.iter().find(|span| span.span_id == link.span_id).unwrap();
+        assert!(caller.links.iter().any(|back| back.span_id == commit.span_id), "{caller:?}");
+    }
     assert!(commit.parent_span_id.is_empty() && commit.links.iter().all(|link| hex(&link.trace_id) == TRACE));
     assert!(broker.terminate().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_kind_of_settle_has_its_name_its_group_and_its_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(Manner::Takes).await.unwrap();
+    let (broker, dead) = start(&format!("http://{}", receiver.addr), dir.path()).await;
+    let client = broker.client("u");
+    let create = dead.http.post(format!("{}/v1/topics", client.url)).body(r#"{"name":"u","dead_letter":"t"}"#);
+    assert_eq!(create.send().await.unwrap().status(), 201);
+    assert_eq!(client.consume("?group=billing").await.status, 204);
+
+    let mut url = String::new();
+    for how in ["&extend=0", "&extend=1", "&reject=true", ""] {
+        assert_eq!(client.produce("", "x").await.status, 202);
+        let message: serde_json::Value =
+            serde_json::from_str(&client.consume("?group=billing&wait=10s").await.body).unwrap();
+        let handle = message["receipt_handle"].as_str().unwrap();
+        url = client.topic_url(&format!("/ack?group=billing&receipt_handle={handle}{how}"));
+        assert_eq!(client.http.post(&url).send().await.unwrap().status(), 204);
+    }
+    assert_eq!(client.http.post(&url).send().await.unwrap().status(), 410);
+    assert!(broker.terminate().await.success());
+
+    let spans = receiver.received().spans;
+    let mut settles: Vec<_> = spans.iter().filter(|span| span.name == "settle u").collect();
+    settles.sort_by_key(|span| span.start_time_unix_nano);
+    let names: Vec<_> = settles.iter().map(|span| of(span, "messaging.operation.name").unwrap()).collect();
+    assert_eq!(names, ["nack", "extend", "reject", "ack", "ack"]);
+    let errors: Vec<_> = settles.iter().map(|span| of(span, "error.type").filter(|_| span.status.is_some())).collect();
+    assert_eq!(errors, [None, None, None, None, Some("gone".to_owned())]);
+    for span in spans.iter().filter(|span| ["settle u", "receive u"].contains(&&*span.name)) {
+        assert_eq!(of(span, "messaging.consumer.group.name").as_deref(), Some("billing"));
+    }
+    for pair in spans.iter().flat_map(|span| &span.attributes) {
+        if let Some(Value::StringValue(text)) = &pair.value.as_ref().unwrap().value {
+            assert!(text.parse::<u64>().is_err() || pair.key == "messaging.destination.partition.id", "{pair:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_not_sampled_leaves_no_span() {
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(Manner::Takes).await.unwrap();
+    let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
+    command.env("OTEL_TRACES_SAMPLER", "parentbased_traceidratio").env("OTEL_TRACES_SAMPLER_ARG", "0");
+    let broker = Broker::spawn(command).unwrap();
+    broker.ready().await;
+    broker.create_topic("t").await;
+    let client = broker.client("t");
+    let produce = |flags: &str, key: &str| {
+        let request = client.http.post(client.topic_url("/produce")).header("idempotency-key", key).body("x");
+        request.header("traceparent", format!("00-{TRACE}-{PARENT}-{flags}")).send()
+    };
+
+    assert_eq!(produce("00", "a").await.unwrap().status(), 202);
+    assert_eq!(client.produce("", "x").await.status, 202);
+    assert_eq!(client.consume("?wait=10s").await.status, 200);
+    assert_eq!(produce("01", "b").await.unwrap().status(), 202);
+    assert!(broker.terminate().await.success());
+
+    let spans = receiver.received().spans;
+    let is_of_request = |span: &&Span| ["POST", "GET", "send", "receive"].iter().any(|name| span.name.starts_with(name));
+    let mut names: Vec<_> = spans.iter().filter(is_of_request).map(|span| &*span.name).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["POST /v1/topics/{topic}/produce", "send t"]);
+    assert!(spans.iter().any(|span| span.name == "log.commit" && hex(&span.trace_id) == TRACE));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -246,7 +319,6 @@ async fn a_collector_that_refuses_hangs_or_is_not_there_costs_a_counter_and_noth
             }
         };
         let (broker, client) = start(&endpoint, dir.path()).await;
-        // Create more spans than the queue holds.
         let producers: Vec<_> = (0..8)
             .map(|_| {
                 let client = client.clone();

@@ -227,17 +227,20 @@ fn a_bundle_leaves_even_if_the_runtime_of_the_lanes_has_ended() {
 }
 
 #[tokio::test]
-async fn a_traced_request_leaves_at_once() {
+async fn traced_requests_share_a_bundle_with_others_and_keep_their_order() {
     let (rig, traceparent) = (Rig::after(8).await, format!("00-{:032}-{:016}-01", 1, 2));
     let trace = Context::new().with_remote_span_context(spans::remote(&traceparent, None).unwrap());
+    let before = rig.disk.count_on(CallKind::SyncData, SEGMENTS);
 
-    let (gate, in_trace, produce) = (rig.hold(), trace.attach(), rig.begin(0, "a"));
-    drop(in_trace);
-    gate.wait_for(1);
-    gate.open();
+    let begin = |payload: &str| {
+        let _in_trace = payload.starts_with("traced").then(|| trace.clone().attach());
+        rig.begin(0, payload)
+    };
+    let payloads = ["a", "traced 1", "traced 2", "b", "traced 3", "c"];
+    try_join_all(payloads.map(begin)).await.unwrap();
 
-    produce.await.unwrap();
-    assert_eq!(rig.stored().await, ["a"]);
+    assert_eq!(rig.disk.count_on(CallKind::SyncData, SEGMENTS), before + 1);
+    assert_eq!(rig.stored().await, payloads);
 }
 
 #[tokio::test]

@@ -1,9 +1,4 @@
-//! Tests that the spans of custom routes reach a collector with their route, like those of built-in routes.
-#![cfg(feature = "otlp")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
-
-mod clean_env;
-mod http_support;
+//! A program's own subscriber gets the spans of custom routes with their route, like those of built-in routes.
 
 use std::{
     sync::{Arc, Mutex},
@@ -11,7 +6,6 @@ use std::{
 };
 
 use axum::{Router, routing::get};
-use http_support::{Narad, config};
 use narad_server::serve::Builder;
 use opentelemetry::{Context, trace::TracerProvider};
 use opentelemetry_sdk::{
@@ -19,6 +13,8 @@ use opentelemetry_sdk::{
     trace::{SdkTracerProvider, Span, SpanData, SpanProcessor},
 };
 use tracing_subscriber::layer::SubscriberExt;
+
+use crate::{clean_env, http_support::{Narad, config}};
 
 /// The finished spans, each with its name and route.
 #[derive(Debug, Clone, Default)]
