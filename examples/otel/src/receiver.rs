@@ -29,6 +29,7 @@ use opentelemetry_proto::tonic::{
 use tokio::net::TcpListener;
 use tonic::{
     Request, Response, Status,
+    codec::CompressionEncoding,
     transport::{Server, server::TcpIncoming},
 };
 
@@ -77,7 +78,9 @@ impl Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let receiver = Self { addr: listener.local_addr()?, received: Arc::default(), manner };
         let server = Server::builder()
-            .add_service(TraceServiceServer::new(receiver.clone()))
+            .add_service(
+                TraceServiceServer::new(receiver.clone()).accept_compressed(CompressionEncoding::Gzip),
+            )
             .add_service(MetricsServiceServer::new(receiver.clone()))
             .add_service(LogsServiceServer::new(receiver.clone()));
         tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));

@@ -1,13 +1,19 @@
 //! Tests the engine's counters, and that a topic's counters are removed with the topic.
 
-use std::sync::{Arc, atomic::{AtomicU64, Ordering}};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use narad_core::{
     format::{Batch, CodecNumber, Offset, RecordRef},
     identity::{Incarnation, PartitionId},
     log::{Log, LogOptions},
     metrics::PluginCalls,
-    plugin::{Codec, CompactionPolicy, CompactionView, FrameContext, PluginError, Role, SyncDecision, SyncPolicy, Unsynced},
+    plugin::{
+        Codec, CompactionPolicy, CompactionView, FrameContext, PluginError, Role, SyncDecision, SyncPolicy,
+        Unsynced,
+    },
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk},

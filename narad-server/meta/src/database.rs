@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{disk::Disk, identity::Incarnation};
+use narad_core::{disk::Disk, identity::Incarnation, internal::trace::step};
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError};
 use tokio::sync::watch;
@@ -239,6 +239,7 @@ impl RedbMetaStore {
         work: impl FnOnce(&Inner, &Database) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, MetaError> {
         let inner = Arc::clone(&self.0);
+        let _step = step("metadata");
         let done = tokio::task::spawn_blocking(move || inner.run(work));
         match done.await {
             Ok(outcome) => outcome,

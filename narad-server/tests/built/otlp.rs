@@ -186,7 +186,8 @@ async fn a_shared_commit_and_its_producers_link_to_each_other() {
 
     let is_shared = |span: &Span| span.name == "log.commit" && span.links.len() > 1;
     let sends = |received: &Received| received.spans.iter().filter(|span| span.name == "send t").count();
-    let received = until(&receiver, |received| sends(received) == 16 && received.spans.iter().any(is_shared)).await;
+    let received =
+        until(&receiver, |received| sends(received) == 16 && received.spans.iter().any(is_shared)).await;
     let commit = received.spans.iter().find(|span| is_shared(span)).unwrap();
     assert_eq!(of(commit, "records"), Some(commit.links.len().to_string()));
     for link in &commit.links {
@@ -203,7 +204,8 @@ async fn each_kind_of_settle_has_its_name_its_group_and_its_error() {
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let (broker, dead) = start(&format!("http://{}", receiver.addr), dir.path()).await;
     let client = broker.client("u");
-    let create = dead.http.post(format!("{}/v1/topics", client.url)).body(r#"{"name":"u","dead_letter":"t"}"#);
+    let create =
+        dead.http.post(format!("{}/v1/topics", client.url)).body(r#"{"name":"u","dead_letter":"t"}"#);
     assert_eq!(create.send().await.unwrap().status(), 201);
     assert_eq!(client.consume("?group=billing").await.status, 204);
 
@@ -224,14 +226,18 @@ async fn each_kind_of_settle_has_its_name_its_group_and_its_error() {
     settles.sort_by_key(|span| span.start_time_unix_nano);
     let names: Vec<_> = settles.iter().map(|span| of(span, "messaging.operation.name").unwrap()).collect();
     assert_eq!(names, ["nack", "extend", "reject", "ack", "ack"]);
-    let errors: Vec<_> = settles.iter().map(|span| of(span, "error.type").filter(|_| span.status.is_some())).collect();
+    let errors: Vec<_> =
+        settles.iter().map(|span| of(span, "error.type").filter(|_| span.status.is_some())).collect();
     assert_eq!(errors, [None, None, None, None, Some("gone".to_owned())]);
     for span in spans.iter().filter(|span| ["settle u", "receive u"].contains(&&*span.name)) {
         assert_eq!(of(span, "messaging.consumer.group.name").as_deref(), Some("billing"));
     }
     for pair in spans.iter().flat_map(|span| &span.attributes) {
         if let Some(Value::StringValue(text)) = &pair.value.as_ref().unwrap().value {
-            assert!(text.parse::<u64>().is_err() || pair.key == "messaging.destination.partition.id", "{pair:?}");
+            assert!(
+                text.parse::<u64>().is_err() || pair.key == "messaging.destination.partition.id",
+                "{pair:?}"
+            );
         }
     }
 }
@@ -258,7 +264,8 @@ async fn a_request_that_is_not_sampled_leaves_no_span() {
     assert!(broker.terminate().await.success());
 
     let spans = receiver.received().spans;
-    let is_of_request = |span: &&Span| ["POST", "GET", "send", "receive"].iter().any(|name| span.name.starts_with(name));
+    let is_of_request =
+        |span: &&Span| ["POST", "GET", "send", "receive"].iter().any(|name| span.name.starts_with(name));
     let mut names: Vec<_> = spans.iter().filter(is_of_request).map(|span| &*span.name).collect();
     names.sort_unstable();
     assert_eq!(names, ["POST /v1/topics/{topic}/produce", "send t"]);

@@ -11,8 +11,8 @@ use narad_core::{
     identity::LogIdentity,
     origin,
     plugin::{
-        Codec, CommitWait, FrameContext, NextCommit, NoConfig, PluginError, SyncDecision, SyncPolicy, Unsynced,
-        WakeNotifier, WakeReason,
+        Codec, CommitWait, FrameContext, NextCommit, NoConfig, PluginError, SyncDecision, SyncPolicy,
+        Unsynced, WakeNotifier, WakeReason,
     },
 };
 use narad_server::{

@@ -25,11 +25,15 @@ pub(crate) struct Collector {
 impl Collector {
     pub(crate) async fn start() -> Self {
         let receiver = Receiver::start(Manner::Takes).await.unwrap();
-        let Some(path) = env::var_os(ROTEL) else { return Self { addr: receiver.addr, receiver, rotel: None } };
-        let [grpc, http] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|free| free.local_addr().unwrap());
+        let Some(path) = env::var_os(ROTEL) else {
+            return Self { addr: receiver.addr, receiver, rotel: None };
+        };
+        let [grpc, http] = [(); 2]
+            .map(|()| TcpListener::bind("127.0.0.1:0").unwrap())
+            .map(|free| free.local_addr().unwrap());
         let arguments = format!(
             "start --otlp-grpc-endpoint {grpc} --otlp-http-endpoint {http} --otlp-exporter-endpoint http://{} \
-             --otlp-exporter-protocol grpc --otlp-exporter-compression none --batch-max-size 1000",
+             --otlp-exporter-protocol grpc --batch-max-size 1000",
             receiver.addr
         );
         let rotel = Command::new(path).args(arguments.split(' ')).stdout(Stdio::null()).spawn().unwrap();
@@ -62,7 +66,8 @@ impl Drop for Collector {
 /// Returns the spans of a trace, those that they link to, and the spans below those.
 pub(crate) fn reachable(spans: &[Span], trace: u128) -> Vec<&Span> {
     let mut found: Vec<&Span> = spans.iter().filter(|span| span.trace_id == trace.to_be_bytes()).collect();
-    let mut next: Vec<&Vec<u8>> = found.iter().flat_map(|span| &span.links).map(|link| &link.span_id).collect();
+    let mut next: Vec<&Vec<u8>> =
+        found.iter().flat_map(|span| &span.links).map(|link| &link.span_id).collect();
     while let Some(id) = next.pop() {
         found.extend(spans.iter().find(|span| span.span_id == *id));
         next.extend(spans.iter().filter(|span| span.parent_span_id == *id).map(|span| &span.span_id));
@@ -72,7 +77,8 @@ pub(crate) fn reachable(spans: &[Span], trace: u128) -> Vec<&Span> {
 
 /// Returns how many nanoseconds of `time` the spans cover.
 pub(crate) fn covered<'a>(spans: impl Iterator<Item = &'a Span>, time: &Range<u64>) -> u64 {
-    let mut parts: Vec<_> = spans.map(|span| (span.start_time_unix_nano, span.end_time_unix_nano.min(time.end))).collect();
+    let mut parts: Vec<_> =
+        spans.map(|span| (span.start_time_unix_nano, span.end_time_unix_nano.min(time.end))).collect();
     parts.sort_unstable();
     let mut sum = 0;
     let mut reached = time.start;

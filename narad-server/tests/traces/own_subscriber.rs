@@ -14,7 +14,10 @@ use opentelemetry_sdk::{
 };
 use tracing_subscriber::layer::SubscriberExt;
 
-use crate::{clean_env, http_support::{Narad, config}};
+use crate::{
+    clean_env,
+    http_support::{Narad, config},
+};
 
 /// The finished spans, each with its name and route.
 #[derive(Debug, Clone, Default)]

@@ -95,33 +95,42 @@ fn the_span_of_a_slow_cause_covers_nine_tenths_of_the_added_time() {
     if env::var_os(ALONE).is_none() {
         return run_alone();
     }
-    tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap().block_on(async {
-        let collector = Collector::start().await;
-        let rig = Box::pin(Rig::start(&collector)).await;
-        let mut missed = CASES.to_vec();
+    tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap().block_on(
+        async {
+            let collector = Collector::start().await;
+            let rig = Box::pin(Rig::start(&collector)).await;
+            let mut missed = CASES.to_vec();
 
-        for time in TIMES_MS.map(Duration::from_millis) {
-            let mut trials = Vec::new();
-            for &case in &missed {
-                trials.push(Box::pin(rig.try_out(case, time)).await);
+            for time in TIMES_MS.map(Duration::from_millis) {
+                let mut trials = Vec::new();
+                for &case in &missed {
+                    trials.push(Box::pin(rig.try_out(case, time)).await);
+                }
+                let last = format!("the end of {time:?}");
+                drop(tracing::debug_span!(target: "narad_test", "last", otel.name = last));
+                let spans = collector.spans_up_to(&last).await;
+                missed = trials
+                    .iter()
+                    .filter(|trial| !trial.is_explained(&spans))
+                    .map(|trial| trial.case)
+                    .collect();
+                if missed.is_empty() {
+                    break;
+                }
             }
-            let last = format!("the end of {time:?}");
-            drop(tracing::debug_span!(target: "narad_test", "last", otel.name = last));
-            let spans = collector.spans_up_to(&last).await;
-            missed = trials.iter().filter(|trial| !trial.is_explained(&spans)).map(|trial| trial.case).collect();
-            if missed.is_empty() {
-                break;
-            }
-        }
 
-        assert_eq!(missed, []);
-    });
+            assert_eq!(missed, []);
+        },
+    );
 }
 
 /// Runs the test in a process of its own, because it sets the subscriber and the sampler of the process.
 fn run_alone() {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args([std::thread::current().name().unwrap(), "--exact", "--nocapture"]).env_clear().env(ALONE, "1");
+    command
+        .args([std::thread::current().name().unwrap(), "--exact", "--nocapture"])
+        .env_clear()
+        .env(ALONE, "1");
     command.envs(env::vars_os().filter(|(name, _)| name == ROTEL || name == "NARAD_SEED"));
     let output = command.output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
@@ -143,7 +152,8 @@ impl Trial {
         self.traces.iter().all(|&trace| {
             let found = reachable(spans, trace);
             let Some(request) = found.iter().find(|span| span.name == "POST /probe") else { return false };
-            let added = request.start_time_unix_nano.max(self.slow.start)..request.end_time_unix_nano.min(self.slow.end);
+            let added = request.start_time_unix_nano.max(self.slow.start)
+                ..request.end_time_unix_nano.min(self.slow.end);
             let length = Duration::from_nanos(added.end.saturating_sub(added.start));
             let right = found.iter().copied().filter(|span| span.name == self.case.2);
             let share = Duration::from_nanos(covered(right, &added)).div_duration_f64(length);
@@ -168,11 +178,12 @@ impl Rig {
     async fn start(collector: &Collector) -> Self {
         let mut config = config("/data".as_ref());
         config.storage.prepare_segments = false;
-        config.log.level = "error".to_owned();
+        config.log.level = "off".to_owned();
         config.telemetry.otlp_endpoint = Some(format!("http://{}", collector.addr));
         let _telemetry = telemetry::start(&config);
 
-        let mut cluster = SimCluster::new(seed(), clock(), SimBucket::new(seed(), Faults::default()), config.clone());
+        let mut cluster =
+            SimCluster::new(seed(), clock(), SimBucket::new(seed(), Faults::default()), config.clone());
         cluster.etcd.keep_leases();
         cluster.options.shards = 2;
         cluster.start(&["a"]).await;
@@ -202,7 +213,9 @@ impl Rig {
         let topic = match (slow, request) {
             (Slow::Quota, _) => self.create(&session, slow, json!({"max_bytes": 1 << 30})).await.0,
             (Slow::Schema, _) => self.create_with_schema(&session).await,
-            (_, Request::Consume | Request::Reject) => self.create(&session, slow, json!({"dead_letter": loaded})).await.0,
+            (_, Request::Consume | Request::Reject) => {
+                self.create(&session, slow, json!({"dead_letter": loaded})).await.0
+            }
             _ => loaded.clone(),
         };
         let probe = Probe::prepare(broker, topic, partition, case, time).await;
@@ -232,7 +245,11 @@ impl Rig {
         if !in_cluster {
             settings["codec"] = json!("brakes");
         }
-        let new = NewTopic { name: name.clone(), settings: serde_json::from_value(settings).unwrap(), ..NewTopic::default() };
+        let new = NewTopic {
+            name: name.clone(),
+            settings: serde_json::from_value(settings).unwrap(),
+            ..NewTopic::default()
+        };
         if !in_cluster {
             session.create_topic(new).await.unwrap();
             return (name, PartitionId(0));
@@ -245,7 +262,14 @@ impl Rig {
     async fn create_with_schema(&self, session: &Session) -> String {
         let name = format!("t{}", self.number());
         let schema = json!({"type": "array", "items": {"type": "integer", "minimum": 0, "multipleOf": 1}});
-        session.create_topic(NewTopic { name: name.clone(), schema: Some(schema.to_string()), ..NewTopic::default() }).await.unwrap();
+        session
+            .create_topic(NewTopic {
+                name: name.clone(),
+                schema: Some(schema.to_string()),
+                ..NewTopic::default()
+            })
+            .await
+            .unwrap();
         name
     }
 
@@ -255,7 +279,9 @@ impl Rig {
         let mut snare = None;
         match slow {
             Slow::Method(method) => self.brakes.slow_down(method, time),
-            Slow::Fsync => _ = self.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").onwards()),
+            Slow::Fsync => {
+                _ = self.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").onwards())
+            }
             Slow::Quota => {
                 for kind in [CallKind::List, CallKind::Metadata, CallKind::Open] {
                     self.disk.inject(Fault::hold(kind, &gate).onwards());
@@ -314,12 +340,21 @@ struct Probe {
 }
 
 impl Probe {
-    async fn prepare(broker: &Broker, topic: String, partition: PartitionId, case: Case, time: Duration) -> Self {
+    async fn prepare(
+        broker: &Broker,
+        topic: String,
+        partition: PartitionId,
+        case: Case,
+        time: Duration,
+    ) -> Self {
         let (slow, request, _) = case;
         let is_refused = slow == Slow::Schema;
         // The schema refuses the last item, so nothing else happens to this message.
-        let payload =
-            if is_refused { format!("[{}-1]", "1,".repeat(250 * time.as_millis() as usize)) } else { PROBE.to_owned() };
+        let payload = if is_refused {
+            format!("[{}-1]", "1,".repeat(250 * time.as_millis() as usize))
+        } else {
+            PROBE.to_owned()
+        };
         let message = Message { payload: payload.into(), partition: Some(partition), ..Message::default() };
         let session = broker.session(Caller::anybody());
         if matches!(request, Request::Consume | Request::Reject) {
@@ -344,9 +379,15 @@ impl Probe {
             let producer = session.producer(&topic).unwrap();
             let consumer = session.consumer(&topic).unwrap();
             match request {
-                Request::LogIn => assert!(broker.authenticate_token(&"token".into()).await.unwrap().is_some()),
-                Request::Produce | Request::Produces(_) => assert_eq!(producer.produce(message).await.is_err(), is_refused),
-                Request::Append => _ = producer.append(message.partition.unwrap(), vec![message]).await.unwrap(),
+                Request::LogIn => {
+                    assert!(broker.authenticate_token(&"token".into()).await.unwrap().is_some())
+                }
+                Request::Produce | Request::Produces(_) => {
+                    assert_eq!(producer.produce(message).await.is_err(), is_refused)
+                }
+                Request::Append => {
+                    _ = producer.append(message.partition.unwrap(), vec![message]).await.unwrap()
+                }
                 Request::Consume => assert_eq!(consumer.consume(waiting()).await.unwrap().len(), 1),
                 Request::Reject => consumer.reject(leases[0], None).await.unwrap(),
             }

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use narad_core::{
     format::{FULL_RECORD_VERSION, Offset},
     identity::PartitionId,
+    internal::trace::step,
 };
 use narad_meta::TopicChange;
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged, internal::append_at};
@@ -92,6 +93,7 @@ pub(super) fn note_record_version<'a>(
     hosted: &'a Hosted,
 ) -> BoxFuture<'a, Result<(), BrokerError>> {
     Box::pin(async move {
+        let _step = step("metadata");
         let (catalog, topic) = (&shard.catalog, &hosted.topic);
         if !catalog.reports_later() {
             return catalog.amend(topic, newest_records()).await.map(drop);
