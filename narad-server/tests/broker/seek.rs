@@ -207,10 +207,13 @@ async fn sk_01_a_seek_passes_what_compaction_has_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sk_03_neither_a_dry_run_nor_a_purge_makes_retention_wait_for_the_default_group() {
+async fn sk_03_neither_a_seek_nor_a_purge_makes_retention_wait_for_an_unused_default_group() {
     let narad = start(json!({"retention": {"name": "consumed", "keep": "0s"}})).await;
     narad.put("t", message("purged")).await;
-    assert_eq!(try_seek(&narad, "", SeekTo::Latest, true).await.unwrap().skipped, 1);
+    for is_dry_run in [true, false] {
+        let refused = try_seek(&narad, "", SeekTo::Latest, is_dry_run).await.unwrap_err().to_string();
+        assert!(refused.contains("default group was never used"), "{refused}");
+    }
     purge(&narad, false).await;
     narad.put("t", message("skipped")).await;
 
@@ -223,6 +226,21 @@ async fn sk_03_neither_a_dry_run_nor_a_purge_makes_retention_wait_for_the_defaul
     .await;
     let refused = try_seek(&narad, "g", at(1), false).await.unwrap_err().to_string();
     assert_eq!(refused, "offset: partition 0 begins at offset 2 and ends at 2, so it has no offset 1");
+    narad.put("t", message("read")).await;
+    assert_eq!(narad.take("t", "").await.len(), 1);
+    assert_eq!(seek(&narad, "", SeekTo::Latest).await.skipped, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sk_04_a_purge_that_fails_in_the_metadata_says_that_the_messages_are_deleted() {
+    let narad = start(json!({})).await;
+    fill(&narad).await;
+    let topic = narad.session.topic("t").await.unwrap();
+    narad.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("meta.redb").onwards());
+
+    let error = internal::purge_topic(&narad.session, &topic, false).await.unwrap_err();
+
+    assert!(matches!(&error, BrokerError::InDoubt(why) if why.contains("has deleted 5 messages")), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,9 @@
 //! The steps that skip, repeat or delete messages on request: a seek and a purge. No crash undoes either.
 
-use narad_broker::internal::{self, Seek, SeekTo};
+use narad_broker::{
+    BrokerError,
+    internal::{self, Seek, SeekTo},
+};
 
 use crate::{
     history::{History, until_answered},
@@ -22,7 +25,11 @@ impl History {
         let named = Some(group.to_owned()).filter(|_| group != DEFAULT);
         let request = Seek { group: named, partition: None, to, is_dry_run: false };
         let sought =
-            until_answered(async || internal::seek(&session, name, request.clone()).await).await.unwrap();
+            match until_answered(async || internal::seek(&session, name, request.clone()).await).await {
+                // Retention would wait for a default group that was never used.
+                Err(BrokerError::Invalid { name: key, .. }) if key == "group" && group == DEFAULT => return,
+                sought => sought.unwrap(),
+            };
         self.note(format!("seek {group:?} of {name} to {to:?}: {sought:?}"));
         let topic = self.model.topic(name);
         topic.was_asked |= group == DEFAULT;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{NewTopic, PartitionId, Session, Topic};
+use narad_broker::internal::purge_topic;
+use narad_server::broker::{BrokerError, NewTopic, PartitionId, Session, Topic};
 use serde_json::{from_value, json};
 use tokio::time::sleep;
 
 use crate::{
     sim_cluster::{Point, SimCluster, simulate},
-    support::{calm, move_to, produce, request, start, stored, until},
+    support::{calm, contents, move_to, produce, request, start, stored, until},
 };
 
 /// Returns a cluster whose topic `t` has one message in its only partition, at `c`, and a session at `b`.
@@ -47,6 +48,41 @@ fn a_count_and_a_purge_follow_the_partition() {
 
         assert_eq!(count.visible, 1);
         assert_eq!(consumer.consume(request(Duration::ZERO)).await.unwrap().len(), 0);
+    });
+}
+
+#[test]
+fn sk_04_a_purge_of_a_topic_follows_a_move_during_its_count() {
+    simulate(async {
+        let (cluster, session, topic) = one_message_at_c().await;
+
+        let deleted = beside_a_move(&cluster, "purge_topic", purge_topic(&session, &topic, false)).await;
+
+        assert_eq!(deleted.unwrap(), 1);
+    });
+}
+
+#[test]
+fn sk_04_a_purge_of_a_topic_is_not_repeated_after_a_move() {
+    simulate(async {
+        let (cluster, session, topic) = one_message_at_c().await;
+        let counted = cluster.snares.set(Point::After("purge_topic"));
+        let moved = async {
+            let counted = counted.await;
+            let purged = cluster.snares.set(Point::After("purge_topic"));
+            drop(counted);
+            let _held = purged.await;
+            produce(&session, "later", None).await.unwrap();
+            move_to(&cluster, "t", PartitionId(0), "a").await;
+        };
+
+        let outcome = tokio::join!(purge_topic(&session, &topic, false), moved).0;
+
+        assert!(
+            matches!(&outcome, Err(BrokerError::InDoubt(why)) if why.contains("has moved")),
+            "{outcome:?}"
+        );
+        assert_eq!(contents(&session, "t", PartitionId(0)).await, ["later"]);
     });
 }
 

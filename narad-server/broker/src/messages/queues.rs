@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use narad_core::units::count::counted;
 use narad_meta::{TableChange, TopicChange};
 use narad_produce_log::spans::{self, Operation};
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
@@ -85,11 +86,19 @@ impl Messages {
         entry: Arc<TopicEntry>,
         is_dry_run: bool,
     ) -> Result<u64, BrokerError> {
-        let deleted = self.shards.purge_topic(&entry.hosted, is_dry_run).await?;
-        if !is_dry_run {
-            self.forget_names(entry).await?;
+        let purged = self.shards.purge_topic(&entry.hosted, is_dry_run).await;
+        // After a partial purge, the name of a purged message would keep its repeat out too.
+        if is_dry_run || !matches!(purged, Ok(_) | Err(BrokerError::InDoubt(_))) {
+            return purged;
         }
-        Ok(deleted)
+        let forgotten = self.forget_names(entry).await;
+        let deleted = purged?;
+        forgotten.map(|()| deleted).map_err(|error| {
+            BrokerError::InDoubt(format!(
+                "the purge has deleted {}, but their deduplication ids may still count: {error}",
+                counted(deleted, "message")
+            ))
+        })
     }
 
     /// Ends the names of [`Once`](crate::shard::Once). Call it after a purge: before it, a message that was named under the

@@ -5,12 +5,13 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
+use narad_meta::Topic;
 use narad_queue::internal::Sought;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Shards,
-    call::{At, Call, HAND_OVER, TopicRef},
+    call::{At, Call, HAND_OVER, Routed, TopicRef},
 };
 use crate::{
     BrokerError, ErrorKind,
@@ -28,24 +29,25 @@ impl Shards {
             return Err(BrokerError::invalid("partition", "an offset belongs to one partition; name it"));
         }
         self.refuse_beside_old_nodes("move a group")?;
-        let counted = self.seek_once(hosted, Seek { is_dry_run: true, ..seek.clone() }).await;
+        let counted = self.seek_once(hosted, Seek { is_dry_run: true, ..seek.clone() }).await?;
         if seek.is_dry_run {
-            return counted.map_err(of_dry_run);
+            return Ok(counted);
         }
-        counted.map_err(of_dry_run)?;
         if seek.group.is_none() && hosted.topic.shards().len() > 1 {
             self.expect_default_group(hosted).await;
         }
-        self.seek_once(hosted, seek).await.map_err(in_doubt)
+        self.seek_once(hosted, seek).await
     }
 
     async fn seek_once(self: &Arc<Self>, hosted: &Hosted, seek: Seek) -> Result<Vec<Sought>, BrokerError> {
         let only = seek.partition.map(|partition| hosted.check_partition(partition)).transpose()?;
+        let is_dry_run = seek.is_dry_run;
         let call = SeekGroup { topic: TopicRef::of(&hosted.topic), seek };
         if let Some(partition) = only {
-            return self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await;
+            let sought = self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await;
+            return sought.map_err(if is_dry_run { of_dry_run } else { in_doubt });
         }
-        let mut sought = self.call_all_partitions(&hosted.topic, call).await?.concat();
+        let mut sought = self.at_all_shards(&hosted.topic, call, is_dry_run).await?.concat();
         sought.sort_unstable_by_key(|one| one.partition);
         Ok(sought)
     }
@@ -58,11 +60,32 @@ impl Shards {
     ) -> Result<u64, BrokerError> {
         self.refuse_beside_old_nodes("purge a topic")?;
         let call = |is_dry_run| PurgeTopic { topic: TopicRef::of(&hosted.topic), is_dry_run };
-        let mut counts = self.call_all_partitions(&hosted.topic, call(true)).await.map_err(of_dry_run)?;
+        let mut counts = self.at_all_shards(&hosted.topic, call(true), true).await?;
         if !is_dry_run {
-            counts = self.call_all_partitions(&hosted.topic, call(false)).await.map_err(in_doubt)?;
+            counts = self.at_all_shards(&hosted.topic, call(false), false).await?;
         }
         Ok(counts.into_iter().fold(0, u64::saturating_add))
+    }
+
+    /// Runs a call at each shard of `topic`. Only a dry run begins again if a partition moves meanwhile.
+    async fn at_all_shards<C: Routed + Clone>(
+        self: &Arc<Self>,
+        topic: &Topic,
+        call: C,
+        is_dry_run: bool,
+    ) -> Result<Vec<C::Answer>, BrokerError> {
+        if is_dry_run {
+            return self.call_all_partitions(topic, call).await.map_err(of_dry_run);
+        }
+        let moved = self.after_move(topic).await;
+        let topic = moved.as_deref().unwrap_or(topic);
+        let answers = self.call_each(&topic.shards(), call, HAND_OVER).await;
+        let answers = answers.into_iter().collect::<Result<_, _>>().map_err(in_doubt)?;
+        if self.after_move(topic).await.is_some() {
+            let reason = "it is done, but a partition has moved meanwhile and may have been left out";
+            return Err(BrokerError::InDoubt(reason.to_owned()));
+        }
+        Ok(answers)
     }
 
     fn refuse_beside_old_nodes(&self, what: &str) -> Result<(), BrokerError> {

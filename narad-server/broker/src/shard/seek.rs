@@ -1,7 +1,10 @@
 //! Moves a consumer group to another place in its partitions.
 
+use std::borrow::Cow;
+
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_queue::internal::{Sought, seek, sync_positions, try_seek};
+use narad_meta::internal::expects_default_group;
+use narad_queue::internal::{Sought, has_default_group, seek, sync_positions, try_seek};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -45,17 +48,27 @@ impl Shard {
     /// Moves a group. The result survives a power loss, and the bucket has it unless the topic is local.
     ///
     /// # Errors
-    /// `NoGroup`; `Invalid` for an offset that the partition does not have; `Waiting` while messages of the topic cannot
+    /// `NoGroup`; `Invalid` for an offset that the partition does not have, or for a default group that is not in use and
+    /// could hold retention up; `Waiting` while messages of the topic cannot
     /// reach a partition.
     pub(crate) async fn seek(&self, hosted: &Hosted, request: &Seek) -> Result<Vec<Sought>, BrokerError> {
-        let (queue, _in_use) = queue_of(self, hosted, request.group.as_deref())?;
+        let (queue, _in_use) = match request.group.as_deref() {
+            // A dry run does not postpone the group's expiry.
+            Some(name) if request.is_dry_run => {
+                (Cow::Owned(self.groups.get(&hosted.topic, name)?.queue_of(hosted.queue()?)), None)
+            }
+            group => queue_of(self, hosted, group)?,
+        };
+        if request.group.is_none() {
+            self.check_default_group(hosted).await?;
+        }
         let partitions: Vec<_> = match request.partition {
             Some(partition) => hosted.check_here(partition).map(|_| vec![partition])?,
             None => hosted.partitions_here().collect(),
         };
         let _reading = reading(self, hosted).await;
         self.before_durable_change(hosted).await?;
-        // Retention must not delete what the group goes back to, between the check of the offset and the move.
+        // Stops retention by consumption. If age or a trim passes the offset meanwhile, the group goes to the oldest one.
         let _held = (!request.is_dry_run).then(|| self.hold_retention(hosted.topic.id));
         let queue = &*queue;
         let seek_one = |partition| async move {
@@ -76,6 +89,22 @@ impl Shard {
             self.after_durable_change(hosted).await?;
         }
         Ok(sought)
+    }
+
+    /// Refuses a seek that would make a retention policy wait for a default group that nobody consumes. That group cannot
+    /// be deleted.
+    async fn check_default_group(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        let topic = &hosted.topic;
+        let has_other_readers = !topic.children.is_empty() || !self.groups.of(topic.id).is_empty();
+        if topic.settings.retention.is_none()
+            || !has_other_readers
+            || expects_default_group(topic)
+            || has_default_group(&self.queues, hosted.spec()?).await
+        {
+            return Ok(());
+        }
+        let reason = "name one. The default group was never used, and after a seek retention could wait for it for ever";
+        Err(BrokerError::invalid("group", reason))
     }
 
     /// Makes the positions of a topic's groups survive a power loss.

@@ -256,7 +256,7 @@ impl Copy<'_> {
                 Err(Error::Expired { oldest, .. }) if oldest > next => {
                     self.drop_behind(
                         oldest.since(next),
-                        "retention has passed a child; it never gets what was taken",
+                        "retention, a trim or a purge has passed a child; it never gets what was taken",
                     );
                     next = oldest;
                     progress.partial.take_if(|partial| partial.end <= oldest);
