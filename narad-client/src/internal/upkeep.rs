@@ -23,6 +23,14 @@ pub struct Sought {
     pub rest: Map<String, Value>,
 }
 
+/// What a file changes, and where topics stay different from it.
+#[derive(Debug, Deserialize)]
+pub struct Applied {
+    pub changes: Vec<AppliedChange>,
+    #[serde(default)]
+    pub left: Vec<String>,
+}
+
 /// A topic, queue or group that a file creates or changes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AppliedChange {
@@ -64,13 +72,9 @@ impl Client {
     }
 
     /// Applies a TOML file of topics, and returns the changes.
-    pub async fn apply(&self, file: Bytes, is_dry_run: bool) -> Result<Vec<AppliedChange>> {
-        #[derive(Deserialize)]
-        struct Applied {
-            changes: Vec<AppliedChange>,
-        }
+    pub async fn apply(&self, file: Bytes, is_dry_run: bool) -> Result<Applied> {
         let request =
             self.request(Method::POST, &["apply"])?.timeout(TIMEOUT).query(&[("dry_run", is_dry_run)]);
-        Ok(self.json::<Applied>(request.body(file)).await?.changes)
+        self.json(request.body(file)).await
     }
 }

@@ -27,7 +27,7 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 #[derive(Debug, Args)]
 #[command(
     after_help = "The file is TOML, with tables such as [topics.NAME], [topics.NAME.groups.GROUP] and [queues.NAME]. \
-    Nothing is deleted, and a setting that the file does not name stays as it is. A mistake names its line before anything changes."
+    No topic, queue or group is deleted, and a setting that the file does not name stays as it is. A mistake names its line before anything changes."
 )]
 pub struct ApplyArgs {
     /// The file; - is standard input
@@ -44,11 +44,12 @@ pub struct ApplyArgs {
 pub fn apply(args: &ApplyArgs, target: &Target, out: &mut Output) -> Result<Outcome, CliError> {
     let file = read(&args.file).map_err(|source| input_error(&args.file, source))?;
     let client = target.client()?;
-    let changes = block_on(async {
+    let applied = block_on(async {
         client.apply(file, args.dry_run).await.map_err(|error| in_file(&args.file, error))
     })?;
+    let changes = applied.changes;
     if out.is_json() {
-        out.object(&json!({ "dry_run": args.dry_run, "changes": changes }))?;
+        out.object(&json!({ "dry_run": args.dry_run, "changes": changes, "left": applied.left }))?;
         return Ok(Outcome::Complete);
     }
     for change in &changes {
@@ -57,6 +58,9 @@ pub fn apply(args: &ApplyArgs, target: &Target, out: &mut Output) -> Result<Outc
         for setting in &change.settings {
             out.line(format_args!("  {}: {} -> {}", setting.key, shown(&setting.from), shown(&setting.to)))?;
         }
+    }
+    for left in &applied.left {
+        out.line(text::escaped(left))?;
     }
     let count = counted(changes.len() as u64, "change");
     match (changes.is_empty(), args.dry_run) {

@@ -98,10 +98,13 @@ pub(crate) fn unix_ms(text: &str) -> Result<u64, String> {
 
 /// Parses a point in time. Returns Unix milliseconds.
 pub(crate) fn instant(text: &str) -> Result<u64, String> {
-    // A small number is a duration that lacks its unit, or a year. It is not meant as a time in 1970.
-    let is_small = text.trim().parse::<u64>().is_ok_and(|number| number < 100_000_000);
-    let time = if is_small { Err(time::TimeError::Malformed) } else { time::parse(text) };
+    let time = if is_small(text) { Err(time::TimeError::Malformed) } else { time::parse(text) };
     time.map(i64::unsigned_abs).map_err(|error| error.to_string())
+}
+
+/// Returns true for a number that is meant as an offset, a year or a duration without its unit, and not as a time in 1970.
+pub(crate) fn is_small(text: &str) -> bool {
+    text.trim().parse::<u64>().is_ok_and(|number| number < 100_000_000)
 }
 
 #[cfg(test)]

@@ -6,7 +6,12 @@ use clap::{ArgGroup, Args, Subcommand};
 use narad_core::units::count::counted;
 use serde_json::{Value, json};
 
-use crate::{client::Client, error::CliError, output::Output, replay::unix_ms};
+use crate::{
+    client::Client,
+    error::CliError,
+    output::Output,
+    replay::{is_small, unix_ms},
+};
 
 /// The commands that skip, repeat or delete messages.
 #[derive(Debug, Subcommand)]
@@ -90,9 +95,7 @@ async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), C
 fn place(text: &str) -> Result<Value, String> {
     match text {
         "earliest" | "latest" => Ok(text.into()),
-        _ if text.parse::<u32>().is_ok_and(|number| number < 100_000_000) => {
-            Err("for an offset, use --offset with --partition".to_owned())
-        }
+        _ if is_small(text) => Err("for an offset, use --offset with --partition".to_owned()),
         _ => unix_ms(text).map(Value::from).map_err(|why| format!("neither earliest nor latest, and {why}")),
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use narad_broker::{
     Broker, ErrorKind,
-    internal::{Declarations, apply},
+    internal::{Declarations, apply_at_start},
     security::Caller,
 };
 use narad_core::units::text;
@@ -36,14 +36,17 @@ impl TopicsFile {
         Ok(Self { path: path.to_owned(), declarations })
     }
 
-    /// Applies the file with the rights of an admin. New topics get no owner.
+    /// Creates what is missing, with the rights of an admin. New topics get no owner.
     pub(super) async fn apply(&self, broker: &Broker) -> Result<(), ServeError> {
         let session = broker.session(Caller::anybody());
         let end = Instant::now() + TIMEOUT;
         loop {
-            match apply(&session, &self.declarations, false).await {
+            match apply_at_start(&session, &self.declarations).await {
                 Ok(applied) => {
                     applied.changes.iter().for_each(|change| tracing::info!(%change, "applied"));
+                    for difference in &applied.left {
+                        tracing::warn!(file = %self.path.display(), %difference, "a start changes no topic that exists; see narad apply");
+                    }
                     return Ok(());
                 }
                 Err(error)

@@ -11,6 +11,7 @@ mod secured;
 mod adoption;
 mod after_a_loss;
 mod append;
+mod apply;
 mod authenticator;
 mod backups;
 mod batches;

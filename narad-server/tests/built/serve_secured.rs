@@ -162,14 +162,16 @@ async fn a_file_of_topics_is_applied_before_the_port_opens_and_a_mistake_ends_th
         command
     };
 
-    for _ in 0..2 {
-        let mut broker = Broker::spawn(applying("[topics.t]\npartitions = 2\ngroups.g = {}")).unwrap();
+    // The second start finds more partitions than its file has.
+    for partitions in [2, 1] {
+        let text = format!("[topics.t]\npartitions = {partitions}\ngroups.g = {{}}");
+        let mut broker = Broker::spawn(applying(&text)).unwrap();
         let group = crate::clean_env::client().get(format!("{}/v1/topics/t?group=g", broker.url()));
         assert_eq!(group.basic_auth("admin", Some("my own")).send().await.unwrap().status(), 200);
         broker.kill();
     }
 
-    for mistake in ["[topics.t]\npartition = 2", "[topics.t]\npartitions = 1"] {
+    for mistake in ["[topics.t]\npartition = 2", "[topics.new]\ndead_letter = 'nowhere'"] {
         let ended = applying(mistake).output().unwrap();
         let said = String::from_utf8_lossy(&ended.stderr);
         assert!(ended.status.code() == Some(1) && said.contains("topics.toml: line 2: "), "{said}");

@@ -104,6 +104,9 @@ async fn only_what_a_file_names_is_changed() {
     assert_eq!(apply(&narad, "", file).await, [""; 0]);
     let orders = narad.get("/v1/topics/orders").await.json();
     assert_eq!([&orders["dead_letter"], &orders["children"]], [&json!("dead"), &json!(["archive", "copy"])]);
+    let fewer = narad.post("/v1/apply", "topics.orders.partitions = 1").await.is(200).json();
+    let left = ["line 1: topic orders: partitions stays 4; the file has 1"];
+    assert_eq!(fewer, json!({"dry_run": false, "changes": [], "left": left}));
     narad.stop().await;
 }
 
@@ -130,6 +133,7 @@ async fn a_mistake_names_its_line_before_anything_changes() {
         ("[topics.a]\ndurability = 'shared'", 3, "bucket"),
         ("[topics.a]\nmax_deliveries = 3", 3, "no dead_letter"),
         ("[topics.a.groups.g]\nstart = 'first'", 3, "neither earliest nor latest"),
+        ("[topics.a.groups.g]\nstart = 2026", 3, "a time in 1970"),
         ("[topics.a.groups.'g h']", 2, "not a name"),
         ("[topics.a]\npartitions = 1\npartitions = 2", 4, "duplicate"),
         ("[topics.first]", 2, "duplicate"),
@@ -141,7 +145,6 @@ async fn a_mistake_names_its_line_before_anything_changes() {
         ("[topics.a]\ndead_letter = 'orders'\n[topics.dead]\ndead_letter = 'a'", 5, "circle"),
         ("[topics.a]\nparent = 'archive'", 3, "cannot have children"),
         ("[topics.a]\nparent = 'first'\nfanout_delay = '30d'", 3, "needs them for"),
-        ("[topics.orders]\npartitions = 1", 3, "only grow"),
         ("[topics.orders]\nvisibility_timeout = '5s'", 3, "fixed"),
         ("[topics.orders]\nordered = true", 3, "fixed"),
         ("[topics.orders]\nretention = '1h'", 3, "needs them for"),

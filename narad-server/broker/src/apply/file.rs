@@ -152,7 +152,8 @@ fn find<'a, 'b>(fields: &'a [Field<'b>], key: &str) -> Option<&'a Field<'b>> {
 
 fn group_of(group: Field<'_>) -> Result<DeclaredGroup, ApplyError> {
     check_group_name(&escaped(group.key)).map_err(|error| ApplyError::at(group.line, error))?;
-    let mut start = GroupStart::default();
+    // The group is created after its topic, perhaps by another node or a later run. It must not miss what came in between.
+    let mut start = GroupStart::Earliest;
     for field in group.fields()? {
         start = if field.key == "start" { field.start()? } else { return Err(field.unknown("start")) };
     }

@@ -15,5 +15,6 @@ pub use self::{
     error::ApplyError,
     file::Declarations,
     report::{Applied, AppliedChange},
-    run::apply,
+    run::{apply, apply_at_start},
+    values::parse_start,
 };

@@ -12,8 +12,11 @@ use crate::hooks::queue_rules::ChangedSetting;
 pub struct Applied {
     /// True if nothing was changed.
     pub dry_run: bool,
-    /// In the order in which they are made. Empty if the broker has all that the file declares.
+    /// In the order in which they are made. Empty if there is nothing to change.
     pub changes: Vec<AppliedChange>,
+    /// Where a topic stays different from the file, for example with more partitions. Each names its line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<String>,
 }
 
 /// A topic, queue or group that is created or changed.

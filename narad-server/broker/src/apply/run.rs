@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use narad_meta::{Action, MetaError, internal::MAX_GROUPS};
+use narad_meta::{Action, GroupStart, MetaError, internal::MAX_GROUPS};
 use narad_security::audit::Change;
 
 use super::{
@@ -11,7 +11,10 @@ use super::{
     file::{DeclaredGroup, Entry},
     steps::{Comparison, Difference, Step},
 };
-use crate::{BrokerError, ErrorKind, session::Session, shard::OtherShards, topics::Planned};
+use crate::{
+    BrokerError, ErrorKind, hooks::queue_rules::ChangedSetting, session::Session, shard::OtherShards,
+    topics::Planned,
+};
 
 /// How often an entry is compared with the broker, while another caller applies the same file.
 const ATTEMPTS: usize = 5;
@@ -26,33 +29,49 @@ pub fn apply<'a>(
     file: &'a Declarations,
     is_dry_run: bool,
 ) -> BoxFuture<'a, Result<Applied, ApplyError>> {
-    Box::pin(async move {
-        // This node's copy of the topics may be old.
-        let confirmed = Arc::clone(&session.parts().shards).confirm_metadata().await;
-        confirmed.map_err(|error| ApplyError { message: error.to_string(), cause: Some(Box::new(error)) })?;
-        let run = Run { session };
-        let entries = run.in_order(file).await?;
-        let mut changes = Vec::new();
-        let mut planned = Planned::default();
-        for entry in &entries {
-            run.rehearse(entry, &mut planned, &mut changes).await?;
-        }
-        if !is_dry_run && !changes.is_empty() {
-            changes.clear();
-            for entry in &entries {
-                let made = run.make(entry, &mut changes).await;
-                made.map_err(|error| error.after(changes.len()))?;
-            }
-        }
-        Ok(Applied { dry_run: is_dry_run, changes })
-    })
+    Box::pin(Run { session, is_dry_run, only_creates: false }.apply(file))
+}
+
+/// Like [`apply`], but only creates what is missing. So a restart neither undoes an operator's change nor fails because of
+/// it. Each difference in a topic that exists is in [`Applied::left`].
+///
+/// # Errors
+/// A topic, queue or group cannot be created.
+pub fn apply_at_start<'a>(
+    session: &'a Session,
+    file: &'a Declarations,
+) -> BoxFuture<'a, Result<Applied, ApplyError>> {
+    Box::pin(Run { session, is_dry_run: false, only_creates: true }.apply(file))
 }
 
 struct Run<'a> {
     session: &'a Session,
+    is_dry_run: bool,
+    only_creates: bool,
 }
 
 impl Run<'_> {
+    async fn apply(self, file: &Declarations) -> Result<Applied, ApplyError> {
+        // This node's copy of the topics may be old.
+        let confirmed = Arc::clone(&self.session.parts().shards).confirm_metadata().await;
+        confirmed.map_err(|error| ApplyError { message: error.to_string(), cause: Some(Box::new(error)) })?;
+        let entries = self.in_order(file).await?;
+        let mut applied = Applied { dry_run: self.is_dry_run, changes: Vec::new(), left: Vec::new() };
+        let mut planned = Planned::default();
+        let mut are_new = Vec::new();
+        for entry in &entries {
+            are_new.push(self.rehearse(entry, &mut planned, &mut applied).await?);
+        }
+        if !self.is_dry_run && !applied.changes.is_empty() {
+            applied.changes.clear();
+            for (entry, is_new) in entries.into_iter().zip(are_new) {
+                let made = self.make(entry, is_new, &mut applied.changes).await;
+                made.map_err(|error| error.after(applied.changes.len()))?;
+            }
+        }
+        Ok(applied)
+    }
+
     /// Puts dead-letter topics and parents before the entries that name them.
     async fn in_order<'f>(&self, file: &'f Declarations) -> Result<Vec<&'f Entry>, ApplyError> {
         let mut waiting: BTreeMap<&str, &Entry> = file.0.iter().map(|entry| (&*entry.name, entry)).collect();
@@ -85,26 +104,33 @@ impl Run<'_> {
     }
 
     async fn difference(&self, entry: &Entry, planned: &Planned) -> Result<Difference, ApplyError> {
-        Comparison { session: self.session, planned, entry }.difference().await
+        Comparison { session: self.session, planned, entry, only_creates: self.only_creates }
+            .difference()
+            .await
     }
 
+    /// Returns true if the entry's topic is new.
     async fn rehearse(
         &self,
         entry: &Entry,
         planned: &mut Planned,
-        changes: &mut Vec<AppliedChange>,
-    ) -> Result<(), ApplyError> {
-        let difference = self.difference(entry, planned).await?;
-        for step in &difference.steps {
-            let action = if matches!(step, Step::Create { .. }) { "topic.create" } else { "topic.change" };
-            let checked = self.rehearse_step(&entry.name, step, planned).await;
-            let checked = self.session.audit_refusal(Change::new(action, &entry.name), checked).await;
+        applied: &mut Applied,
+    ) -> Result<bool, ApplyError> {
+        let Difference { steps, changed, left } = self.difference(entry, planned).await?;
+        let is_new = matches!(steps.first(), Some(Step::Create { .. }));
+        for step in &steps {
+            let mut checked = self.rehearse_step(&entry.name, step, planned).await;
+            if !self.is_dry_run {
+                let action = if is_new { "topic.create" } else { "topic.change" };
+                checked = self.session.audit_refusal(Change::new(action, &entry.name), checked).await;
+            }
             checked.map_err(|error| entry.refused(error))?;
         }
-        changes.extend(change_of(entry, difference));
+        applied.left.extend(left);
+        applied.changes.extend(change_of(entry, &steps, changed));
         let groups = self.new_groups(entry).await?;
-        changes.extend(groups.into_iter().map(|group| new_group(entry, group)));
-        Ok(())
+        applied.changes.extend(groups.into_iter().map(|group| new_group(entry, group)));
+        Ok(is_new)
     }
 
     async fn rehearse_step(&self, name: &str, step: &Step, planned: &mut Planned) -> Result<(), BrokerError> {
@@ -153,14 +179,19 @@ impl Run<'_> {
         }
     }
 
-    async fn make(&self, entry: &Entry, changes: &mut Vec<AppliedChange>) -> Result<(), ApplyError> {
+    async fn make(
+        &self,
+        entry: &Entry,
+        is_new: bool,
+        changes: &mut Vec<AppliedChange>,
+    ) -> Result<(), ApplyError> {
+        let before = changes.len();
         for attempt in 1..=ATTEMPTS {
-            let difference = self.difference(entry, &Planned::default()).await?;
-            match self.make_steps(&entry.name, &difference.steps).await {
-                Ok(()) => {
-                    changes.extend(change_of(entry, difference));
-                    break;
-                }
+            let Difference { steps, changed, .. } = self.difference(entry, &Planned::default()).await?;
+            // The entry counts once, as soon as its first step is made.
+            let mut change = change_of(entry, &steps, changed).filter(|_| changes.len() == before);
+            match self.make_steps(&entry.name, &steps, || changes.extend(change.take())).await {
+                Ok(()) => break,
                 // Another caller may have made the change first. The next comparison shows it.
                 Err(error)
                     if attempt < ATTEMPTS
@@ -169,8 +200,10 @@ impl Run<'_> {
             }
         }
         for group in self.new_groups(entry).await? {
-            let create =
-                async { self.session.consumer(&entry.name)?.create_group(&group.name, group.start).await };
+            // A new topic may have got messages already.
+            let start =
+                if is_new && group.start == GroupStart::Latest { GroupStart::Earliest } else { group.start };
+            let create = async { self.session.consumer(&entry.name)?.create_group(&group.name, start).await };
             match create.await {
                 Ok((_, true)) => changes.push(new_group(entry, group)),
                 Ok((_, false)) | Err(BrokerError::GroupExists { .. }) => {}
@@ -180,7 +213,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn make_steps(&self, name: &str, steps: &[Step]) -> Result<(), BrokerError> {
+    async fn make_steps(
+        &self,
+        name: &str,
+        steps: &[Step],
+        mut on_made: impl FnMut(),
+    ) -> Result<(), BrokerError> {
         let session = self.session;
         for step in steps {
             match step {
@@ -197,20 +235,21 @@ impl Run<'_> {
                     session.attach(&of.parent, &session.topic(name).await?, of.delay_ms).await?
                 }
             };
+            on_made();
         }
         Ok(())
     }
 }
 
-fn change_of(entry: &Entry, difference: Difference) -> Option<AppliedChange> {
-    let action = if matches!(difference.steps.first()?, Step::Create { .. }) { "create" } else { "change" };
+fn change_of(entry: &Entry, steps: &[Step], settings: Vec<ChangedSetting>) -> Option<AppliedChange> {
+    let action = if matches!(steps.first()?, Step::Create { .. }) { "create" } else { "change" };
     Some(AppliedChange {
         action,
         kind: entry.word(),
         name: entry.name.clone(),
         topic: None,
         line: entry.line,
-        settings: difference.changed,
+        settings,
     })
 }
 

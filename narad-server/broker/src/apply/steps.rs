@@ -1,6 +1,6 @@
 //! Compares an entry of the file with the broker, and returns the steps that make them equal. It changes nothing.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use narad_meta::{GivenSettings, TableChange, Topic};
 use serde_json::{Map, Value};
@@ -30,6 +30,8 @@ pub(super) struct Difference {
     pub(super) steps: Vec<Step>,
     /// Empty for a new topic.
     pub(super) changed: Vec<ChangedSetting>,
+    /// The differences that stay, each as a sentence with its line.
+    pub(super) left: Vec<String>,
 }
 
 /// One entry, and the broker as it will be when the entry's turn comes.
@@ -37,6 +39,8 @@ pub(super) struct Comparison<'a> {
     pub(super) session: &'a Session,
     pub(super) planned: &'a Planned,
     pub(super) entry: &'a Entry,
+    /// True to leave a topic that exists as it is.
+    pub(super) only_creates: bool,
 }
 
 impl Comparison<'_> {
@@ -46,6 +50,20 @@ impl Comparison<'_> {
             Err(BrokerError::NoTopic(_)) => None,
             found => Some(found.map_err(|error| entry.refused(error))?),
         };
+        if !self.only_creates || existing.is_none() {
+            return self.with(existing).await;
+        }
+        let left = match self.with(existing).await {
+            Ok(Difference { changed, left, .. }) => {
+                changed.iter().map(|one| entry.left(one)).chain(left).collect()
+            }
+            Err(refusal) => vec![refusal.message],
+        };
+        Ok(Difference { left, ..Difference::default() })
+    }
+
+    async fn with(&self, existing: Option<Arc<Topic>>) -> Result<Difference, ApplyError> {
+        let entry = self.entry;
         let difference = match (&entry.kind, existing) {
             (Kind::Queue { attributes, tags }, existing) => {
                 return self.of_queue(attributes, tags, existing).await;
@@ -78,17 +96,26 @@ impl Comparison<'_> {
         let new =
             NewTopic { name: self.entry.name.clone(), settings, schema: declared.schema.clone(), parent };
         let create = Step::Create { new, spread: declared.spread, table: declared.table.clone() };
-        Ok(Difference { steps: vec![create], changed: Vec::new() })
+        Ok(Difference { steps: vec![create], ..Difference::default() })
     }
 
     async fn of_existing(&self, declared: &DeclaredTopic, topic: &Topic) -> Result<Difference, BrokerError> {
         let topics = &self.session.parts().topics;
-        let wanted =
+        let mut wanted =
             topics.settings_with(self.session.caller(), topic, given(declared.settings.clone())?).await?;
         if wanted.dead_letter.is_none()
             && declared.settings.get("max_deliveries").is_some_and(|most| *most != 0)
         {
             return Err(BrokerError::invalid("max_deliveries", "there is no dead_letter to go with it"));
+        }
+        let mut left = Vec::new();
+        if wanted.partitions < topic.settings.partitions {
+            left.push(self.entry.left(&ChangedSetting::new(
+                "partitions",
+                topic.settings.partitions,
+                wanted.partitions,
+            )));
+            wanted.partitions = topic.settings.partitions;
         }
         let mut changed = changes(serde_json::to_value(&topic.settings), serde_json::to_value(&wanted));
         // `retention` and `retention_ms` replace each other.
@@ -107,15 +134,18 @@ impl Comparison<'_> {
                 table: TableChange::default(),
             });
         }
-        if let Some(schema) = &declared.schema
-            && topics.is_new_schema(topic, schema).await?
-        {
-            edit.schema = Some(schema.clone());
-            changed.push(ChangedSetting::new(
-                "schema",
-                topic.schema_version,
-                topic.schema_version.saturating_add(1),
-            ));
+        if let Some(schema) = &declared.schema {
+            let version = topic.schema_version;
+            match topics.compare_schema(topic, schema, self.planned).await? {
+                Ordering::Less => {
+                    left.push(self.entry.left(&ChangedSetting::new("schema", version, "an earlier version")))
+                }
+                Ordering::Equal => {}
+                Ordering::Greater => {
+                    edit.schema = Some(schema.clone());
+                    changed.push(ChangedSetting::new("schema", version, version.saturating_add(1)));
+                }
+            }
         }
         let mut table = TableChange::default();
         let policy = narad_meta::internal::compaction_in(&declared.table.applied_to(&topic.table)?);
@@ -141,7 +171,7 @@ impl Comparison<'_> {
             }
             (None, _) => {}
         }
-        Ok(Difference { steps, changed })
+        Ok(Difference { steps, changed, left })
     }
 
     async fn of_queue(
@@ -178,11 +208,17 @@ impl Comparison<'_> {
                 table: change.table,
             }
         };
-        Ok(Difference { steps: vec![step], changed: change.changed })
+        Ok(Difference { steps: vec![step], changed: change.changed, left: Vec::new() })
     }
 }
 
 impl Entry {
+    /// Says that a change is not made.
+    fn left(&self, ChangedSetting { key, from, to }: &ChangedSetting) -> String {
+        let line = self.line_of(key);
+        format!("line {line}: {} {}: {key} stays {from}; the file has {to}", self.word(), self.name)
+    }
+
     /// Gives an error of the broker the line of the key that has caused it.
     pub(super) fn refused(&self, error: BrokerError) -> ApplyError {
         let key = match &error {

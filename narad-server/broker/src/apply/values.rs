@@ -105,13 +105,26 @@ impl<'a> Field<'a> {
     }
 
     pub(super) fn start(&self) -> Result<GroupStart, ApplyError> {
-        match &*self.any_text()? {
-            "earliest" => Ok(GroupStart::Earliest),
-            "latest" => Ok(GroupStart::Latest),
-            text => time::parse(text)
-                .map(GroupStart::At)
-                .map_err(|error| self.mistake(format_args!("neither earliest nor latest, and {error}"))),
-        }
+        parse_start(&self.any_text()?).map_err(|reason| self.mistake(reason))
+    }
+}
+
+/// Reads `earliest`, `latest` or a time.
+///
+/// # Errors
+/// The reason why `text` is none of them.
+pub fn parse_start(text: &str) -> Result<GroupStart, String> {
+    match text {
+        "earliest" => Ok(GroupStart::Earliest),
+        "latest" => Ok(GroupStart::Latest),
+        _ => match time::parse(text) {
+            // A year or an offset would mean the oldest message. `time::parse` refuses larger numbers as seconds.
+            Ok(unix_ms @ 1..100_000_000) => {
+                Err(format!("{unix_ms} is a time in 1970, not a year or an offset"))
+            }
+            Ok(unix_ms) => Ok(GroupStart::At(unix_ms)),
+            Err(error) => Err(format!("neither earliest nor latest, and {error}")),
+        },
     }
 }
 

@@ -13,6 +13,8 @@ pub(crate) struct Planned {
     pub(super) topics: BTreeMap<Arc<str>, Arc<Topic>>,
     /// How many of them are new.
     pub(super) created: u64,
+    /// The schemas that children get from their parents, by the name of the child.
+    pub(super) schemas: BTreeMap<Arc<str>, Arc<str>>,
 }
 
 impl Planned {

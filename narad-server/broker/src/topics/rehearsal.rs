@@ -1,10 +1,10 @@
 //! Checks changes of topics without storing them, and notes their results in a [`Planned`]. So a series of changes can be
 //! refused before the first one is made. The checks are those of the changes themselves.
 
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 use narad_meta::{
-    ChildLink, GivenSettings, ParentLink, TableChange, Topic, TopicChange, TopicSettings,
+    ChildLink, GivenSettings, ParentLink, SchemaChange, TableChange, Topic, TopicSettings,
     internal::{check_link, check_retention},
 };
 use narad_security::Caller;
@@ -31,9 +31,37 @@ impl Topics {
         Ok(settings)
     }
 
-    /// Returns true if `text` would be a new version of the schema of `topic`.
-    pub(crate) async fn is_new_schema(&self, topic: &Topic, text: &str) -> Result<bool, BrokerError> {
-        Ok(self.schemas.add_to(topic, TopicChange::default(), text, None).await?.schema.is_some())
+    /// Compares `text` with the schema that `topic` will have: it is an earlier version, the same, or the next one.
+    pub(crate) async fn compare_schema(
+        &self,
+        topic: &Topic,
+        text: &str,
+        planned: &Planned,
+    ) -> Result<Ordering, BrokerError> {
+        let current = match planned.schemas.get(&topic.name) {
+            Some(inherited) => Some(Arc::clone(inherited)),
+            None => self.schemas.current(topic).await?,
+        };
+        self.schemas.compare(topic, text, current.as_deref()).await
+    }
+
+    /// Gives a new version of the schema of `parent` to the children that have its current one, as the metastore does.
+    async fn pass_schema_on(
+        &self,
+        parent: &Topic,
+        schema: &SchemaChange,
+        planned: &mut Planned,
+    ) -> Result<(), BrokerError> {
+        let current = self.schemas.current(parent).await?;
+        for link in &parent.children {
+            let mut child = Topic::clone(&*self.after(planned, &link.name).await?);
+            if child.schema_version == schema.after && self.schemas.current(&child).await? == current {
+                child.schema_version = schema.after.saturating_add(1);
+                planned.schemas.insert(Arc::clone(&child.name), Arc::clone(&schema.text));
+                planned.put(child);
+            }
+        }
+        Ok(())
     }
 
     /// Rehearses [`create`](Self::create).
@@ -77,7 +105,12 @@ impl Topics {
             self.check_compaction_routes(&changed, planned).await?;
         }
         if *edit != TopicEdit::default() {
-            changed.settings.set(self.change_of(caller, topic, edit, planned).await?.settings);
+            let change = self.change_of(caller, topic, edit, planned).await?;
+            if let Some(schema) = &change.schema {
+                changed.schema_version = schema.after.saturating_add(1);
+                self.pass_schema_on(topic, schema, planned).await?;
+            }
+            changed.settings.set(change.settings);
             check_retention(&changed).map_err(BrokerError::Link)?;
         }
         planned.put(changed);

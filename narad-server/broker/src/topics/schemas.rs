@@ -3,7 +3,7 @@
 //! Long work runs on the runtime's workers. All work on schemas together gets at most half of them. Compiled schemas
 //! are kept in bounded memory.
 
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 use bytes::Bytes;
 use narad_core::{identity::Incarnation, runtime::Runtime};
@@ -64,18 +64,48 @@ impl Schemas {
             if current.is_same(&new) {
                 return Ok(change);
             }
-            if after >= MAX_SCHEMA_VERSIONS {
-                let reason = format!("the topic has {after} versions, and may have no more");
-                return Err(BrokerError::SchemaConflict(reason));
-            }
-            let compared = new.clone();
-            let compared = self.runtime.run_blocking(GROUP, move || compared.check_successor_of(&current));
-            compared.await.map_err(|error| {
-                BrokerError::invalid("schema", format!("incompatible with version {after} at {error}"))
-            })?;
+            self.check_successor(&new, current, after).await?;
         }
         let schema = Some(SchemaChange { after, text: Arc::clone(new.text()) });
         Ok(TopicChange { schema, ..change })
+    }
+
+    /// Returns `Equal` if `text` is `current`, `Less` if it is an earlier version of the schema of `topic`, and `Greater`
+    /// if it can be the next one.
+    ///
+    /// # Errors
+    /// As [`add_to`](Self::add_to).
+    pub(super) async fn compare(
+        &self,
+        topic: &Topic,
+        text: &str,
+        current: Option<&str>,
+    ) -> Result<Ordering, BrokerError> {
+        let Some((new, current)) = self.parse(Some(text)).await?.zip(self.parse(current).await?) else {
+            return Ok(Ordering::Greater);
+        };
+        if current.is_same(&new) {
+            return Ok(Ordering::Equal);
+        }
+        for version in 1..topic.schema_version {
+            if self.schema(topic, version).await?.is_some_and(|earlier| earlier.is_same(&new)) {
+                return Ok(Ordering::Less);
+            }
+        }
+        self.check_successor(&new, current, topic.schema_version).await.map(|()| Ordering::Greater)
+    }
+
+    /// Checks that `new` can follow `current`, which is version `after`.
+    async fn check_successor(&self, new: &Schema, current: Schema, after: u32) -> Result<(), BrokerError> {
+        if after >= MAX_SCHEMA_VERSIONS {
+            let reason = format!("the topic has {after} versions, and may have no more");
+            return Err(BrokerError::SchemaConflict(reason));
+        }
+        let new = new.clone();
+        let compared = self.runtime.run_blocking(GROUP, move || new.check_successor_of(&current));
+        compared.await.map_err(|error| {
+            BrokerError::invalid("schema", format!("incompatible with version {after} at {error}"))
+        })
     }
 
     /// Drops the compiled schema of a topic.

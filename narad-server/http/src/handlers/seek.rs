@@ -6,7 +6,6 @@ use narad_broker::{
     GroupStart, PartitionId, Session,
     internal::{self, Seek, SeekTo, Sought},
 };
-use narad_core::units::time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -86,22 +85,15 @@ pub(crate) async fn seek(
 }
 
 fn place_of(text: &str) -> Result<SeekTo, ApiError> {
-    match text {
-        "earliest" => Ok(SeekTo::Earliest),
-        "latest" => Ok(SeekTo::Latest),
-        _ => match time::parse(text) {
-            // An offset in this field would move the group to the start.
-            Ok(unix_ms @ 1..FIRST_TIME_MS) => Err(ApiError::bad_request(format!(
-                "to: {unix_ms} is a time in 1970; an offset belongs into the field offset"
-            ))),
-            Ok(unix_ms) => Ok(SeekTo::Time(unix_ms)),
-            Err(error) => Err(ApiError::bad_request(format!("to: neither earliest nor latest, and {error}"))),
-        },
+    match internal::parse_start(text) {
+        Ok(GroupStart::Earliest) => Ok(SeekTo::Earliest),
+        Ok(GroupStart::Latest) => Ok(SeekTo::Latest),
+        Ok(GroupStart::At(unix_ms)) => Ok(SeekTo::Time(unix_ms)),
+        Err(reason) => {
+            Err(ApiError::bad_request(format!("to: {reason}. For an offset, use the field offset")))
+        }
     }
 }
-
-/// Smaller numbers are not taken for times. From here on, [`time::parse`] takes them for seconds, and refuses them.
-const FIRST_TIME_MS: i64 = 100_000_000;
 
 /// How to purge.
 #[derive(Deserialize, Default, JsonSchema)]

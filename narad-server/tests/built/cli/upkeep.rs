@@ -49,7 +49,11 @@ async fn apply_shows_its_changes_and_names_the_line_of_a_mistake() {
     );
     assert_eq!(narad(&address, &["apply", "-"], file).await.text(), format!("{changes}made 2 changes\n"));
     assert_eq!(narad(&address, &["apply", "-"], file).await.text(), "nothing to change\n");
-    let refused = narad(&address, &["apply", "-"], b"[topics.t]\npartitions = 2").await;
-    assert!(refused.status == 1 && refused.stderr.contains("line 2: topic t: partitions"), "{refused:?}");
+    assert_eq!(
+        narad(&address, &["apply", "-"], b"[topics.t]\npartitions = 2").await.text(),
+        "line 2: topic t: partitions stays 4; the file has 2\nnothing to change\n"
+    );
+    let refused = narad(&address, &["apply", "-"], b"[topics.t]\nordered = true").await;
+    assert!(refused.status == 1 && refused.stderr.contains("line 2: topic t: ordered"), "{refused:?}");
     broker.stop().await;
 }

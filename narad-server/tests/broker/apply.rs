@@ -1,0 +1,82 @@
+//! A file of topics meets a broker that is in use.
+
+use narad_broker::internal::{Declarations, apply, apply_at_start};
+use narad_server::broker::GroupStart;
+
+use crate::simulated::Simulated;
+
+fn file(text: &str) -> Declarations {
+    Declarations::parse(text.as_bytes()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_creates_what_is_missing_and_reports_what_an_operator_has_changed() {
+    let narad = Simulated::start().await;
+    let first = "[topics.t]\npartitions = 2\nretention = '1d'\nschema = 'false'\ncompaction = 'latest'\n";
+    let by_hand = "[topics.t]\nretention = '30d'\nschema = 'true'\ncompaction = 'none'";
+    apply_at_start(&narad.session, &file(first)).await.unwrap();
+    for change in [by_hand, "topics.t.partitions = 4"] {
+        apply(&narad.session, &file(change), false).await.unwrap();
+    }
+    let before = narad.session.topic("t").await.unwrap();
+
+    let applied = apply_at_start(&narad.session, &file(&format!("{first}[topics.new]"))).await.unwrap();
+
+    assert_eq!(Vec::from_iter(applied.changes.iter().map(ToString::to_string)), ["create topic new"]);
+    assert_eq!(
+        applied.left,
+        [
+            "line 3: topic t: retention_ms stays 2592000000; the file has 86400000",
+            r#"line 5: topic t: compaction stays null; the file has "latest""#,
+            "line 2: topic t: partitions stays 4; the file has 2",
+            r#"line 4: topic t: schema stays 2; the file has "an earlier version""#,
+        ]
+    );
+    assert_eq!(narad.session.topic("t").await.unwrap(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_reports_a_setting_that_cannot_be_reached() {
+    let narad = Simulated::start().await;
+    apply(&narad.session, &file("topics.t.schema = 'true'"), false).await.unwrap();
+
+    let applied = apply_at_start(&narad.session, &file("topics.t.schema = 'false'")).await.unwrap();
+
+    assert!(applied.left[0].starts_with("line 1: topic t: schema: incompatible"), "{applied:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_misses_nothing_of_a_topic_that_the_file_creates() {
+    let narad = Simulated::start().await;
+    apply(&narad.session, &file("[topics.old]"), false).await.unwrap();
+    let groups = "groups = { a = {}, b = { start = 'latest' } }";
+
+    apply(&narad.session, &file(&format!("[topics.old]\n{groups}\n[topics.new]\n{groups}")), false)
+        .await
+        .unwrap();
+
+    for (topic, start_of_b) in [("old", GroupStart::Latest), ("new", GroupStart::Earliest)] {
+        let groups = narad.session.consumer(topic).unwrap().groups().await.unwrap();
+        assert_eq!(
+            Vec::from_iter(groups.iter().map(|group| group.start)),
+            [GroupStart::Earliest, start_of_b]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_child_is_compared_with_the_schema_that_its_parent_will_give_it() {
+    let narad = Simulated::start().await;
+    let schemas = |parent: &str, child: &str| {
+        file(&format!("[topics.p]\nschema = '{parent}'\n[topics.c]\nparent = 'p'\nschema = '{child}'"))
+    };
+    apply(&narad.session, &schemas("false", "false"), false).await.unwrap();
+
+    let refused = apply(&narad.session, &schemas("true", r#"{"type":"object"}"#), false).await.unwrap_err();
+    assert_eq!(narad.session.topic("p").await.unwrap().schema_version, 1);
+    let applied = apply(&narad.session, &schemas("true", "false"), false).await.unwrap();
+
+    assert!(refused.message.starts_with("line 5: topic c: schema: incompatible with version 2"), "{refused}");
+    assert_eq!([applied.changes.len(), applied.left.len()], [1, 1]);
+    assert_eq!(narad.session.topic("c").await.unwrap().schema_version, 2);
+}
