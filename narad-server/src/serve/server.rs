@@ -123,7 +123,7 @@ impl Server {
             Bound::all(Api::new(config.http.clone())?, Sections::stock().front_ends(&config)?, config.dev)
                 .await
         };
-        Self::listen_on(bind.await, broker, config, None).await
+        Box::pin(Self::listen_on(bind.await, broker, config, None)).await
     }
 
     async fn listen_on(
