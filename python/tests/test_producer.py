@@ -305,6 +305,10 @@ def test_what_cannot_be_sent_is_refused_at_the_call(client: narad.Client, topic:
         producer.send(None, tombstone=True)
     with pytest.raises(TypeError, match="must be a datetime"):
         producer.send(1, deliver_at=time.time())  # type: ignore[arg-type]
+    with pytest.raises(ValueError, match="deliver_at needs a time zone"):
+        producer.send(1, deliver_at=datetime.datetime.now(datetime.UTC).replace(tzinfo=None))
+    with pytest.raises(TypeError, match="delay must be a number, not timedelta"):
+        producer.send(1, delay=datetime.timedelta(seconds=1))  # type: ignore[arg-type]
     with pytest.raises(ValueError, match="either delay or deliver_at"):
         producer.send(1, delay=1, deliver_at=datetime.datetime.now(datetime.UTC))
 

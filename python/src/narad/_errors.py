@@ -63,5 +63,7 @@ class Retry(Exception):
 
 
 def check_range(name: str, value: float, least: float, most: float) -> None:
+    if not isinstance(value, int | float):
+        raise TypeError(f"{name} must be a number, not {type(value).__name__}")
     if not least <= value <= most:
         raise ValueError(f"{name} must be from {least} to {most}, not {value}")

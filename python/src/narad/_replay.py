@@ -21,7 +21,7 @@ class Replay:
             raise ValueError("offset needs a partition, and excludes since")
         self._http, self._topic = http, topic
         self._selected = {} if partition is None else {"partition": partition}
-        self._since_ms = None if since is None else unix_ms(since)
+        self._since_ms = None if since is None else unix_ms("since", since)
         # The stats of the partitions that are left, from the start of the replay. `_at` is the next offset in the first of them.
         self._left: collections.deque[dict[str, Any]] | None = None
         self._at = offset

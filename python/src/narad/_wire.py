@@ -24,7 +24,12 @@ def milliseconds(seconds: float) -> str:
     return f"{round(seconds * 1000)}ms"
 
 
-def unix_ms(time: datetime.datetime) -> int:
+def unix_ms(name: str, time: datetime.datetime) -> int:
+    """Converts the argument called `name`."""
+    if not isinstance(time, datetime.datetime):
+        raise TypeError(f"{name} must be a datetime, not {type(time).__name__}")
+    if time.utcoffset() is None:
+        raise ValueError(f"{name} needs a time zone, such as datetime.UTC")
     return int(time.timestamp() * 1000)
 
 
@@ -63,11 +68,9 @@ def write_message(
         check_range("delay", delay, 0, LONGEST_DELAY)
         fields["deliver_after_ms"] = round(delay * 1000)
     if deliver_at is not None:
-        if not isinstance(deliver_at, datetime.datetime):
-            raise TypeError(f"deliver_at must be a datetime, not {type(deliver_at).__name__}")
         if delay is not None:
             raise ValueError("pass either delay or deliver_at")
-        fields["deliver_at_ms"] = unix_ms(deliver_at)
+        fields["deliver_at_ms"] = unix_ms("deliver_at", deliver_at)
     if partition is not None:
         fields["partition"] = partition
     return _encode(fields).encode()

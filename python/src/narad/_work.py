@@ -56,7 +56,7 @@ class Work:
         self._group: Query = {} if options.group is None else {"group": options.group}
         self._query = dict(self._group)
         if options.start is not None:
-            self._query["start"] = options.start if isinstance(options.start, str) else unix_ms(options.start)
+            self._query["start"] = options.start if isinstance(options.start, str) else unix_ms("start", options.start)
         if options.lease is not None:
             self._query["visibility"] = milliseconds(options.lease)
         self._leases = Leases(http, topic, self._group, options.max_backoff)
