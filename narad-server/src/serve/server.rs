@@ -84,7 +84,7 @@ impl Server {
             let (mut node, broker) = Box::pin(Node::join(&config, &mut bound, options, registry)).await?;
             broker.set_backup_stores(backup_folder);
             hooks.install(&broker);
-            return match Self::listen_on(Ok(bound), broker, config, topics).await {
+            return match Box::pin(Self::listen_on(Ok(bound), broker, config, topics)).await {
                 Ok(server) => Ok(Self { node: Some(node), ..server }),
                 Err(error) => {
                     node.leave(Duration::ZERO).await;
@@ -105,7 +105,7 @@ impl Server {
             let broker = broker.map_err(why)?;
             broker.set_backup_stores(backup_folder);
             hooks.install(&broker);
-            Self::listen_on(Ok(bound), broker, config, topics).await
+            Box::pin(Self::listen_on(Ok(bound), broker, config, topics)).await
         };
         match (serve.await, bucket) {
             (Err(error), Some(bucket)) => Err(bucket.blame(error).await),
