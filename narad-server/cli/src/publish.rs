@@ -43,7 +43,8 @@ use crate::{
         standard error with its number and the reason (with --json: on standard output, before the summary). A line \
         whose answer never came is listed as unknown: it may have been accepted. --failed FILE keeps every \
         refused and unknown line as it was sent, and `narad pub TOPIC --lines FILE` sends exactly these again (add --raw if it was given); a line \
-        above the limit is only listed, since no broker takes it.\n\
+        above the limit is kept too, up to 64 MiB. A FILE that has content is replaced only at the end, so a filter can \
+        read it into the pipe. If that pipe is empty or publishing stops, FILE stays, and a file beside it has the failed lines.\n\
         \n\
         When the broker goes away or refuses everything, publishing stops and names two lines: the one from which \
         nothing was sent, and the first that was not accepted, which may lie up to --in-flight lines before it. \
@@ -100,7 +101,7 @@ pub struct PubArgs {
     /// With --lines: most retries of a line [default: see --wait]
     #[arg(long, value_name = "N", conflicts_with_all = ["message", "file"])]
     retries: Option<u32>,
-    /// With --lines: save every line that the broker refused or did not answer in this file, replacing it
+    /// With --lines: save every line that was refused, too long or not answered in this file, replacing it at the end
     #[arg(long, value_name = "FILE", requires = "lines", conflicts_with_all = ["message", "file"])]
     failed: Option<PathBuf>,
 }

@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Source, batch::Envelope, source::Line};
+use super::{Source, batch::Envelope, source::Line, spool::Spool};
 
 /// How many lines the reading thread may be ahead.
 const READ_AHEAD: usize = 64;
@@ -27,10 +27,10 @@ pub(super) struct Backlog<'a> {
 }
 
 impl<'a> Backlog<'a> {
-    pub(super) fn new(source: Source, envelope: &'a Envelope) -> Self {
+    pub(super) fn new(source: Source, envelope: &'a Envelope, spool: Spool) -> Self {
         // Devices and pipes have no length, and the files of `/proc` have 0.
         let is_file = source.len().is_some_and(|len| len > 0);
-        Self { envelope, input: source.into_lines(READ_AHEAD), is_file, lines: Vec::new(), bytes: 0 }
+        Self { envelope, input: source.into_lines(READ_AHEAD, spool), is_file, lines: Vec::new(), bytes: 0 }
     }
 
     /// Returns the oldest lines, at most `most`. Returns none only at the end of the input. Cancelling it loses no line.

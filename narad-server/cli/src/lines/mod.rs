@@ -9,6 +9,7 @@ mod failed;
 mod report;
 mod send;
 mod source;
+mod spool;
 
 pub(super) use self::{
     batch::append_body,

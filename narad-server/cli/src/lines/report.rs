@@ -90,6 +90,11 @@ impl Tally {
         self.failures.is_empty() && self.stop.is_none()
     }
 
+    /// Returns true if the input had lines, and publishing went on to the last one.
+    pub(super) fn is_through(&self) -> bool {
+        self.last_read > 0 && self.stop.is_none()
+    }
+
     pub(super) fn is_stopped(&self) -> bool {
         self.stop.is_some()
     }

@@ -31,6 +31,8 @@ use crate::{
 pub(crate) const MAX_MESSAGE: usize = 1 << 20;
 /// If a body of this size is slow, the cause is the broker and not the link.
 const SMALL_BODY: usize = 64 << 10;
+/// How long after the end of a pipe a Ctrl-C still counts as its cause.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
 /// How to publish lines.
 #[derive(Debug, Clone, Copy)]
@@ -68,12 +70,17 @@ pub(crate) async fn publish(
     out: &mut Output,
 ) -> Result<Outcome, CliError> {
     let (progress, started, envelope) = (Progress::new(source.len()), Instant::now(), &Envelope::new(target));
+    let backlog = Backlog::new(source, envelope, failed.spool());
     let mut publisher =
         Publisher { client, target, envelope, options, progress, tally: Tally::default(), failed };
-    publisher.send_all(Backlog::new(source, envelope)).await;
-    let Publisher { progress, tally, failed, .. } = publisher;
+    publisher.send_all(backlog).await;
+    let Publisher { progress, tally, mut failed, .. } = publisher;
     progress.finish();
+    let finished = failed.finish(tally.is_through());
     tally.report(started.elapsed(), failed.path(), out)?;
+    if let Some(note) = finished? {
+        out.complain(note);
+    }
     Ok(Outcome::of(tally.all_accepted()))
 }
 
@@ -89,6 +96,12 @@ impl Publisher<'_> {
             };
             let count = lines.len();
             if count == 0 {
+                // Ctrl-C also ends the filter before us, and the end of its output can arrive before the signal.
+                if self.failed.may_feed_input()
+                    && tokio::time::timeout(SIGNAL_DELAY, interrupted).await.is_ok()
+                {
+                    self.tally.stop(Stop::Interrupted);
+                }
                 return;
             }
             let payloads: Vec<&Bytes> = lines.iter().filter_map(Line::payload).collect();
@@ -162,8 +175,11 @@ impl Publisher<'_> {
         for line in lines {
             let (number, bytes) = match line {
                 Line::Failed(error) => return tally.stop(Stop::Unreadable(error)),
-                Line::TooLong { number, bytes } => {
+                Line::TooLong { number, bytes, spooled } => {
                     tally.too_long(number, bytes);
+                    if let Some(Err(error)) = spooled.map(|line| failed.keep_long(&line)) {
+                        tally.stop(Stop::NotKept(error));
+                    }
                     (number, bytes)
                 }
                 Line::Message { number, payload } => {

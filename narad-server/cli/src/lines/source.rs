@@ -11,7 +11,10 @@ use bytes::Bytes;
 use narad_core::units::text;
 use tokio::sync::mpsc;
 
-use super::MAX_MESSAGE;
+use super::{
+    MAX_MESSAGE,
+    spool::{Spool, Spooled},
+};
 use crate::error::CliError;
 
 /// How much of a line above the limit is skipped to reach the next line. An input with a longer line is given up.
@@ -24,8 +27,8 @@ const AROUND_LINE: u64 = 8;
 pub(super) enum Line {
     /// A line without its newline; may be empty.
     Message { number: u64, payload: Bytes },
-    /// A line longer than any broker accepts. It was skipped.
-    TooLong { number: u64, bytes: u64 },
+    /// A line longer than any broker accepts. It is `spooled` if failed lines are saved.
+    TooLong { number: u64, bytes: u64, spooled: Option<Spooled> },
     /// The input could not be read further.
     Failed(CliError),
 }
@@ -69,7 +72,7 @@ impl Source {
     /// Reads the lines in a thread, at most `ahead` lines in advance.
     ///
     /// The command does not wait for this thread, because it may hang in a read of standard input.
-    pub(super) fn into_lines(self, ahead: usize) -> mpsc::Receiver<Line> {
+    pub(super) fn into_lines(self, ahead: usize, mut spool: Spool) -> mpsc::Receiver<Line> {
         let (sender, receiver) = mpsc::channel(ahead.max(1));
         thread::spawn(move || {
             let failed = |source| Line::Failed(CliError::Input { name: self.name.clone(), source });
@@ -85,10 +88,12 @@ impl Source {
             let mut number = 0;
             loop {
                 number += 1;
-                let line = match read_line(&mut input, MAX_MESSAGE, ends) {
+                let line = match read_line(&mut input, MAX_MESSAGE, ends, &mut spool) {
                     Ok(None) => return,
                     Ok(Some(ReadLine::Whole(payload))) => Line::Message { number, payload: payload.into() },
-                    Ok(Some(ReadLine::TooLong(bytes))) => Line::TooLong { number, bytes },
+                    Ok(Some(ReadLine::TooLong(bytes))) => {
+                        Line::TooLong { number, bytes, spooled: spool.end_line() }
+                    }
                     Err(source) => failed(source),
                 };
                 let last = matches!(line, Line::Failed(_));
@@ -141,8 +146,14 @@ fn is_stray_utf16(line: &[u8]) -> bool {
     line == b"\0" || line.ends_with(b"\r\0") || (has_mark && line.ends_with(b"\0"))
 }
 
-/// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most.
-fn read_line(input: &mut impl BufRead, limit: usize, ends: Ends) -> io::Result<Option<ReadLine>> {
+/// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most: a longer
+/// line goes to `spool`.
+fn read_line(
+    input: &mut impl BufRead,
+    limit: usize,
+    ends: Ends,
+    spool: &mut Spool,
+) -> io::Result<Option<ReadLine>> {
     let end = if let Ends::Text(end) = ends { end } else { b'\n' };
     let mut read = Vec::new();
     let mut start = input.by_ref().take(limit as u64 + AROUND_LINE);
@@ -150,7 +161,8 @@ fn read_line(input: &mut impl BufRead, limit: usize, ends: Ends) -> io::Result<O
         return Ok(None);
     }
     if start.limit() == 0 && !read.ends_with(&[end]) {
-        return Ok(Some(ReadLine::TooLong(read.len() as u64 + skip_line(input, limit, end)?)));
+        spool.add(&read)?;
+        return Ok(Some(ReadLine::TooLong(read.len() as u64 + skip_line(input, limit, end, spool)?)));
     }
     let raw = ends == Ends::Raw;
     let line = if raw { read.strip_suffix(b"\n").unwrap_or(&read) } else { text::trim_line(&read) };
@@ -159,18 +171,20 @@ fn read_line(input: &mut impl BufRead, limit: usize, ends: Ends) -> io::Result<O
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     Ok(Some(if line.len() > limit {
+        spool.add(line)?;
         ReadLine::TooLong(line.len() as u64)
     } else {
         ReadLine::Whole(line.to_vec())
     }))
 }
 
-/// Skips the rest of a line. Returns its length without the byte `end`.
-fn skip_line(input: &mut impl BufRead, limit: usize, end: u8) -> io::Result<u64> {
+/// Moves the rest of a line to `spool`. Returns its length without the byte `end`.
+fn skip_line(input: &mut impl BufRead, limit: usize, end: u8, spool: &mut Spool) -> io::Result<u64> {
     let (mut skipped, mut part) = (0, Vec::new());
     while skipped < MAX_SKIPPED {
         part.clear();
         let len = input.by_ref().take(64 << 10).read_until(end, &mut part)? as u64;
+        spool.add(part.strip_suffix(&[end]).unwrap_or(&part))?;
         if len == 0 || part.ends_with(&[end]) {
             return Ok(skipped + len.saturating_sub(1));
         }
@@ -185,7 +199,8 @@ mod tests {
     use super::*;
 
     fn lines(mut input: &[u8], limit: usize) -> Vec<ReadLine> {
-        std::iter::from_fn(|| read_line(&mut input, limit, Ends::Raw).unwrap()).collect()
+        std::iter::from_fn(|| read_line(&mut input, limit, Ends::Raw, &mut Spool::beside(None)).unwrap())
+            .collect()
     }
 
     #[test]
@@ -212,7 +227,8 @@ mod tests {
     #[test]
     fn a_mark_and_a_line_end_do_not_count_against_the_limit() {
         let mut input = &b"\xEF\xBB\xBFabc\r\n0123456789abcdef\nx"[..];
-        let mut next = || read_line(&mut input, 3, Ends::Text(b'\n')).unwrap().unwrap();
+        let mut next =
+            || read_line(&mut input, 3, Ends::Text(b'\n'), &mut Spool::beside(None)).unwrap().unwrap();
         assert_eq!(
             [next(), next(), next()],
             [ReadLine::Whole(b"abc".to_vec()), ReadLine::TooLong(16), ReadLine::Whole(b"x".to_vec())]
@@ -221,8 +237,13 @@ mod tests {
 
     #[test]
     fn a_line_without_an_end_is_given_up() {
-        let error =
-            read_line(&mut BufReader::new(io::repeat(0)), MAX_MESSAGE, Ends::Text(b'\n')).unwrap_err();
+        let error = read_line(
+            &mut BufReader::new(io::repeat(0)),
+            MAX_MESSAGE,
+            Ends::Text(b'\n'),
+            &mut Spool::beside(None),
+        )
+        .unwrap_err();
         assert!(error.to_string().contains("at most 1048576"), "{error}");
     }
 }

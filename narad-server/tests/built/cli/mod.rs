@@ -5,6 +5,7 @@ mod batches;
 mod bench;
 mod compaction;
 mod config;
+mod failed_lines;
 mod groups;
 mod input;
 mod log;
