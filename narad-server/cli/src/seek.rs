@@ -7,7 +7,7 @@ use narad_core::units::count::counted;
 use serde_json::{Value, json};
 
 use crate::{
-    client::Client,
+    client::{Client, ClientError},
     error::CliError,
     output::Output,
     replay::{is_small, unix_ms},
@@ -78,7 +78,14 @@ async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), C
     let SeekArgs { topic, group, to, offset, partition, dry_run } = args;
     let body =
         json!({ "group": group, "to": to, "offset": offset, "partition": partition, "dry_run": dry_run });
-    let sought = client.seek(&topic, &body).await?;
+    let sought = client.seek(&topic, &body).await.map_err(|mut error| {
+        if let ClientError::Refused { message, .. } = &mut error
+            && message.ends_with("no consumer group default")
+        {
+            message.push_str("; omit --group to move the default group");
+        }
+        error
+    })?;
     if out.is_json() {
         return Ok(out.object(&sought)?);
     }

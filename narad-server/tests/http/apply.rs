@@ -126,7 +126,7 @@ async fn a_mistake_names_its_line_before_anything_changes() {
         ("[topics.a]\npartitions = '3'", 3, "partitions"),
         ("[topics.a]\npartitions = 99999999999999999999", 3, "out of range"),
         ("[topics.a]\nretention = 7", 3, "a duration"),
-        ("[topics.a]\nretention = '1s'", 3, "retention_ms"),
+        ("[topics.a]\nretention = '1s'", 3, "retention: "),
         ("[topics.a]\ncodec = 'zip'", 3, "zip"),
         ("[topics.a]\ncompaction = 'newest'", 3, "newest"),
         ("[topics.a]\nschema = '{'", 3, "schema"),

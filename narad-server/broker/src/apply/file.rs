@@ -167,7 +167,7 @@ fn topic_of(fields: &[Field<'_>]) -> Result<Kind, ApplyError> {
             "compaction" => {
                 _ = topic.table.set_compaction(Some(&field.json()?).filter(|policy| **policy != "none"))
             }
-            "schema" => topic.schema = Some(field.any_text()?),
+            "schema" => topic.schema = Some(schema_of(field)?),
             "parent" => topic.parent = Some(field.text()?.to_owned()),
             "fanout_delay" if find(fields, "parent").is_none() => {
                 return Err(field.mistake("only a topic with a parent has a delay"));
@@ -183,6 +183,14 @@ fn topic_of(fields: &[Field<'_>]) -> Result<Kind, ApplyError> {
         }
     }
     Ok(Kind::Topic(Box::new(topic)))
+}
+
+fn schema_of(field: &Field<'_>) -> Result<String, ApplyError> {
+    let schema = field.any_text()?;
+    if !schema.contains('{') && schema.contains(['.', '/']) {
+        return Err(field.mistake("a path is not accepted; write the schema itself, as JSON in a string"));
+    }
+    Ok(schema)
 }
 
 /// Returns a setting as a field of [`GivenSettings`].

@@ -241,7 +241,12 @@ impl Entry {
     }
 
     pub(super) fn refused_at(&self, line: usize, error: BrokerError) -> ApplyError {
-        let mistake = ApplyError::at(line, format_args!("{} {}: {error}", self.word(), self.name));
+        let reason = match &error {
+            // The file's keys for durations have no `_ms`.
+            BrokerError::Invalid { name, reason } => format!("{}: {reason}", name.trim_end_matches("_ms")),
+            other => other.to_string(),
+        };
+        let mistake = ApplyError::at(line, format_args!("{} {}: {reason}", self.word(), self.name));
         ApplyError { cause: Some(Box::new(error)), ..mistake }
     }
 }

@@ -57,3 +57,50 @@ async fn apply_shows_its_changes_and_names_the_line_of_a_mistake() {
     assert!(refused.status == 1 && refused.stderr.contains("line 2: topic t: ordered"), "{refused:?}");
     broker.stop().await;
 }
+
+#[cfg(feature = "sqs")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_entry_shows_the_real_retention_of_its_topic() {
+    let broker = Narad::start().await;
+    let address = broker.url("");
+    let apply = async |file: String| narad(&address, &["apply", "-"], file.as_bytes()).await.text();
+    apply("[queues.queue]".to_owned()).await;
+
+    for (name, retention, period, shown) in [
+        ("month", "'30d'", 60, "2592000 -> 60"),
+        ("most", "'30d'", 1_209_600, "2592000 -> 1209600"),
+        ("ever", "'forever'", 1_209_600, "forever -> 1209600"),
+        ("sized", "{ name = 'size', max = '1MiB' }", 1_209_600, "size"),
+        ("queue", "'30d'", 1_209_600, "2592000 -> 1209600"),
+        ("same", "'1d'", 86_400, "nothing to change"),
+    ] {
+        apply(format!("topics.{name}.retention = {retention}")).await;
+        let file = format!("queues.{name}.MessageRetentionPeriod = {period}");
+
+        let dry = narad(&address, &["apply", "-", "--dry-run"], file.as_bytes()).await.text();
+        let made = apply(file.clone()).await;
+
+        assert!(dry.contains(shown) && made.contains(shown), "{name}: {dry} {made}");
+        assert_eq!(apply(file).await, "nothing to change\n");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_use_the_words_of_the_file_and_the_command() {
+    let broker = Narad::start().await;
+    let address = broker.url("");
+    broker.create("t").await;
+
+    for (key, cause) in [
+        ("retention = '5m'", "topic t: retention: "),
+        ("visibility_timeout = '1m'", "topic t: visibility_timeout: fixed"),
+        ("schema = 'schema.json'", "a path is not accepted"),
+    ] {
+        let ran = narad(&address, &["apply", "-"], format!("topics.t.{key}").as_bytes()).await;
+        assert!(ran.stderr.contains(cause), "{}", ran.stderr);
+    }
+    let ran = narad(&address, &["topic", "seek", "t", "--group", "default", "--to", "latest"], b"").await;
+    assert!(ran.stderr.contains("omit --group"), "{}", ran.stderr);
+    broker.stop().await;
+}

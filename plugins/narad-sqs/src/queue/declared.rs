@@ -7,7 +7,7 @@ use narad_broker::{
     internal::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake},
 };
 
-use super::{ACCOUNT, Edit, Queue, check_name, policies::why_no_target};
+use super::{ACCOUNT, Edit, Queue, check_name, policies::why_no_target, view::RETENTION};
 use crate::{actions::tags, fault::Fault};
 
 type Texts = BTreeMap<String, String>;
@@ -34,7 +34,14 @@ pub fn queue_rules(declared: DeclaredQueue<'_>) -> Result<QueueChange, QueueMist
     {
         let alone =
             Edit::check(Texts::from([(key.clone(), value.clone())]), name, is_fifo).map_err(of(key))?;
-        if existing.as_ref().is_none_or(|queue| alone.differs_from(queue, &arn).is_some()) {
+        let differs = |queue: &Queue| {
+            if key == RETENTION.name {
+                alone.value(key) != Some(&queue.real_retention())
+            } else {
+                alone.differs_from(queue, &arn).is_some()
+            }
+        };
+        if existing.as_ref().is_none_or(differs) {
             differing.insert(key.clone(), value.clone());
         }
     }
@@ -68,7 +75,8 @@ pub fn queue_rules(declared: DeclaredQueue<'_>) -> Result<QueueChange, QueueMist
     let mut new_tags = tags.clone();
     new_tags.retain(|key, value| present.get(&**key) != Some(&&**value));
     tags::put(&mut table, name, present.keys().copied(), &new_tags).map_err(of("tags"))?;
-    let before = queue.attributes(&arn);
+    let mut before = queue.attributes(&arn);
+    before.insert(RETENTION.name, queue.real_retention());
     let of_attributes = differing.iter().map(|(key, value)| {
         ChangedSetting::new(
             key,

@@ -103,7 +103,7 @@ impl Edit {
         Ok(())
     }
 
-    fn value(&self, name: &str) -> Option<&str> {
+    pub(super) fn value(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.as_deref()
     }
 

@@ -140,6 +140,17 @@ impl Queue {
         is_in_force.then_some(seconds)
     }
 
+    /// Returns the retention that is in force: seconds, `forever` or a policy. The attribute cannot show more than 14 days.
+    pub(super) fn real_retention(&self) -> String {
+        let settings = &self.topic.settings;
+        match (self.retention_period(), &settings.retention, settings.retention_ms) {
+            (Some(seconds), ..) => seconds.to_string(),
+            (None, Some(policy), _) => policy.to_string(),
+            (None, None, 0) => "forever".to_owned(),
+            (None, None, ms) => ms.div_ceil(1000).to_string(),
+        }
+    }
+
     /// Returns the time before which messages have expired. `None` if only the topic's retention ends them.
     pub(crate) fn expired_before_ms(&self, now_ms: i64) -> Option<i64> {
         Some(now_ms - 1000 * i64::from(self.retention_period()?))
