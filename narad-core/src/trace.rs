@@ -1,6 +1,6 @@
 //! What all crates share to trace a request: its scope, its steps, and the sampler. Nothing here affects behaviour.
 //!
-//! A request that is not sampled creates no span. The broker's exporter also understands these fields of a span:
+//! A request that is not sampled creates no span of its own. The broker's exporter also understands these fields of a span:
 //!
 //! | field | meaning |
 //! | --- | --- |
@@ -100,9 +100,10 @@ impl Scope {
         Self { span: Span::current(), is_untraced: is_untraced() }
     }
 
-    /// Returns the scope of a request. If its span is disabled, the request is not traced.
+    /// Returns the scope of a request. With the broker's exporter, a disabled span means that it is not sampled.
+    /// Another subscriber may only have filtered that span out, and still want those below it.
     pub fn of_request(span: Span) -> Self {
-        Self { is_untraced: span.is_disabled(), span }
+        Self { is_untraced: span.is_disabled() && has_sampler(), span }
     }
 
     /// Calls `work` in this scope.

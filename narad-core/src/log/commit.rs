@@ -175,7 +175,7 @@ impl Inner {
             ..NextCommit::new(now, group_delay.callers)
         };
         match CommitWait::ask(&*self.options.sync, &commit) {
-            CommitWait { time: Duration::ZERO, .. } => {}
+            CommitWait { time: Duration::ZERO, .. } => return Start { at: now, waited: Duration::ZERO },
             CommitWait { time, enough: Some(enough) } if time <= TOO_LONG && regroup.is_none() => group_delay
                 .wait_for_more(
                     |waited| self.group_commit.waiting() >= enough || waited >= time,
@@ -227,7 +227,8 @@ impl Inner {
 
     /// Writes and commits everything appended so far, followed by the batches of `members`.
     fn cycle(&self, batches: &mut [Batch], members: &[QueuedCommit]) -> Result<Committed> {
-        let mut writer = self.writer.lock();
+        let wait = || step("log.wait").in_scope(|| self.writer.lock());
+        let mut writer = self.writer.try_lock().unwrap_or_else(wait);
         let (drained, outcomes) = {
             let mut buffer = self.buffer.lock();
             buffer.check_open()?;

@@ -323,7 +323,10 @@ impl GroupCommit {
 
     /// Links the spans of the queued callers to the span of the commit that they have waited for.
     pub(super) fn link_waiting(&self, commit: &Span) {
-        for span in self.queue.lock().waiting.iter().flat_map(QueuedCommit::spans) {
+        // Linking takes time, and no producer can enter while the queue is locked.
+        let spans: Vec<Span> =
+            self.queue.lock().waiting.iter().flat_map(QueuedCommit::spans).cloned().collect();
+        for span in spans {
             span.follows_from(commit);
         }
     }

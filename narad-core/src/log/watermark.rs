@@ -104,6 +104,7 @@ impl WatermarkFile {
         if matches!(self.state, State::Released | State::Blocked) {
             return Ok(());
         }
+        let _step = crate::trace::step("fsync").entered();
         let file = match disk.open(&self.path, OpenMode::ReadWrite) {
             Ok(file) => file,
             // There is no file to empty. Accept that only if the directory exists: a missing directory may come back

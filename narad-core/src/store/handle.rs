@@ -319,12 +319,6 @@ impl Store {
         self.inner.check_incarnation(spec)
     }
 
-    /// Returns the runtime of the store's logs.
-    #[doc(hidden)]
-    pub fn runtime(&self) -> &Runtime {
-        &self.inner.runtime
-    }
-
     /// Returns counts of the store's work since it was opened.
     pub fn counts(&self) -> StoreCounts {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);

@@ -9,6 +9,7 @@ mod handlers;
 mod listen;
 mod openapi;
 pub mod protocol;
+mod request_span;
 mod requests;
 mod router;
 pub mod settings;
@@ -30,7 +31,5 @@ pub use tls::{Tls, TlsError, TlsStream};
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
-    pub use narad_core::internal::trace::Scope;
-
-    pub use crate::tls::reload_certificates;
+    pub use crate::{request_span::RequestSpan, tls::reload_certificates};
 }

@@ -28,14 +28,15 @@ pub fn request(
         tracing::debug_span!(
             parent: None,
             "request",
-            otel.name = route.map(|route| display(Name { method, route })),
+            otel.name = %Name { method, route },
             otel.kind = "server",
             otel.status_code = Empty,
             otel.trace_id = origin.trace_id,
             otel.parent_id = origin.parent_id,
             otel.trace_state = origin.trace_state.as_deref(),
             otel.link = Empty,
-            http.request.method = if method == "other" { "_OTHER" } else { method },
+            http.request.method = if is_other(method) { "_OTHER" } else { method },
+            http.request.method_original = Empty,
             http.route = route,
             server.address = address,
             server.port = port.flatten().map(i64::from),
@@ -47,15 +48,21 @@ pub fn request(
     })
 }
 
+/// Returns true if `method` stands for all unknown methods.
+fn is_other(method: &str) -> bool {
+    matches!(method, "other" | "_OTHER")
+}
+
 /// The name of a request's span.
 struct Name<'a> {
     method: &'a str,
-    route: &'a str,
+    route: Option<&'a str>,
 }
 
 impl std::fmt::Display for Name<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {}", self.method, self.route)
+        f.write_str(if is_other(self.method) { "HTTP" } else { self.method })?;
+        self.route.map_or(Ok(()), |route| write!(f, " {route}"))
     }
 }
 
@@ -70,7 +77,7 @@ pub fn routed(span: &Span, method: &'static str, route: &str) {
     if span.is_disabled() {
         return;
     }
-    let name = Name { method, route };
+    let name = Name { method, route: Some(route) };
     if has_sampler() {
         span.record("otel.name", display(name));
     } else {

@@ -4,6 +4,7 @@
 //! never become attributes.
 
 use narad_core::{
+    Error,
     format::Offset,
     internal::trace::{int, is_untraced},
 };
@@ -89,6 +90,15 @@ pub fn of_group(operation: Operation, name: &str, topic: &str, group: Option<&st
 #[doc(hidden)]
 pub fn failed(span: &Span, kind: &str) {
     span.record("error.type", kind).record("otel.status_code", "ERROR");
+}
+
+/// Marks the span of a commit as failed. A closed log is no failure: its messages are committed once it is open again.
+pub(crate) fn commit_failed(span: &Span, error: &Error) {
+    match error {
+        Error::Closed => {}
+        Error::Conflict { .. } => failed(span, "conflict"),
+        _ => failed(span, "failed"),
+    }
 }
 
 /// Adds the messages to the span: their number, the partition if they share one, and the size if there is only one.

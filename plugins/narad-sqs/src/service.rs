@@ -17,7 +17,7 @@ use narad_broker::{
 };
 use narad_http::{
     ApiError, Link, Peer,
-    internal::Scope,
+    internal::RequestSpan,
     protocol::{self, Protocol},
     settings::Http,
     spans,
@@ -170,10 +170,12 @@ impl Protocol for Service {
         }
         let method = method_name(&parts.method);
         let span = spans::request(method, None, self.endpoints.scheme, parts.uri.path(), &parts.headers);
+        let mut span = RequestSpan::new(span, method, &parts.method);
         let (mut action, mut session) = (None, None);
         let mut dialect = None;
         // Pinned, because the future is large and would be copied into its span.
-        let outcome = Scope::of_request(span.clone())
+        let outcome = span
+            .scope()
             .run(pin!(async {
                 let admitted = self.admit(&parts, body, guest?, peer).await?;
                 session = Some(admitted.session.clone());
@@ -193,7 +195,7 @@ impl Protocol for Service {
             // The body may not have been read. Or the client has too many receives, and must leave connections to others.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        spans::answered(&span, response.status().as_u16());
+        span.answered(response.status().as_u16());
         response.map(|body| match session {
             Some(session) => session.count_response(body).into(),
             None => body.into(),

@@ -1,14 +1,15 @@
 //! Stores the small requests for a partition that reach a node together as one batch. A call to a shard costs more than a
 //! small message, above all between nodes.
 
-use std::{mem::take, sync::Arc, time::Duration};
+use std::{mem::take, pin::pin, sync::Arc, time::Duration};
 
 use foldhash::HashMap;
-use narad_core::identity::PartitionId;
+use narad_core::{identity::PartitionId, internal::trace::Scope};
 use narad_meta::Topic;
 use narad_produce_log::{Staged, spans};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
+use tracing::Span;
 
 use super::{Origin, Shards};
 use crate::{BrokerError, shard::Parcel};
@@ -125,7 +126,9 @@ impl Shards {
         let mut stored = None;
         if requests.len() > 1 {
             let parcels = requests.iter().flat_map(|(parcels, _)| parcels).cloned().collect();
-            stored = Some(self.store_parcels(&topic, parcels, None, Origin::Producer, target.may_move).await);
+            let store = pin!(self.store_parcels(&topic, parcels, None, Origin::Producer, target.may_move));
+            // None of the requests is traced, so their commit must not begin a trace.
+            stored = Some(Scope::of_request(Span::none()).run(store).await);
         }
         for (parcels, answer) in requests {
             let shared = stored.as_ref().and_then(for_each_request);

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::identity::Incarnation;
+use narad_core::{identity::Incarnation, internal::trace::step};
 use narad_meta::{MetaError, Table, TableChange, Topic, internal};
 use parking_lot::Mutex;
 use tokio::{
@@ -116,6 +116,7 @@ impl Tables {
         scope: Scope,
         change: TableChange,
     ) -> Result<Table, BrokerError> {
+        let _step = step("metadata");
         let (this, key) = (Arc::clone(self), (name.to_owned(), scope));
         let change = async move {
             let (answer, mut answered) = oneshot::channel();

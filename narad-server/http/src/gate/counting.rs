@@ -19,16 +19,13 @@ use axum::{
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use narad_broker::{Broker, metric_names};
-use narad_core::{
-    internal::trace::Scope,
-    metrics::{
-        Histogram, WAIT_BOUNDS,
-        series::{Families, Labels},
-    },
+use narad_core::metrics::{
+    Histogram, WAIT_BOUNDS,
+    series::{Families, Labels},
 };
 use tracing::Span;
 
-use crate::{App, METRICS, PRODUCE, spans};
+use crate::{App, METRICS, PRODUCE, request_span::RequestSpan, spans};
 
 /// The `route` label of a request that matches no route.
 const NO_ROUTE: &str = "none";
@@ -96,32 +93,34 @@ pub(crate) struct Counted<'a> {
     route: Option<&'a str>,
     method: &'static str,
     since: Instant,
-    span: Span,
+    span: RequestSpan,
 }
 
 impl<'a> Counted<'a> {
     pub(crate) fn new<B>(app: &'a App, route: Option<&'a str>, request: &Request<B>) -> Self {
         let (counts, method) = (&*app.0.requests, known(request.method()));
         counts.in_flight.fetch_add(1, Ordering::Relaxed);
-        Self { counts, route, method, since: Instant::now(), span: span(app, method, route, request) }
+        let since = Instant::now();
+        let span = RequestSpan::new(span(app, method, route, request), method, request.method());
+        Self { counts, route, method, since, span }
     }
 
     /// Runs `answer` in the span, and counts its response or refusal.
     pub(crate) async fn run(
-        self,
+        mut self,
         answer: Pin<&mut impl Future<Output = Result<Response, Response>>>,
     ) -> Response {
-        let (Ok(mut response) | Err(mut response)) = Scope::of_request(self.span.clone()).run(answer).await;
-        let Self { counts, route, method, since, ref span } = self;
+        let (Ok(mut response) | Err(mut response)) = self.span.scope().run(answer).await;
+        let Self { counts, route, method, since, ref mut span } = self;
         // For a custom route, only its own router knows which route matched.
         let found = route.is_none().then(|| response.extensions_mut().remove::<Beside>()).flatten();
         let found = found.as_ref().map_or(NO_ROUTE, |Beside(matched)| matched.as_str());
         if route.is_none() {
-            spans::routed(span, method, found);
+            span.routed(method, found);
         }
         let route = route.unwrap_or(found);
         let status = response.status().as_u16();
-        spans::answered(span, status);
+        span.answered(status);
         counts.answered(route, method, status, since.elapsed());
         response
     }

@@ -74,7 +74,7 @@ impl Lanes {
             Lookup::Here(offsets) => spans::offset(&span, offsets.start),
             Lookup::Gone => return Err(Stop::Gone),
             Lookup::Unavailable(error) => {
-                spans::failed(&span, "failed");
+                spans::commit_failed(&span, &error);
                 return Err(Stop::Refused(error));
             }
         }

@@ -307,7 +307,7 @@ where
         let first = committed.await.map(|all| all.start);
         first
             .inspect(|&at| spans::offset(&of_commit, at))
-            .inspect_err(|_| spans::failed(&of_commit, "failed"))
+            .inspect_err(|error| spans::commit_failed(&of_commit, error))
     };
     Box::pin(first.instrument(span))
 }

@@ -23,7 +23,7 @@ use narad_core::{
     format::{Batch, RecordParts},
     identity::{Incarnation, PartitionId},
     internal::trace::Scope,
-    metrics::Metrics,
+    metrics::{Metrics, PluginCalls},
     runtime::Runtime,
 };
 use smallvec::SmallVec;
@@ -99,6 +99,8 @@ pub(crate) async fn records_of(
 fn encode_all(messages: &[Staged], bytes: usize, metrics: &Metrics) -> Result<Batch, Error> {
     let mut batch = Batch::with_room(messages.len(), bytes);
     let mut field = KeyField::new();
+    // Looking the counters up takes a lock that all producers share.
+    let mut calls: Option<Arc<PluginCalls>> = None;
     for message in messages {
         encode(message, &mut field).ok_or_else(|| {
             let reason = format!("{} bytes do not fit the produce log", message.topic.len());
@@ -107,7 +109,9 @@ fn encode_all(messages: &[Staged], bytes: usize, metrics: &Metrics) -> Result<Ba
         match &message.encrypt_for {
             None => batch.push_parts(RecordParts { key: Some(&field), ..message.parts() }),
             Some(topic) => {
-                let calls = metrics.calls("codec", topic.codec.name(), "encode");
+                let codec = topic.codec.name();
+                calls.take_if(|calls| *calls.plugin != *codec);
+                let calls = calls.get_or_insert_with(|| metrics.calls("codec", codec, "encode"));
                 batch.push(&field, &calls.time_fallible(|| topic.encode_detached(message.parts()))?);
             }
         }

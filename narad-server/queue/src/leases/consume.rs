@@ -7,6 +7,7 @@ use narad_core::{
     Error,
     format::{Offset, Record},
     identity::PartitionId,
+    internal::trace::step,
     log::{Log, ReadBatch},
 };
 use narad_produce_log::partitions::with_open_log;
@@ -78,11 +79,15 @@ pub(super) async fn consume(
             shared.assign(queue);
         }
         if !request.wait.is_zero() || queue.with(|state| waits_a_tick(state)) {
+            let _step = step("messages.wait");
             reader.waiter.wait(until).await;
         }
+        let mut behind = None;
         while reader.waiter.is_behind_reader() && Instant::now() < patience {
+            behind.get_or_insert_with(|| step("reader.wait"));
             reader.waiter.wait(Instant::now() + TICK).await;
         }
+        drop(behind);
         reader.waiter.pick_up();
         if reader.waiter.held.is_empty() {
             return Ok(Vec::new());
@@ -180,12 +185,12 @@ impl Reader<'_> {
             detached = self.read.len();
             let find = |reopen| self.shared.log(self.queue, partition, reopen);
             let opened = with_open_log(find, |log| self.read_run(log, &run)).await;
-            let step = opened.and_then(|read| match read {
+            let taken = opened.and_then(|read| match read {
                 Ok(batch) => self.take_in(partition, &run, batch),
                 Err(error) => self.after_failure(partition, run.start, error),
             });
-            let reached = step.as_ref().copied().unwrap_or(Offset::MAX);
-            outcome = outcome.and(step.map(drop));
+            let reached = taken.as_ref().copied().unwrap_or(Offset::MAX);
+            outcome = outcome.and(taken.map(drop));
             let done = rest.partition_point(|grant| grant.partition == partition && grant.offset < reached);
             rest = rest.get(done..).unwrap_or_default();
         }

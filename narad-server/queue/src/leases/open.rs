@@ -5,7 +5,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, identity::PartitionId, log::Log, store::RecoveredPosition};
+use narad_core::{
+    Error,
+    identity::PartitionId,
+    internal::trace::{Scope, step},
+    log::Log,
+    store::RecoveredPosition,
+};
 
 use super::{
     QueueTopic,
@@ -49,7 +55,7 @@ impl Shared {
             return running;
         }
         let (shared, queue) = (Arc::clone(self), Arc::clone(queue));
-        tokio::spawn(async move {
+        let open = Box::pin(async move {
             let outcome = shared.open_partition(&queue, partition).await;
             queue.with(|state| {
                 if let Some(cell) = state.cell(partition) {
@@ -64,6 +70,8 @@ impl Shared {
             }
             end(outcome);
         });
+        // In a step of its own, because it can outlast the consume.
+        tokio::spawn(step("partition.open").in_scope(Scope::current).run(open));
         opening
     }
 

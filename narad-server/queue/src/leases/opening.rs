@@ -1,6 +1,6 @@
 //! Lets consumers wait while a partition is opened.
 
-use narad_core::Error;
+use narad_core::{Error, internal::trace::step};
 use tokio::sync::watch;
 
 /// A running or finished attempt to open a partition.
@@ -22,6 +22,7 @@ impl Opening {
     /// # Errors
     /// The reason why the partition could not be opened.
     pub(super) async fn ended(mut self) -> Result<(), Error> {
+        let _step = step("open.wait");
         match self.0.wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().unwrap_or(Ok(())),
             // The task panicked in a plugin; the panic was logged where it was caught.

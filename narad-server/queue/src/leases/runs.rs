@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::format::Record;
+use narad_core::{format::Record, internal::trace::step};
 use narad_produce_log::{partitioner, partitions::with_open_log};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -145,6 +145,7 @@ impl Gathering<'_> {
     /// Waits until no other request with this name runs. Its client may have given up on it, unseen by the broker.
     async fn begin(&mut self, attempt: u64) {
         while let Err(mut running) = self.queue.with(|state| state.attempts.begin(attempt)) {
+            let _step = step("repeat.wait");
             _ = running.changed().await;
         }
         self.attempt = Some(attempt);

@@ -30,7 +30,7 @@ pub(super) fn block_on<T>(work: impl Future<Output = io::Result<T>>) -> io::Resu
         // The simulation has one thread, so this must not block.
         return Err(io::ErrorKind::WouldBlock.into());
     }
-    let _step = tracing::trace_span!("bucket.read");
+    let _step = is_traced().then(|| tracing::trace_span!("bucket.read"));
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {
         match work.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -38,6 +38,11 @@ pub(super) fn block_on<T>(work: impl Future<Output = io::Result<T>>) -> io::Resu
             Poll::Pending => thread::park(),
         }
     }
+}
+
+/// Returns true within a span. Other work needs no span for its wait.
+pub(super) fn is_traced() -> bool {
+    !tracing::Span::current().is_disabled()
 }
 
 impl Shared {

@@ -380,9 +380,13 @@ impl Shared {
             // The simulation has one thread, so this must not block. The test tries again.
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let _step = tracing::trace_span!("bucket.wait");
+        let step = super::blocking::is_traced().then(|| tracing::trace_span!("bucket.wait"));
         // The checkpoint of another disk can make room too, but does not notify `progress`.
         self.progress.wait_for(state, Duration::from_secs(1));
+        if let Some(step) = step {
+            // A subscriber may export the span as it ends.
+            MutexGuard::unlocked(state, || drop(step));
+        }
         Ok(())
     }
 

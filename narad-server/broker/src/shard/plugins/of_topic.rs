@@ -166,16 +166,7 @@ impl Plugins {
         // Compaction, too, begins with a full segment.
         let makes_room = spec.compaction.is_some() || ![AGE, "forever"].contains(&spec.retention.name());
         let for_quota = (topic.settings.max_bytes > 0 && makes_room).then_some(share / SEGMENTS_PER_QUOTA);
-        let roll_bytes = || spec.retention.roll_bytes(spec.partitions);
-        let of_policy = match &self.store {
-            Some((store, _)) => store
-                .runtime()
-                .metrics()
-                .calls("retention", spec.retention.name(), "roll_bytes")
-                .time(roll_bytes),
-            None => roll_bytes(),
-        };
-        for bytes in for_quota.into_iter().chain(of_policy) {
+        for bytes in for_quota.into_iter().chain(spec.retention.roll_bytes(spec.partitions)) {
             spec.segment_bytes = bytes.max(SMALLEST_SEGMENT).min(spec.segment_bytes);
         }
         spec.sync = match before {

@@ -14,7 +14,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::{clock::Clock, format::Headers, identity::PartitionId, units::duration::millis};
+use narad_core::{
+    clock::Clock, format::Headers, identity::PartitionId, internal::trace::step, units::duration::millis,
+};
 use narad_produce_log::Staged;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -297,6 +299,7 @@ pub(super) async fn claim(
                 }
             }
         };
+        let _step = step("repeat.wait");
         // This fails once the request has an answer.
         _ = running.changed().await;
     }
