@@ -243,6 +243,27 @@ async fn each_kind_of_settle_has_its_name_its_group_and_its_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_and_an_unknown_method_have_their_own_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(Manner::Takes).await.unwrap();
+    let (broker, client) = start(&format!("http://{}", receiver.addr), dir.path()).await;
+
+    let append = client.http.post(client.topic_url("/produce?partition=0&expected_offset=7")).body("x");
+    assert_eq!(append.send().await.unwrap().status(), 409);
+    let unknown = client.http.request("BREW".parse().unwrap(), format!("{}/nobodys", client.url));
+    assert_eq!(unknown.send().await.unwrap().status(), 404);
+    assert!(broker.terminate().await.success());
+
+    let spans = receiver.received().spans;
+    let named = |name: &str| spans.iter().find(|span| span.name == name).expect(name);
+    assert_eq!(of(named("send t"), "error.type").as_deref(), Some("conflict"));
+    assert_eq!(of(named("commit t"), "error.type").as_deref(), Some("conflict"));
+    assert_eq!(of(named("HTTP none"), "http.request.method").as_deref(), Some("_OTHER"));
+    assert_eq!(of(named("HTTP none"), "http.request.method_original").as_deref(), Some("BREW"));
+    assert_eq!(of(named("HTTP none"), "error.type"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_is_not_sampled_leaves_no_span() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();

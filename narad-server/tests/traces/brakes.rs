@@ -23,6 +23,8 @@ use parking_lot::Mutex;
 
 /// The payload of the traced requests.
 pub(crate) const PROBE: &str = "a probe";
+/// A step of this length is never left out of its trace.
+pub(crate) const A_LITTLE: Duration = Duration::from_millis(1);
 const NUMBER: CodecNumber = CodecNumber::new(4242).unwrap();
 
 /// All plugins and hooks in one. The plugins have the name `brakes`.
@@ -30,14 +32,20 @@ const NUMBER: CodecNumber = CodecNumber::new(4242).unwrap();
 pub(crate) struct Brakes(Arc<Mutex<Option<(&'static str, Instant)>>>);
 
 impl Brakes {
-    /// Makes the calls of `method` last until `time` has passed.
+    /// Makes the calls of `method` last until `time` has passed. Later calls take [`A_LITTLE`].
     pub(crate) fn slow_down(&self, method: &'static str, time: Duration) {
         *self.0.lock() = Some((method, Instant::now() + time));
     }
 
+    pub(crate) fn release(&self) {
+        *self.0.lock() = None;
+    }
+
     fn time_left(&self, method: &str) -> Duration {
         let slow = self.0.lock().filter(|(slow, _)| *slow == method);
-        slow.map_or(Duration::ZERO, |(_, until)| until.saturating_duration_since(Instant::now()))
+        slow.map_or(Duration::ZERO, |(_, until)| {
+            until.saturating_duration_since(Instant::now()).max(A_LITTLE)
+        })
     }
 
     pub(crate) fn builder(&self) -> Builder {

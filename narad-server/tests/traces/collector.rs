@@ -40,15 +40,14 @@ impl Collector {
         Self { addr: grpc, receiver, rotel: Some(rotel) }
     }
 
-    /// Returns all spans so far, once they include the span `name`.
-    pub(crate) async fn spans_up_to(&self, name: &str) -> Vec<Span> {
+    /// Returns all spans so far, once they are complete or it is clear that no more will come.
+    pub(crate) async fn spans_when(&self, are_complete: impl Fn(&[Span]) -> bool) -> Vec<Span> {
         let begun = Instant::now();
         loop {
             let spans = self.receiver.received().spans;
-            if spans.iter().any(|span| span.name == name) {
+            if are_complete(&spans) || begun.elapsed() > Duration::from_secs(30) {
                 return spans;
             }
-            assert!(begun.elapsed() < Duration::from_secs(60), "the span {name} has not arrived");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }

@@ -1,14 +1,14 @@
 //! Makes each cause of a slow request slow in turn, under a load that is not traced. The span of that cause must cover
 //! 90 % of the time for which it has held a traced request up.
 //!
-//! The test runs in real time, because spans do. A case that misses is repeated with a longer time, so that a busy
-//! machine does not fail it.
+//! The test runs in real time, because spans do. A busy machine can lower a share, so such a case is repeated with a longer
+//! time. A missing span is never repeated: a cause stays a little slow until the requests end, so even a late one meets it.
 
 use std::{
-    env,
+    collections::BTreeSet,
+    mem::replace,
     ops::Range,
     pin::pin,
-    process::Command,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,16 +16,20 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use axum::http::HeaderMap;
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use narad_bucket::testkit::{Faults, Limits, SimBucket};
 use narad_core::{
     internal::trace::Scope,
     testkit::{CallKind, Fault, Gate, SimDisk, seed},
 };
 use narad_server::{
-    broker::{Broker, Consume, Message, NewTopic, PartitionId, Session},
+    broker::{
+        Broker, Message, NewTopic, PartitionId, Session,
+        front_end::{Address, Section},
+    },
+    config::Config,
     security::Caller,
+    serve::{Builder, Server},
     telemetry,
 };
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -33,109 +37,100 @@ use serde_json::{Value, json};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
-    brakes::{Brakes, PROBE},
-    collector::{Collector, ROTEL, covered, reachable},
+    alone::alone,
+    brakes::{A_LITTLE, Brakes, PROBE},
+    collector::{Collector, covered, reachable},
     http_support::config,
-    sim_cluster::{PATIENCE, Point, SimCluster, clock},
+    probe::{CLIENT_SPAN, Probe, Request},
+    sim_cluster::{Point, SimCluster, clock},
 };
 
 /// For how long a cause is slow: at first, and in the repeats.
 const TIMES_MS: [u64; 4] = [150, 450, 1350, 1800];
 const PRODUCERS: usize = 6;
-const ALONE: &str = "NARAD_TEST_ALONE";
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Slow {
     /// A method of [`Brakes`].
     Method(&'static str),
     Fsync,
+    /// The fsync of the file `hwm`, in the first commit after a restart.
+    Watermark,
+    /// The hash of a stored user's password.
+    Password,
     /// The measurement of a topic's size.
     Quota,
     /// The schema gets a large message.
     Schema,
     Bucket,
+    /// The bucket of a node that has lost its disk.
+    ColdBucket,
     OtherNode,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Request {
-    LogIn,
-    Produce,
-    /// So many traced produces at once, which share a commit.
-    Produces(usize),
-    Append,
-    Consume,
-    Reject,
+impl Slow {
+    /// Returns true if the time depends on the processor.
+    fn is_work(self) -> bool {
+        matches!(self, Self::Schema | Self::Password)
+    }
 }
 
 /// What is slow, the request that suffers, and the span that must say so.
 type Case = (Slow, Request, &'static str);
 
-const CASES: [Case; 16] = [
-    (Slow::Method("authenticate"), Request::LogIn, "login"),
-    (Slow::Method("authenticate"), Request::LogIn, "hook.authenticate traces::brakes::Brakes"),
-    (Slow::Method("check"), Request::Produce, "hook.check traces::brakes::Brakes"),
+const CASES: [Case; 19] = [
+    (Slow::Password, Request::Password, "login"),
+    (Slow::Method("authenticate"), Request::Token, "hook.authenticate traces::brakes::Brakes"),
+    (Slow::Method("check"), Request::HttpProduce, "hook.check traces::brakes::Brakes"),
     (Slow::Quota, Request::Produce, "quota"),
     (Slow::Schema, Request::Produce, "schema"),
     (Slow::Method("commit_wait"), Request::Produces(3), "sync.wait brakes"),
     (Slow::Method("encode"), Request::Append, "codec.encode brakes"),
     (Slow::Method("decode"), Request::Consume, "codec.decode brakes"),
     (Slow::Method("wake"), Request::Append, "wake.wake brakes"),
-    (Slow::Fsync, Request::Produce, "fsync"),
+    (Slow::Fsync, Request::HttpProduce, "fsync"),
+    (Slow::Fsync, Request::SqsSend, "fsync"),
+    (Slow::Watermark, Request::Append, "fsync"),
     (Slow::Fsync, Request::Produces(3), "fsync"),
     (Slow::Fsync, Request::Append, "fsync"),
     (Slow::Fsync, Request::Reject, "fsync"),
     (Slow::Bucket, Request::Produces(3), "bucket.wait"),
     (Slow::Bucket, Request::Append, "bucket.wait"),
+    (Slow::ColdBucket, Request::Consume, "bucket.read"),
     (Slow::OtherNode, Request::Produce, "call store"),
 ];
 
 #[test]
 fn the_span_of_a_slow_cause_covers_nine_tenths_of_the_added_time() {
-    if env::var_os(ALONE).is_none() {
-        return run_alone();
-    }
-    tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap().block_on(
-        async {
-            let collector = Collector::start().await;
-            let rig = Box::pin(Rig::start(&collector)).await;
-            let mut missed = CASES.to_vec();
+    alone(async {
+        let collector = Collector::start().await;
+        let rig = Box::pin(Rig::start(&collector)).await;
+        let mut missed = CASES.to_vec();
 
-            for time in TIMES_MS.map(Duration::from_millis) {
-                let mut trials = Vec::new();
-                for &case in &missed {
-                    trials.push(Box::pin(rig.try_out(case, time)).await);
-                }
-                let last = format!("the end of {time:?}");
-                drop(tracing::debug_span!(target: "narad_test", "last", otel.name = last));
-                let spans = collector.spans_up_to(&last).await;
-                missed = trials
-                    .iter()
-                    .filter(|trial| !trial.is_explained(&spans))
-                    .map(|trial| trial.case)
-                    .collect();
-                if missed.is_empty() {
-                    break;
-                }
+        for time in TIMES_MS.map(Duration::from_millis) {
+            let mut trials = Vec::new();
+            for &case in &missed {
+                trials.push(Box::pin(rig.try_out(case, time)).await);
             }
+            let last = format!("the end of {time:?}");
+            drop(tracing::debug_span!(target: "narad_test", "last", otel.name = last));
+            let has_last = |spans: &[Span]| spans.iter().any(|span| span.name == last);
+            let spans = collector
+                .spans_when(|spans| has_last(spans) && trials.iter().all(|trial| trial.has_its_span(spans)))
+                .await;
 
-            assert_eq!(missed, []);
-        },
-    );
-}
+            let missing = trials.iter().filter(|trial| !trial.has_its_span(&spans));
+            let missing: Vec<_> = missing.map(|trial| (trial.case, trial.names(&spans))).collect();
+            assert!(missing.is_empty(), "these cases lack their span: {missing:#?}");
+            missed =
+                trials.iter().filter(|trial| !trial.is_explained(&spans)).map(|trial| trial.case).collect();
+            if missed.is_empty() {
+                break;
+            }
+        }
 
-/// Runs the test in a process of its own, because it sets the subscriber and the sampler of the process.
-fn run_alone() {
-    let mut command = Command::new(env::current_exe().unwrap());
-    command
-        .args([std::thread::current().name().unwrap(), "--exact", "--nocapture"])
-        .env_clear()
-        .env(ALONE, "1");
-    command.envs(env::vars_os().filter(|(name, _)| name == ROTEL || name == "NARAD_SEED"));
-    let output = command.output().unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    print!("{report}");
-    assert!(report.contains(" 1 passed;"), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(missed, []);
+    });
 }
 
 /// One run of a case.
@@ -148,27 +143,41 @@ struct Trial {
 }
 
 impl Trial {
+    fn has_its_span(&self, spans: &[Span]) -> bool {
+        self.traces.iter().all(|&trace| {
+            let found = reachable(spans, trace);
+            request_of(&found).is_some() && found.iter().any(|span| span.name == self.case.2)
+        })
+    }
+
+    fn names<'a>(&self, spans: &'a [Span]) -> BTreeSet<&'a str> {
+        self.traces.iter().flat_map(|&trace| reachable(spans, trace)).map(|span| &*span.name).collect()
+    }
+
     fn is_explained(&self, spans: &[Span]) -> bool {
         self.traces.iter().all(|&trace| {
             let found = reachable(spans, trace);
-            let Some(request) = found.iter().find(|span| span.name == "POST /probe") else { return false };
+            let request = request_of(&found).unwrap();
             let added = request.start_time_unix_nano.max(self.slow.start)
                 ..request.end_time_unix_nano.min(self.slow.end);
             let length = Duration::from_nanos(added.end.saturating_sub(added.start));
             let right = found.iter().copied().filter(|span| span.name == self.case.2);
             let share = Duration::from_nanos(covered(right, &added)).div_duration_f64(length);
             println!("{:?}: {:.1} % of {length:.0?}", self.case, 100.0 * share);
-            // How long a schema takes depends on the processor.
-            share >= 0.9 && (length >= self.time / 3 || self.case.0 == Slow::Schema)
+            share >= 0.9 && (length >= self.time / 3 || self.case.0.is_work())
         })
     }
+}
+
+fn request_of<'a>(spans: &[&'a Span]) -> Option<&'a Span> {
+    spans.iter().copied().find(|span| span.parent_span_id == CLIENT_SPAN.to_be_bytes())
 }
 
 /// A custom broker with brakes, and a cluster of two nodes with a bucket.
 struct Rig {
     brakes: Brakes,
     disk: SimDisk,
-    server: narad_server::serve::Server,
+    server: Server,
     cluster: SimCluster,
     numbers: AtomicU64,
     _telemetry: telemetry::Telemetry,
@@ -182,20 +191,16 @@ impl Rig {
         config.telemetry.otlp_endpoint = Some(format!("http://{}", collector.addr));
         let _telemetry = telemetry::start(&config);
 
-        let mut cluster =
-            SimCluster::new(seed(), clock(), SimBucket::new(seed(), Faults::default()), config.clone());
-        cluster.etcd.keep_leases();
-        cluster.options.shards = 2;
-        cluster.start(&["a"]).await;
-        cluster.start(&["b"]).await;
-        cluster.settle().await;
+        let cluster = cluster(config.clone(), 2, &["a", "b"]).await;
 
         let brakes = Brakes::default();
         let disk = SimDisk::with_clock(seed(), clock());
         config.storage.sync = json!("brakes");
         config.storage.wake = json!("brakes");
         let builder = brakes.builder().runtime(|runtime| runtime.disk = Arc::new(disk.process()));
-        let server = builder.start(config).await.unwrap();
+        let mut sqs = narad_sqs::Settings::default();
+        sqs.addr = Some(Address::loopback(0));
+        let server = builder.front_end(sqs.front_end().unwrap().unwrap()).start(config).await.unwrap();
         Self { brakes, disk, server, cluster, numbers: AtomicU64::new(1), _telemetry }
     }
 
@@ -204,13 +209,22 @@ impl Rig {
     }
 
     async fn try_out(&self, case @ (slow, request, _): Case, time: Duration) -> Trial {
+        let own = format!("t{}", self.number());
+        let restarted =
+            OptionFuture::from((slow == Slow::Watermark).then(|| Box::pin(self.restart(&own)))).await;
+        let replaced =
+            OptionFuture::from((slow == Slow::ColdBucket).then(|| Box::pin(self.replace_node(&own)))).await;
+        let cluster = replaced.as_ref().unwrap_or(&self.cluster);
         let broker = match slow {
-            Slow::Bucket | Slow::OtherNode => &self.cluster.nodes["a"].broker,
-            _ => self.server.broker(),
+            Slow::Bucket | Slow::ColdBucket | Slow::OtherNode => {
+                &cluster.nodes.values().next().unwrap().broker
+            }
+            _ => restarted.as_ref().unwrap_or(&self.server).broker(),
         };
         let session = broker.session(Caller::anybody());
         let (loaded, partition) = self.create(&session, slow, json!({})).await;
         let topic = match (slow, request) {
+            (Slow::Watermark | Slow::ColdBucket, _) | (_, Request::SqsSend) => own,
             (Slow::Quota, _) => self.create(&session, slow, json!({"max_bytes": 1 << 30})).await.0,
             (Slow::Schema, _) => self.create_with_schema(&session).await,
             (_, Request::Consume | Request::Reject) => {
@@ -218,11 +232,16 @@ impl Rig {
             }
             _ => loaded.clone(),
         };
-        let probe = Probe::prepare(broker, topic, partition, case, time).await;
+        let mut probe = Probe::new(broker, &self.server, request, topic, partition);
+        match slow {
+            Slow::Schema => probe.make_large(250 * time.as_millis() as usize),
+            Slow::ColdBucket => {}
+            _ => probe.prepare().await,
+        }
         let load = load(&session, &loaded, partition).await;
 
+        let slowing = self.slow_down(slow, time, &cluster.bucket);
         let began = now();
-        let release = self.slow_down(slow, time);
         let count = if let Request::Produces(count) = request { count } else { 1 };
         let traces: Vec<u128> = (0..count).map(|_| self.number().into()).collect();
         let probes = async {
@@ -230,11 +249,23 @@ impl Rig {
             sleep(time / 5).await;
             join_all(traces.iter().map(|&trace| tokio::spawn(probe.clone().send(trace)))).await
         };
-        let (ended, sent) = tokio::join!(release, probes);
-        sent.into_iter().for_each(Result::unwrap);
-        drop(load);
+        tokio::select! {
+            sent = probes => sent.into_iter().for_each(Result::unwrap),
+            () = slowing => unreachable!(),
+        }
+        let ended = if slow.is_work() { now() } else { began + time.as_nanos() as u64 };
 
-        Trial { case, traces, slow: began..if slow == Slow::Schema { now() } else { ended }, time }
+        self.brakes.release();
+        self.disk.clear_faults();
+        cluster.bucket.set_limits(Limits::default());
+        drop(load);
+        if let Some(server) = restarted {
+            server.shutdown().await.unwrap();
+        }
+        if let Some(mut cluster) = replaced {
+            cluster.stop("c").await;
+        }
+        Trial { case, traces, slow: began..ended, time }
     }
 
     /// Creates a topic. Returns its name and a partition, which in the cluster is at the node `b`.
@@ -242,7 +273,7 @@ impl Rig {
         let name = format!("t{}", self.number());
         let in_cluster = matches!(slow, Slow::Bucket | Slow::OtherNode);
         settings["partitions"] = json!(2);
-        if !in_cluster {
+        if !in_cluster && !matches!(slow, Slow::Watermark | Slow::ColdBucket) {
             settings["codec"] = json!("brakes");
         }
         let new = NewTopic {
@@ -273,38 +304,107 @@ impl Rig {
         name
     }
 
-    /// Makes a cause slow at once. The future ends that after `time`, and returns when.
-    fn slow_down(&self, slow: Slow, time: Duration) -> impl Future<Output = u64> {
-        let gate = Gate::new();
+    /// Starts a broker whose topic has one message, and was closed cleanly.
+    async fn restart(&self, topic: &str) -> Server {
+        let mut config = config(format!("/{topic}").as_ref());
+        config.storage.prepare_segments = false;
+        let start = || {
+            let builder =
+                Builder::new().unwrap().runtime(|runtime| runtime.disk = Arc::new(self.disk.process()));
+            Box::pin(builder.start(config.clone()))
+        };
+        let server = start().await.unwrap();
+        fill(server.broker(), topic).await;
+        server.shutdown().await.unwrap();
+        start().await.unwrap()
+    }
+
+    /// Starts a node whose topic has one message, which only the bucket has.
+    async fn replace_node(&self, topic: &str) -> SimCluster {
+        let mut cluster = cluster(self.cluster.config.clone(), 1, &["c"]).await;
+        fill(&cluster.nodes["c"].broker, topic).await;
+        cluster.stop("c").await;
+        cluster.disks.remove("c");
+        cluster.start(&["c"]).await;
+        cluster.settle().await;
+        cluster
+    }
+
+    /// Makes a cause slow at once, for `time`. The future keeps it a little slow after that, and never ends.
+    fn slow_down(&self, slow: Slow, time: Duration, bucket: &SimBucket) -> impl Future<Output = ()> {
+        let mut gate = self.hold_disk(slow);
         let mut snare = None;
         match slow {
             Slow::Method(method) => self.brakes.slow_down(method, time),
-            Slow::Fsync => {
-                _ = self.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").onwards())
-            }
-            Slow::Quota => {
-                for kind in [CallKind::List, CallKind::Metadata, CallKind::Open] {
-                    self.disk.inject(Fault::hold(kind, &gate).onwards());
-                }
-            }
-            Slow::Schema => {}
-            Slow::Bucket => self.cluster.bucket.set_limits(Limits::of_a_cloud(time)),
+            Slow::Bucket | Slow::ColdBucket => bucket.set_limits(latency(time)),
             Slow::OtherNode => snare = Some(self.cluster.snares.set(Point::Before(PROBE))),
+            _ => {}
         }
-        let end = now() + time.as_nanos() as u64;
         let over = sleep(time);
         async move {
-            let _held = match snare {
-                Some(caught) => Some(caught.await),
-                None => None,
-            };
+            let held = OptionFuture::from(snare).await;
             over.await;
-            gate.open();
-            self.disk.clear_faults();
-            self.cluster.bucket.set_limits(Limits::default());
-            end
+            drop(held);
+            if matches!(slow, Slow::Bucket | Slow::ColdBucket) {
+                bucket.set_limits(latency(A_LITTLE));
+            }
+            loop {
+                let next = self.hold_disk(slow);
+                sleep(A_LITTLE).await;
+                drop(replace(&mut gate, next));
+            }
         }
     }
+
+    /// Holds the calls of the disk that are `slow`, from now on. Calls that are held already stay at their gate.
+    fn hold_disk(&self, slow: Slow) -> Held {
+        let gate = Gate::new();
+        let hold = |kind| Fault::hold(kind, &gate).onwards();
+        let faults = match slow {
+            Slow::Fsync => vec![hold(CallKind::SyncData).named("*.log")],
+            Slow::Watermark => vec![hold(CallKind::SyncData).named("*hwm")],
+            Slow::Quota => [CallKind::List, CallKind::Metadata, CallKind::Open].map(hold).into(),
+            _ => Vec::new(),
+        };
+        self.disk.clear_faults();
+        faults.into_iter().for_each(|fault| _ = self.disk.inject(fault));
+        Held(gate)
+    }
+}
+
+/// Opens its gate when it is dropped.
+struct Held(Gate);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.open();
+    }
+}
+
+fn latency(time: Duration) -> Limits {
+    let mut limits = Limits::default();
+    limits.latency = time;
+    limits
+}
+
+async fn cluster(config: Config, shards: u32, nodes: &[&'static str]) -> SimCluster {
+    let mut cluster = SimCluster::new(seed(), clock(), SimBucket::new(seed(), Faults::default()), config);
+    cluster.etcd.keep_leases();
+    cluster.options.shards = shards;
+    for node in nodes {
+        cluster.start(&[node]).await;
+    }
+    cluster.settle().await;
+    cluster
+}
+
+/// Creates a topic with one partition and one message.
+async fn fill(broker: &Broker, topic: &str) {
+    let session = broker.session(Caller::anybody());
+    let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
+    session.create_topic(NewTopic { name: topic.to_owned(), settings, ..NewTopic::default() }).await.unwrap();
+    let message = Message { payload: "old".into(), ..Message::default() };
+    session.producer(topic).unwrap().append(PartitionId(0), vec![message]).await.unwrap();
 }
 
 /// Starts producers that are not traced. They end when the result is dropped.
@@ -326,78 +426,6 @@ async fn load(session: &Session, topic: &str, partition: PartitionId) -> JoinSet
         }
     };
     (0..PRODUCERS).map(producer).collect()
-}
-
-/// A traced request.
-#[derive(Clone)]
-struct Probe {
-    broker: Broker,
-    topic: String,
-    request: Request,
-    message: Message,
-    leases: Vec<narad_server::broker::Receipt>,
-    is_refused: bool,
-}
-
-impl Probe {
-    async fn prepare(
-        broker: &Broker,
-        topic: String,
-        partition: PartitionId,
-        case: Case,
-        time: Duration,
-    ) -> Self {
-        let (slow, request, _) = case;
-        let is_refused = slow == Slow::Schema;
-        // The schema refuses the last item, so nothing else happens to this message.
-        let payload = if is_refused {
-            format!("[{}-1]", "1,".repeat(250 * time.as_millis() as usize))
-        } else {
-            PROBE.to_owned()
-        };
-        let message = Message { payload: payload.into(), partition: Some(partition), ..Message::default() };
-        let session = broker.session(Caller::anybody());
-        if matches!(request, Request::Consume | Request::Reject) {
-            session.producer(&topic).unwrap().append(partition, vec![message.clone()]).await.unwrap();
-        }
-        let mut leases = Vec::new();
-        if request == Request::Reject {
-            let got = session.consumer(&topic).unwrap().consume(waiting()).await.unwrap();
-            leases.push(got[0].receipt);
-        }
-        Self { broker: broker.clone(), topic, request, message, leases, is_refused }
-    }
-
-    /// Makes the request in the span that HTTP would give it.
-    async fn send(self, trace: u128) {
-        let Self { broker, topic, request, message, leases, is_refused } = self;
-        let mut headers = HeaderMap::new();
-        headers.insert("traceparent", format!("00-{trace:032x}-{:016x}-01", 1).parse().unwrap());
-        let span = narad_http::spans::request("POST", Some("/probe"), "http", "/probe", &headers);
-        let work = Box::pin(async {
-            let session = broker.session(Caller::anybody());
-            let producer = session.producer(&topic).unwrap();
-            let consumer = session.consumer(&topic).unwrap();
-            match request {
-                Request::LogIn => {
-                    assert!(broker.authenticate_token(&"token".into()).await.unwrap().is_some())
-                }
-                Request::Produce | Request::Produces(_) => {
-                    assert_eq!(producer.produce(message).await.is_err(), is_refused)
-                }
-                Request::Append => {
-                    _ = producer.append(message.partition.unwrap(), vec![message]).await.unwrap()
-                }
-                Request::Consume => assert_eq!(consumer.consume(waiting()).await.unwrap().len(), 1),
-                Request::Reject => consumer.reject(leases[0], None).await.unwrap(),
-            }
-        });
-        Scope::of_request(span).run(work).await;
-    }
-}
-
-fn waiting() -> Consume {
-    Consume { wait: PATIENCE, ..Consume::default() }
 }
 
 fn now() -> u64 {
