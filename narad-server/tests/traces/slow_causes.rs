@@ -391,7 +391,7 @@ async fn cluster(config: Config, shards: u32, nodes: &[&'static str]) -> SimClus
     let mut cluster = SimCluster::new(seed(), clock(), SimBucket::new(seed(), Faults::default()), config);
     cluster.etcd.keep_leases();
     cluster.options.shards = shards;
-    for node in nodes {
+    for &node in nodes {
         cluster.start(&[node]).await;
     }
     cluster.settle().await;

@@ -125,8 +125,11 @@ fn a_repeat_waits_for_its_original_in_a_step() {
 fn a_consume_tells_the_open_of_a_partition_from_the_wait_for_messages() {
     alone(async {
         let paths = Paths::watch("narad=trace");
-        let narad = start(&SimDisk::with_clock(seed(), clock())).await;
-        narad.create("t").await;
+        let disk = SimDisk::with_clock(seed(), clock());
+        let before = start(&disk).await;
+        before.create("t").await;
+        before.stop().await;
+        let narad = start(&disk).await;
 
         narad.get("/v1/topics/t/consume?wait=5ms").await.is(204);
 
