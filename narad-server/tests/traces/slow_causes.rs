@@ -304,7 +304,7 @@ impl Rig {
         name
     }
 
-    /// Starts a broker whose topic has one message, and was closed cleanly.
+    /// Starts a broker whose topic has messages, and was closed cleanly.
     async fn restart(&self, topic: &str) -> Server {
         let mut config = config(format!("/{topic}").as_ref());
         config.storage.prepare_segments = false;
@@ -319,7 +319,7 @@ impl Rig {
         start().await.unwrap()
     }
 
-    /// Starts a node whose topic has one message, which only the bucket has.
+    /// Starts a node whose topic has messages, which only the bucket has.
     async fn replace_node(&self, topic: &str) -> SimCluster {
         let mut cluster = cluster(self.cluster.config.clone(), 1, &["c"]).await;
         fill(&cluster.nodes["c"].broker, topic).await;
@@ -398,13 +398,17 @@ async fn cluster(config: Config, shards: u32, nodes: &[&'static str]) -> SimClus
     cluster
 }
 
-/// Creates a topic with one partition and one message.
+/// Creates a topic with one partition. Its first messages fill a segment, which an open does not read.
 async fn fill(broker: &Broker, topic: &str) {
     let session = broker.session(Caller::anybody());
-    let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
+    let settings =
+        serde_json::from_value(json!({"partitions": 1, "retention": {"name": "size", "max": "8MiB"}}))
+            .unwrap();
     session.create_topic(NewTopic { name: topic.to_owned(), settings, ..NewTopic::default() }).await.unwrap();
-    let message = Message { payload: "old".into(), ..Message::default() };
-    session.producer(topic).unwrap().append(PartitionId(0), vec![message]).await.unwrap();
+    for bytes in [600 << 10, 600 << 10, 1] {
+        let message = Message { payload: vec![0; bytes].into(), ..Message::default() };
+        session.producer(topic).unwrap().append(PartitionId(0), vec![message]).await.unwrap();
+    }
 }
 
 /// Starts producers that are not traced. They end when the result is dropped.

@@ -2,6 +2,8 @@
 
 use std::{
     fmt::Debug,
+    io::Write,
+    net::{SocketAddr, TcpStream},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -97,6 +99,15 @@ async fn start(disk: &SimDisk) -> Narad {
     Narad { server, client: clean_env::client(), dir: tempfile::tempdir().unwrap() }
 }
 
+/// Sends a request. Dropping the result resets the connection.
+fn begin(addr: SocketAddr, head: &str, body: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(addr).unwrap();
+    rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
+    let request = format!("{head}\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes()).unwrap();
+    stream
+}
+
 #[test]
 fn a_repeat_waits_for_its_original_in_a_step() {
     alone(async {
@@ -125,11 +136,8 @@ fn a_repeat_waits_for_its_original_in_a_step() {
 fn a_consume_tells_the_open_of_a_partition_from_the_wait_for_messages() {
     alone(async {
         let paths = Paths::watch("narad=trace");
-        let disk = SimDisk::with_clock(seed(), clock());
-        let before = start(&disk).await;
-        before.create("t").await;
-        before.stop().await;
-        let narad = start(&disk).await;
+        let narad = start(&SimDisk::with_clock(seed(), clock())).await;
+        narad.create("t").await;
 
         narad.get("/v1/topics/t/consume?wait=5ms").await.is(204);
 
@@ -140,26 +148,25 @@ fn a_consume_tells_the_open_of_a_partition_from_the_wait_for_messages() {
 }
 
 #[test]
-fn a_request_whose_client_leaves_is_cancelled() {
+fn a_request_whose_connection_breaks_is_cancelled() {
     alone(async {
         let paths = Paths::watch("narad=trace");
         let narad = start(&SimDisk::with_clock(seed(), clock())).await;
         let sqs = narad.server.front_ends().find(|(name, _)| name.eq_ignore_ascii_case("sqs")).unwrap().1;
-        let action = |name: &str| {
-            narad.client.post(format!("http://{sqs}/")).header("x-amz-target", format!("AmazonSQS.{name}"))
-        };
         narad.create("t").await;
-        let queue = answer(action("CreateQueue").body(r#"{"QueueName":"q"}"#)).await.is(200).json();
+        let create =
+            narad.client.post(format!("http://{sqs}/")).header("x-amz-target", "AmazonSQS.CreateQueue");
+        let queue = answer(create.body(r#"{"QueueName":"q"}"#)).await.is(200).json();
         let receive = json!({"QueueUrl": queue["QueueUrl"], "WaitTimeSeconds": 20}).to_string();
         let clients = [
-            tokio::spawn(answer(narad.client.get(narad.url("/v1/topics/t/consume?wait=20s")))),
-            tokio::spawn(answer(action("ReceiveMessage").body(receive))),
+            begin(narad.server.addr(), "GET /v1/topics/t/consume?wait=20s HTTP/1.1", ""),
+            begin(sqs, "POST / HTTP/1.1\r\nx-amz-target: AmazonSQS.ReceiveMessage", &receive),
         ];
         paths.until("receive t").await;
         paths.until("receive q").await;
         assert!(paths.0.lock().iter().all(|path| !path.contains("cancelled")));
 
-        clients.iter().for_each(|client| client.abort());
+        drop(clients);
 
         paths.until(r#"GET /v1/topics/{topic}/consume fails as "cancelled""#).await;
         paths.until(r#"POST fails as "cancelled""#).await;
