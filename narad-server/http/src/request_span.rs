@@ -7,7 +7,7 @@ use tracing::Span;
 
 use crate::spans;
 
-/// The span of a request without an answer. Dropping it marks the request as cancelled, as when its client hangs up.
+/// The span of a request without an answer. Dropping it marks the request as cancelled, as when its connection breaks.
 #[derive(Debug)]
 pub struct RequestSpan(Span);
 
