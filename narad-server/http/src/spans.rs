@@ -61,7 +61,7 @@ struct Name<'a> {
 
 impl std::fmt::Display for Name<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(if is_other(self.method) { "HTTP" } else { self.method })?;
+        f.write_str(if is_other(self.method) { "other" } else { self.method })?;
         self.route.map_or(Ok(()), |route| write!(f, " {route}"))
     }
 }

@@ -258,9 +258,9 @@ async fn a_conflict_and_an_unknown_method_have_their_own_names() {
     let named = |name: &str| spans.iter().find(|span| span.name == name).expect(name);
     assert_eq!(of(named("send t"), "error.type").as_deref(), Some("conflict"));
     assert_eq!(of(named("commit t"), "error.type").as_deref(), Some("conflict"));
-    assert_eq!(of(named("HTTP none"), "http.request.method").as_deref(), Some("_OTHER"));
-    assert_eq!(of(named("HTTP none"), "http.request.method_original").as_deref(), Some("BREW"));
-    assert_eq!(of(named("HTTP none"), "error.type"), None);
+    assert_eq!(of(named("other none"), "http.request.method").as_deref(), Some("_OTHER"));
+    assert_eq!(of(named("other none"), "http.request.method_original").as_deref(), Some("BREW"));
+    assert_eq!(of(named("other none"), "error.type"), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
