@@ -207,7 +207,7 @@ impl Builder {
     /// # Errors
     /// See [`Server::start`].
     pub async fn start(self, config: Config) -> Result<Server, ServeError> {
-        self.start_with(config, None).await
+        Box::pin(self.start_with(config, None)).await
     }
 
     /// Like [`start`](Self::start), and applies `topics` before it serves.

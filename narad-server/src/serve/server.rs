@@ -84,7 +84,7 @@ impl Server {
             let (mut node, broker) = Box::pin(Node::join(&config, &mut bound, options, registry)).await?;
             broker.set_backup_stores(backup_folder);
             hooks.install(&broker);
-            return match Box::pin(Self::listen_on(Ok(bound), broker, config, topics)).await {
+            return match Self::listen_on(Ok(bound), broker, config, topics).await {
                 Ok(server) => Ok(Self { node: Some(node), ..server }),
                 Err(error) => {
                     node.leave(Duration::ZERO).await;
@@ -105,7 +105,7 @@ impl Server {
             let broker = broker.map_err(why)?;
             broker.set_backup_stores(backup_folder);
             hooks.install(&broker);
-            Box::pin(Self::listen_on(Ok(bound), broker, config, topics)).await
+            Self::listen_on(Ok(bound), broker, config, topics).await
         };
         match (serve.await, bucket) {
             (Err(error), Some(bucket)) => Err(bucket.blame(error).await),
@@ -123,7 +123,7 @@ impl Server {
             Bound::all(Api::new(config.http.clone())?, Sections::stock().front_ends(&config)?, config.dev)
                 .await
         };
-        Box::pin(Self::listen_on(bind.await, broker, config, None)).await
+        Self::listen_on(bind.await, broker, config, None).await
     }
 
     async fn listen_on(
