@@ -215,6 +215,7 @@ fn a_damaged_start_of_a_trimmed_partition_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("topics/t/p00000");
     fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("00000000000000000000.log"), []).unwrap();
     fs::write(dir.join("start"), [1; 12]).unwrap();
 
     let verified = narad(&["log", "verify"], &dir);
