@@ -39,6 +39,8 @@ impl Manager {
         match self.0.recv(&mut buffer) {
             Ok(len) => Some(String::from_utf8(buffer[..len].to_vec()).unwrap()),
             Err(error) if error.kind() == ErrorKind::WouldBlock => None,
+            // With a timeout, the call is not restarted after a signal, such as that of a child of another test.
+            Err(error) if error.kind() == ErrorKind::Interrupted => self.next(),
             Err(error) => panic!("{error}"),
         }
     }
