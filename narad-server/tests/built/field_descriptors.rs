@@ -28,7 +28,9 @@ fn limit(pid: u32, files: u64) {
 fn ask(stream: &mut TcpStream, path: &str) -> String {
     write!(stream, "GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
     let mut answer = vec![0; 4096];
-    let len = stream.read(&mut answer).unwrap();
+    // Unlike `read`, this goes on after a signal.
+    stream.read_exact(&mut answer[..1]).unwrap();
+    let len = 1 + stream.read(&mut answer[1..]).unwrap();
     String::from_utf8_lossy(&answer[..len]).into_owned()
 }
 

@@ -376,7 +376,7 @@ fn a_client_that_makes_no_handshake_is_cut_off() {
         let mut stream = TcpStream::connect(broker.url().strip_prefix("https://").unwrap()).unwrap();
         stream.write_all(begin).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        assert_eq!(stream.read(&mut [0; 16]).unwrap(), 0);
+        assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 0);
     }
 }
 
@@ -391,7 +391,7 @@ fn a_connection_that_is_opened_in_advance_outlasts_the_time_for_a_handshake() {
     let mut stream = TcpStream::connect(broker.url().strip_prefix("https://").unwrap()).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
 
-    assert_eq!(stream.read(&mut [0; 16]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    assert_eq!(stream.read_exact(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[cfg(target_os = "linux")]
