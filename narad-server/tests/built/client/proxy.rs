@@ -23,7 +23,7 @@ pub(super) enum Step {
     Refuse(u16),
     /// Answers with 429 and `Retry-After` in seconds, and the broker gets nothing.
     Limit(u64),
-    /// The same with 503.
+    /// Answers with 503 and `Retry-After` in seconds, and the broker gets nothing.
     Away(u64),
     /// Passes it on, and breaks the connection instead of answering.
     LoseAnswer,
