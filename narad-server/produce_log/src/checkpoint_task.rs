@@ -110,6 +110,7 @@ impl CheckpointTask {
         // Without the releases, a start could repeat a parked message, and not the later ones. So the checkpoint stays
         // where it is. The segments behind it still go, because a full disk needs their room.
         let released = self.lanes.write_releases().await;
+        // The file never goes back, so zero leaves it as it is.
         let checkpoint = if released.is_ok() { checkpoint } else { Offset::ZERO };
         let task = Arc::clone(self);
         let work = move || {

@@ -27,7 +27,7 @@ pub(crate) struct CheckpointFile {
     path: PathBuf,
     /// Opened by the first write.
     file: Option<Box<dyn File>>,
-    /// The highest checkpoint that [`advance`](Self::advance) was given.
+    /// The highest checkpoint that was recovered, or that [`advance`](Self::advance) was given.
     reached: Offset,
 }
 
@@ -64,6 +64,7 @@ impl CheckpointFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound && oldest == end => oldest,
             Err(error) => start_over(error.to_string()),
         };
+        self.reached = checkpoint;
         // Sync even a valid checkpoint: an earlier start may have replaced it, and died before its sync.
         match self.write(checkpoint).and_then(|()| self.sync()) {
             Ok(()) => {}

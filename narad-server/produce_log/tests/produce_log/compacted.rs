@@ -155,6 +155,24 @@ async fn cp_41_the_checkpoint_stays_behind_a_release_that_cannot_be_written() {
 }
 
 #[tokio::test]
+async fn cp_41_a_refused_release_does_not_move_the_checkpoint_of_an_earlier_process_back() {
+    let disk = SimDisk::new(seed());
+    let (log, fake) = start(&disk, true).await;
+    fake.set_unavailable(0, true);
+    log.produce(vec![pinned(0, "parked")]).await.unwrap();
+    checkpoint_reaches(&disk, 1).await;
+    log.close(BOUND).await;
+    drop((log, fake));
+    let full = disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named(PARKED).onwards());
+    let (log, _fake) = start(&disk, true).await;
+
+    log.close(BOUND).await;
+
+    assert!(disk.fired(full) > 0);
+    assert_eq!(disk.contents(CHECKPOINT).unwrap(), 1u64.to_be_bytes());
+}
+
+#[tokio::test]
 async fn cp_41_the_checkpoint_waits_for_a_copy_whose_message_has_arrived_meanwhile() {
     let (disk, gate) = (SimDisk::new(seed()), Gate::new());
     let (log, fake) = start(&disk, true).await;
