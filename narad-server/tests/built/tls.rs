@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    io::{Read, Write},
+    io::{ErrorKind, Read, Write},
     net::TcpStream,
     path::Path,
     process::{Command, Stdio},
@@ -422,7 +422,7 @@ async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
 
     let mut peaks = Vec::new();
     // On a busy machine, fewer clients of a round are connected at once. Small rounds keep that out of the peaks.
-    for _ in 0..25 {
+    for round in 0..25 {
         let mut clients = Vec::new();
         for (raw, encrypted) in instead_of_a_handshake.iter().zip(&after_the_handshake).cycle().take(48) {
             let (mut scanner, mut slow) = (TcpStream::connect(addr).unwrap(), connect(addr, &ca).await);
@@ -432,6 +432,15 @@ async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
             clients.push((scanner, slow));
         }
         assert!(ask_once(addr, &ca, "GET /healthz", "", true).await.contains(" 200 "));
+        // The first round shows that the broker needs no help. Later clients leave when it has given up on them, which spares
+        // the seconds in which it throws their bodies away.
+        if round > 0 {
+            for (mut scanner, mut slow) in clients.drain(..) {
+                scanner.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+                assert!(!scanner.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
+                _ = tokio::time::timeout(Duration::from_secs(60), slow.read(&mut [0])).await.unwrap();
+            }
+        }
         until("the broker closes all connections", || descriptors() <= idle);
         peaks.push(broker.peak_memory());
     }
