@@ -17,6 +17,8 @@ mod gap;
 mod headers;
 #[cfg(feature = "engine")]
 mod headers_json;
+#[cfg(feature = "engine")]
+mod index;
 pub(crate) mod name;
 mod offset;
 mod parts;
@@ -51,5 +53,7 @@ pub(crate) use crc::{crc32c, crc32c_append};
 pub(crate) use frame::SPARSE;
 #[cfg(feature = "engine")]
 pub(crate) use gap::{Gap, SparseEntries, sparse_entries, write_entry};
+#[cfg(feature = "engine")]
+pub(crate) use index::{INDEX_HEADER_LEN, IndexEntry, IndexedSegment};
 #[cfg(feature = "engine")]
 pub(crate) use record::record_starts;

@@ -6,6 +6,8 @@ use super::Offset;
 
 const DIGITS: usize = 20;
 const EXTENSION: &str = ".log";
+/// The extension of a stored index. The rest of its name is that of its segment.
+pub(crate) const INDEX: &str = "index";
 
 /// The name of a segment: `<base>.log`, or `<base>-<end>-<number>.log` if compaction has rewritten it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +30,15 @@ pub struct Rewritten {
 impl SegmentName {
     /// Returns `None` for any other name. Each number must have exactly twenty digits, as written.
     pub fn parse(name: &OsStr) -> Option<Self> {
-        let stem = name.to_str()?.strip_suffix(EXTENSION)?;
+        Self::parse_stem(name.to_str()?.strip_suffix(EXTENSION)?)
+    }
+
+    /// Returns the segment whose stored index has this name, or `None` for any other name.
+    pub fn of_index(name: &OsStr) -> Option<Self> {
+        Self::parse_stem(name.to_str()?.strip_suffix(INDEX)?.strip_suffix('.')?)
+    }
+
+    fn parse_stem(stem: &str) -> Option<Self> {
         let offset = |digits| Offset::new(number(digits)?);
         let Some((base, rest)) = stem.split_once('-') else {
             return Some(Self { base: offset(stem)?, rewritten: None });

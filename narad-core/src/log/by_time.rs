@@ -1,6 +1,7 @@
 //! Finds the first record that was committed at or after a given time, by binary search.
 //!
 //! The first search compares segments by the commit time of their first record. The second searches within one segment.
+//! Indexes only say where to look first: the records that were read must confirm each answer.
 
 use std::{future::Future, ops::Range, sync::Arc};
 
@@ -23,8 +24,8 @@ pub struct OffsetAt {
 }
 
 impl Log {
-    /// Finds the first record that was committed at or after `unix_ms`. Unreadable and removed records are skipped. Reads at most
-    /// one segment, and the beginning of a few others.
+    /// Finds the first record that was committed at or after `unix_ms`. Unreadable and removed records are skipped. Reads a few
+    /// frames and indexes. Scans a segment only if it is damaged or has no stored index.
     ///
     /// Commit times decrease only where a log was opened while its newest record was more than an hour ahead of the
     /// clock. In such a log, the result is a record at or after `unix_ms` that follows an older one, but not always the
@@ -50,25 +51,62 @@ impl Log {
     }
 }
 
+/// What a search has found.
+#[derive(Default)]
+struct Search {
+    /// The first record at or after the time.
+    found: Option<Record>,
+    /// True if the search has read an older record. So no answer lies before the searched offsets.
+    saw_older: bool,
+}
+
 impl Inner {
     fn offset_at(&self, unix_ms: i64) -> Result<OffsetAt> {
         self.check_open_for_reads()?;
         let end = self.high_watermark();
-        let likely = self.likely_range(unix_ms, end)?;
-        let later = likely.end..end;
-        let found = match self.first_since(unix_ms, likely)? {
-            None => self.first_since(unix_ms, later)?,
-            found => found,
-        };
-        Ok(match found {
+        let hinted = self.likely_range(unix_ms, end, true)?;
+        let mut search = self.search_from(unix_ms, hinted.clone(), end)?;
+        if !search.saw_older && hinted.start > self.view.read().oldest() {
+            let likely = self.likely_range(unix_ms, end, false)?;
+            if likely.start < hinted.start {
+                search = self.search_from(unix_ms, likely, end)?;
+            }
+        }
+        Ok(match search.found {
             Some(record) => OffsetAt { offset: record.offset, committed_at_ms: Some(record.committed_at_ms) },
             None => OffsetAt { offset: end, committed_at_ms: None },
         })
     }
 
+    /// Searches `likely`, and then the offsets from there to `end`.
+    fn search_from(&self, unix_ms: i64, likely: Range<Offset>, end: Offset) -> Result<Search> {
+        let later = likely.end..end;
+        let mut search = Search::default();
+        let [newer, older] = self.hinted_around(unix_ms, &likely);
+        // The newer frame comes first. In the other order, a bucket would see a sequential reader and read far ahead.
+        let probes = [newer, older.max(Some(likely.start))];
+        self.first_since(unix_ms, likely, probes.into_iter().flatten(), &mut search)?;
+        if search.found.is_none() {
+            // Often this is the answer: the time lies between two segments.
+            self.first_since(unix_ms, later.clone(), [later.start].into_iter(), &mut search)?;
+        }
+        Ok(search)
+    }
+
+    /// Asks the index of the segment in which `range` begins; see [`Segment::hinted_around`].
+    fn hinted_around(&self, unix_ms: i64, range: &Range<Offset>) -> [Option<Offset>; 2] {
+        let found = self.view.read().find(range.start).filter(|_| !range.is_empty());
+        let Some((segment, is_active)) = found else { return [None; 2] };
+        if !is_active {
+            self.hot.touch(&segment, self.runtime.clock().monotonic());
+        }
+        segment.hinted_around(unix_ms, &**self.runtime.disk())
+    }
+
     /// Returns the offsets from the last segment that begins before `unix_ms` to the first one that does not. These are
-    /// the offsets of one segment, unless the first records of others cannot be read.
-    fn likely_range(&self, unix_ms: i64, end: Offset) -> Result<Range<Offset>> {
+    /// the offsets of one segment, unless the first records of others cannot be read. With `by_hints`, the times come from
+    /// the stored indexes, so the range can be wrong.
+    fn likely_range(&self, unix_ms: i64, end: Offset, by_hints: bool) -> Result<Range<Offset>> {
         let (oldest, segments) = {
             let view = self.view.read();
             let visible = view.segments.iter().filter(|entry| entry.segment.base() < end);
@@ -81,7 +119,7 @@ impl Inner {
             let mut first = None;
             for (index, segment) in segments.iter().enumerate().take(high).skip(middle) {
                 // If its first record cannot be read, the next segment decides.
-                first = self.first_commit(segment)?.map(|time| (index, segment.base(), time));
+                first = self.first_commit(segment, by_hints)?.map(|time| (index, segment.base(), time));
                 if first.is_some() {
                     break;
                 }
@@ -97,7 +135,10 @@ impl Inner {
     }
 
     /// Returns the commit time of a segment's first record, if it can be read.
-    fn first_commit(&self, segment: &Arc<Segment>) -> Result<Option<i64>> {
+    fn first_commit(&self, segment: &Arc<Segment>, by_hint: bool) -> Result<Option<i64>> {
+        if by_hint && let Some(time) = segment.hinted_first_commit(&**self.runtime.disk()) {
+            return Ok(Some(time));
+        }
         segment.first_commit(self.read_context(&self.codecs())).map_err(|error| {
             if self.view.read().position(segment).is_none() {
                 self.gone(segment.base())
@@ -107,13 +148,18 @@ impl Inner {
         })
     }
 
-    /// Searches `range` for the first record that was committed at or after `unix_ms`.
-    fn first_since(&self, unix_ms: i64, mut range: Range<Offset>) -> Result<Option<Record>> {
+    /// Searches `range` for the first record that was committed at or after `unix_ms`. Looks at `probes` first.
+    fn first_since(
+        &self,
+        unix_ms: i64,
+        mut range: Range<Offset>,
+        mut probes: impl Iterator<Item = Offset>,
+        search: &mut Search,
+    ) -> Result<()> {
         let mut window = ReadWindow::new(READ_CHUNK);
-        let mut found = None;
-        // Often this is the answer: the time lies between two segments.
-        let mut middle = range.start;
         while range.start < range.end {
+            let halfway = range.start.saturating_add(range.end.since(range.start) / 2);
+            let middle = probes.find(|probe| range.contains(probe)).unwrap_or(halfway);
             let mut older = None;
             let mut newer = None;
             for record in self.next_records(middle, &range, &mut window)? {
@@ -123,18 +169,21 @@ impl Inner {
                 }
                 older = Some(record.offset);
             }
+            search.saw_older |= older.is_some();
             match (older, newer) {
-                (Some(_), Some(record)) => return Ok(Some(record)),
+                (Some(_), Some(record)) => {
+                    search.found = Some(record);
+                    break;
+                }
                 (Some(older), None) => range.start = older.saturating_add(1),
                 (None, Some(record)) => {
                     range.end = middle.min(record.offset);
-                    found = Some(record);
+                    search.found = Some(record);
                 }
                 (None, None) => range.end = middle,
             }
-            middle = range.start.saturating_add(range.end.since(range.start) / 2);
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Returns the readable records of the frame that contains `from`, limited to `range`. If it has none, returns

@@ -1,6 +1,6 @@
 //! Decides which sealed segments keep their descriptor and their index between reads.
 //!
-//! Opening a file again is cheap. To rebuild an index, a read has to scan the segment from its start.
+//! Opening a file again is cheap. To get an index again, a read loads the stored one, or scans the segment.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use crate::{format::Offset, segment::Segment, sync::Mutex};
 
 /// How many segments keep their descriptor and their index without a time limit.
 const MOST_OPEN: usize = 2;
-/// How many segments keep their index. An index takes up to a thousandth of its segment's size.
+/// How many segments keep their index. An index takes up to two thousandths of its segment's size.
 const MOST_INDEXED: usize = 64;
 /// How long after its last read a segment without a descriptor keeps its index.
 const INDEX_LIFE: Duration = Duration::from_secs(60);
@@ -45,6 +45,11 @@ impl HotSet {
         for (segment, _) in hot.iter().skip(MOST_OPEN) {
             segment.try_release_file();
         }
+    }
+
+    /// Returns the segments, the latest first.
+    pub(super) fn segments(&self) -> Vec<Arc<Segment>> {
+        self.0.lock().iter().map(|(segment, _)| Arc::clone(segment)).collect()
     }
 
     /// Forgets the segments that begin in `range`. An unlinked file takes space until it is closed, which happens

@@ -11,6 +11,7 @@ use super::{
     cuts::Cuts,
     group_commit::GroupCommit,
     hot::HotSet,
+    indexes::remove_index,
     notify::{announcements, is_silent},
     observe::{Recovering, open_span},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
@@ -71,6 +72,10 @@ impl Inner {
             _ = disk.remove_file(path).inspect_err(
                 |error| tracing::warn!(path = %path.display(), %error, "could not remove an empty segment"),
             );
+        }
+        for path in &survey.wrongly_indexed {
+            _ = remove_index(disk, path)
+                .inspect_err(|error| tracing::warn!(%error, "could not remove an old index"));
         }
         let mut has_copies = survey.has_copies;
         let is_damaged = survey.active.as_ref().is_some_and(|active| active.is_damaged);

@@ -53,6 +53,8 @@ pub(super) struct Listed {
     pub(super) segments: Vec<SegmentFile>,
     /// Segments that are replaced or unfinished.
     pub(super) leftovers: Vec<PathBuf>,
+    /// Segments that have a stored index, although they are gone or may take more frames.
+    pub(super) wrongly_indexed: Vec<PathBuf>,
     /// True if there are copies of tails that earlier opens cut off.
     pub(super) has_copies: bool,
     pub(super) has_start: bool,
@@ -65,6 +67,7 @@ pub(super) struct Listed {
 pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
     let entries = disk.list(dir).map_err(|error| Error::io("list", dir, error))?;
     let mut listed = Listed::default();
+    let mut indexed = Vec::new();
     for entry in entries {
         listed.has_copies |= tail::is_copy(&entry.name);
         let base = passed_over_base(&entry.name).unwrap_or_default();
@@ -73,6 +76,10 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
         let is_file = entry.kind == FileKind::File;
         let Some(SegmentName { base, rewritten }) = SegmentName::parse(&entry.name).filter(|_| is_file)
         else {
+            if let Some(segment) = SegmentName::of_index(&entry.name) {
+                indexed.push(segment);
+                continue;
+            }
             tracing::debug!(dir = %dir.display(), name = ?entry.name, "not a segment");
             listed.has_start |= is_file && entry.name == START;
             listed.has_marks |= is_file && entry.name == COMPACTION;
@@ -89,7 +96,16 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
     }
     listed.leftovers.extend(take_replaced(&mut listed.segments));
     listed.segments.sort_by_key(|segment| segment.base);
+    let sealed = listed.segments.split_last().map(|(_, sealed)| sealed).unwrap_or_default();
+    indexed.retain(|name| !has_segment(sealed, *name));
+    listed.wrongly_indexed = indexed.iter().map(|name| dir.join(name.to_string())).collect();
     Ok(listed)
+}
+
+/// Returns true if one of `segments`, which are in order, has this name.
+fn has_segment(segments: &[SegmentFile], name: SegmentName) -> bool {
+    let found = segments.get(segments.partition_point(|segment| segment.base < name.base));
+    found.is_some_and(|found| found.base == name.base && found.rewritten == name.rewritten)
 }
 
 /// Takes out each segment that begins in the range of a rewritten one with a higher number. A replaced segment replaces

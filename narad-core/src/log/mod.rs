@@ -33,6 +33,7 @@ mod group_commit;
 mod group_delay;
 mod handle;
 mod hot;
+mod indexes;
 pub mod inspect;
 mod lifecycle;
 mod listing;

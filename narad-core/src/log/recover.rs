@@ -140,6 +140,8 @@ pub(super) struct Survey {
     pub(super) is_start_damaged: bool,
     /// See [`Listed::leftovers`].
     pub(super) leftovers: Vec<PathBuf>,
+    /// See [`Listed::wrongly_indexed`].
+    pub(super) wrongly_indexed: Vec<PathBuf>,
     /// True if the log was trimmed or compacted. A process may have died before the names of those files were durable.
     pub(super) has_renamed: bool,
     pub(super) has_marks: bool,
@@ -170,7 +172,7 @@ pub(super) fn survey(
     mode: OpenMode,
     read_throttle: Option<&Arc<ReadThrottle>>,
 ) -> Result<Survey> {
-    let Listed { segments, leftovers, has_copies, has_start, has_marks, set_aside_base } =
+    let Listed { segments, leftovers, wrongly_indexed, has_copies, has_start, has_marks, set_aside_base } =
         list(context.disk, dir)?;
     let has_renamed = has_start || segments.iter().any(|segment| segment.rewritten.is_some());
     let start = if has_start { read_start(context.disk, dir)? } else { Some(Offset::ZERO) };
@@ -187,6 +189,7 @@ pub(super) fn survey(
         start: floors.oldest,
         is_start_damaged: start.is_none(),
         leftovers,
+        wrongly_indexed,
         has_renamed,
         has_marks,
         ..found

@@ -45,6 +45,7 @@ impl Log {
         hold: Hold<'_>,
     ) -> Result<Swept> {
         let _shrinking = self.0.exclude_truncate();
+        self.0.store_rebuilt_indexes();
         self.0.hot.trim(self.0.runtime.clock().monotonic());
         // A crash may have ended a trim early.
         self.0.detach_trimmed();

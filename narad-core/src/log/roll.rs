@@ -74,6 +74,7 @@ impl Inner {
         }
         let times = writer.active.as_ref().map(|active| (active.first_write_ms, active.last_write_ms));
         let segment = writer.start_segment(base, &self.dir, &**self.runtime.disk())?;
+        self.index_active(base);
         let former = self.change_segments(|view| {
             let former = view.active().cloned();
             view.push_active(segment, times);

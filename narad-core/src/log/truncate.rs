@@ -8,6 +8,7 @@ use std::{future::Future, sync::Arc};
 use super::{
     Inner, Log,
     files::{passed_over_base, segment_base, unfinished_path},
+    indexes::remove_index,
     replace::{NewFile, sync_dir},
     view::{Entry, Times},
     writer::Writer,
@@ -147,6 +148,7 @@ impl Inner {
         self.high_watermark.store(from.get(), Ordering::Release);
         self.cuts.tell(from);
         self.remove_above(from)?;
+        remove_index(disk, path)?;
         if rest.is_empty() {
             let file =
                 disk.open(path, OpenMode::ReadWrite).map_err(|error| Error::io("open", path, error))?;
@@ -194,6 +196,8 @@ impl Inner {
         for entry in entries.iter().filter(|entry| entry.kind == FileKind::File) {
             let path = self.dir.join(&entry.name);
             if segment_base(&entry.name) > Some(from) {
+                // The name will have other frames, so here a failure counts.
+                remove_index(disk, &path)?;
                 self.unlink(&path)?;
             } else if passed_over_base(&entry.name) > Some(from) {
                 // Its name would make the next open continue there.

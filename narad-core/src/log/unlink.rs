@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use super::Inner;
+use super::{Inner, indexes::remove_index};
 use crate::{
     disk::Doomed,
     error::{Error, Result},
@@ -31,9 +31,10 @@ impl Inner {
     }
 
     /// Durably unlinks a segment and then frees its space. If the space were freed first, a power loss could bring the
-    /// name back.
+    /// name back. Its index goes first. If that stays, the next open removes it.
     pub(super) fn unlink(&self, path: &Path) -> Result<()> {
         let disk = self.runtime.disk();
+        _ = remove_index(&**disk, path);
         let doomed = Doomed::open(&**disk, path);
         match disk.remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {

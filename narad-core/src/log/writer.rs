@@ -21,7 +21,7 @@ use crate::{
     format::{Batch, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
     identity::LogIdentity,
     plugin::{Codec, Unsynced},
-    segment::{Buffers, EncodeError, Place, Segment, encode_frame, is_written, may_hold_frame},
+    segment::{Buffers, EncodeError, NewFrame, Place, Segment, encode_frame, is_written, may_hold_frame},
 };
 
 /// Empty buffers for [`Writer::unsynced`].
@@ -77,7 +77,7 @@ pub(super) struct Writer {
     /// Where the committed frames end. `None` while a recovered tail lies above the high watermark.
     committed: Option<Place>,
     /// Frames above the high watermark in order. They are encoded and may be written.
-    pending: Vec<(FrameHeader, u64)>,
+    pending: Vec<NewFrame>,
     /// The bytes of all unsynced frames, and the position where they begin. Kept until an fsync has succeeded.
     unsynced: Vec<u8>,
     unsynced_start: u64,
@@ -178,7 +178,7 @@ impl Writer {
             Ok(header) => {
                 let stored = self.unsynced.get(start..).unwrap_or_default();
                 self.needs_anchor |= may_hold_frame(stored);
-                self.pending.push((header, self.end));
+                self.pending.push(NewFrame { header, pos: self.end, commit_ms: self.newest_ms });
                 self.end += header.frame_len();
                 Ok(())
             }
@@ -209,7 +209,7 @@ impl Writer {
         let file = Arc::clone(active.open_file(disk).map_err(Failure::Clean)?);
         self.tail_dirty = true;
         let from = self.unsynced_start + self.written as u64;
-        for (header, pos) in self.pending.iter().filter(|(_, pos)| *pos >= from) {
+        for NewFrame { header, pos, .. } in self.pending.iter().filter(|frame| frame.pos >= from) {
             let written = file.write_all_at(&header.encode(), *pos);
             written.map_err(|(_, error)| Failure::Clean(Error::io("write", &active.path, error)))?;
         }
@@ -264,7 +264,7 @@ impl Writer {
     /// damage on the way to the kernel, not damage in the device.
     pub(super) fn verify(&mut self, disk: &dyn Disk) -> Result<()> {
         let Some(active) = &mut self.active else { return Ok(()) };
-        for (header, pos) in &self.pending {
+        for NewFrame { header, pos, .. } in &self.pending {
             let holds = is_written(&**active.open_file(disk)?, *pos, header);
             if !holds.map_err(|error| Error::io("read", &active.path, error))? {
                 let reason = "what was read back is not what was written";
@@ -279,7 +279,7 @@ impl Writer {
         if let Some(active) = &self.active {
             active.segment.note_written(&self.pending);
         }
-        if let Some((last, pos)) = self.pending.last() {
+        if let Some(NewFrame { header: last, pos, .. }) = self.pending.last() {
             self.committed = Some(Place { pos: pos + last.frame_len(), expected: last.end() });
         }
         self.pending.clear();

@@ -79,13 +79,14 @@ fn encode_at(
     Ok(header)
 }
 
-/// Sets the flag [`SPARSE`] in `frame`, the bytes that were just encoded with `header`.
-pub(crate) fn mark_sparse(mut header: FrameHeader, frame: &mut [u8]) {
+/// Sets the flag [`SPARSE`] in `frame`, the bytes that were just encoded with `header`. Returns the new header.
+pub(crate) fn mark_sparse(mut header: FrameHeader, frame: &mut [u8]) -> FrameHeader {
     if let Some((room, stored)) = frame.split_first_chunk_mut::<HEADER_LEN>() {
         header.flags |= SPARSE;
         header.crc = header.crc_with(stored);
         *room = header.encode();
     }
+    header
 }
 
 /// Returns true if a scan could mistake part of `stored` for a frame, should the real header be lost. That is the case

@@ -12,6 +12,7 @@ use super::{
     index::Hole,
     marks::Part,
     run::{Run, decode_run, frame_at},
+    seek::StoredIndex,
     verify,
 };
 use crate::{
@@ -40,18 +41,30 @@ pub(crate) struct Segment {
     /// An upper bound of its offsets: the base of the next segment.
     pub(super) limit: AtomicU64,
     /// Held during reads that open and index a sealed segment. Sweeps and statistics do not need it.
-    nav: Mutex<Nav>,
+    pub(super) nav: Mutex<Nav>,
 }
 
 /// What is known about the file's content, and the open file.
 #[derive(Debug)]
-struct Nav {
+pub(super) struct Nav {
     file: Option<Arc<dyn File>>,
-    index: SparseIndex,
+    pub(super) index: SparseIndex,
     /// True if the index covers the whole segment. It always does for an active segment.
-    complete: bool,
+    pub(super) complete: bool,
+    /// Serves the offsets that `index` does not reach.
+    pub(super) stored: StoredIndex,
     /// Where the last read ended: the first offset after its frame, and the position.
-    hint: (Offset, u64),
+    pub(super) hint: (Offset, u64),
+}
+
+/// A frame that the writer has encoded.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NewFrame {
+    pub(crate) header: FrameHeader,
+    /// Where it begins in the file.
+    pub(crate) pos: u64,
+    /// The commit time of its records.
+    pub(crate) commit_ms: i64,
 }
 
 /// The result of a read at an offset.
@@ -75,7 +88,7 @@ impl Segment {
     /// Creates a sealed segment of which only the bounds are known. Opens no file.
     pub(crate) fn sealed(base: Offset, path: PathBuf, len: u64, limit: Offset) -> Self {
         let index = SparseIndex::new(base);
-        let nav = Nav { file: None, index, complete: false, hint: (base, 0) };
+        let nav = Nav { file: None, index, complete: false, stored: StoredIndex::Unread, hint: (base, 0) };
         Self {
             base,
             path,
@@ -93,7 +106,8 @@ impl Segment {
         index: SparseIndex,
         len: u64,
     ) -> Self {
-        let nav = Nav { file: Some(file), index, complete: true, hint: (base, 0) };
+        let nav =
+            Nav { file: Some(file), index, complete: true, stored: StoredIndex::Unread, hint: (base, 0) };
         let limit = AtomicU64::new(Offset::MAX.get());
         Self { base, path, len: AtomicU64::new(len), limit, nav: Mutex::new(nav) }
     }
@@ -129,12 +143,16 @@ impl Segment {
         self.nav.lock().index.place()
     }
 
-    /// Returns true if the index reaches `offset`. Returns false if a read holds the lock, because that may be a scan.
+    /// Returns true if an index reaches `offset`. Returns false if a read holds the lock, because that may be a scan.
     pub(crate) fn is_indexed_to(&self, offset: Offset) -> bool {
-        self.nav.try_lock().is_some_and(|nav| nav.complete || nav.index.place().expected >= offset)
+        self.nav.try_lock().is_some_and(|nav| {
+            nav.complete
+                || nav.index.place().expected >= offset
+                || matches!(nav.stored, StoredIndex::Usable(_))
+        })
     }
 
-    fn limit(&self) -> Offset {
+    pub(super) fn limit(&self) -> Offset {
         Offset::new(self.limit.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
     }
 
@@ -184,16 +202,16 @@ impl Segment {
         nav.file = None;
         nav.index = SparseIndex::new(self.base);
         nav.complete = false;
+        nav.stored = StoredIndex::Unread;
         nav.hint = (self.base, 0);
     }
 
-    /// Adds written and verified frames to the index: each header with its position.
-    pub(crate) fn note_written(&self, frames: &[(FrameHeader, u64)]) {
+    /// Adds written and verified frames to the index.
+    pub(crate) fn note_written(&self, frames: &[NewFrame]) {
         let mut nav = self.nav.lock();
-        for (header, pos) in frames {
-            let after = Place { pos: pos + header.frame_len(), expected: header.end() };
-            nav.index.push(header.base, *pos, after);
-            self.len.fetch_max(after.pos, Ordering::AcqRel);
+        for NewFrame { header, pos, commit_ms } in frames {
+            nav.index.note_written(header, *pos, Some(*commit_ms));
+            self.len.fetch_max(nav.index.place().pos, Ordering::AcqRel);
         }
     }
 
@@ -247,6 +265,9 @@ impl Segment {
             }
         }
         if let Some(found) = self.read_on(offset, context, window)? {
+            return Ok(found);
+        }
+        if let Some(found) = self.read_by_index(offset, context, window)? {
             return Ok(found);
         }
         let (file, len, start, holes) = {
@@ -322,9 +343,9 @@ impl Segment {
         let mut nav = self.nav.lock();
         // Another read may have extended the index meanwhile, or a sweep may have dropped it.
         if nav.index.place() == place {
-            for (base, after) in frames {
+            for (base, crc, after) in frames {
                 let pos = nav.index.place().pos;
-                nav.index.push(base, pos, after);
+                nav.index.push(base, crc, pos, None, after);
             }
             nav.hint = (after.expected, after.pos);
         }
@@ -405,7 +426,7 @@ impl Segment {
     }
 
     /// Returns the open file, and opens it if necessary.
-    fn open(&self, nav: &mut Nav, disk: &dyn Disk) -> Result<Arc<dyn File>> {
+    pub(super) fn open(&self, nav: &mut Nav, disk: &dyn Disk) -> Result<Arc<dyn File>> {
         if let Some(file) = &nav.file {
             return Ok(Arc::clone(file));
         }
@@ -438,8 +459,12 @@ impl Segment {
             Some(file) => file,
             None => Arc::from(context.disk.open(&self.path, OpenMode::Read)?),
         };
-        let len = len.min(file.len()?);
         let start = Place { pos: 0, expected: self.base };
+        // A walk reads the next frame too, and far ahead.
+        if let Some(time) = self.commit_ms_at(&file, start, context)? {
+            return Ok(Some(time));
+        }
+        let len = len.min(file.len()?);
         let mut walk = Walk::new(Arc::clone(&file), len, start, self.bounds(Offset::ZERO)).decoding(context);
         let (pos, header) = loop {
             match walk.step()? {
@@ -462,7 +487,7 @@ pub(crate) fn is_written(file: &dyn File, pos: u64, header: &FrameHeader) -> io:
 }
 
 /// Returns true if the next frame's offsets overlap those of the frames before it.
-fn is_contradicted(window: &mut ReadWindow, after: Place, len: u64) -> io::Result<bool> {
+pub(super) fn is_contradicted(window: &mut ReadWindow, after: Place, len: u64) -> io::Result<bool> {
     let header = window.get(len, after.pos, HEADER_LEN)?;
     let next = header.first_chunk().and_then(|bytes| FrameHeader::decode(bytes).ok());
     Ok(next.is_some_and(|next| next.base < after.expected))

@@ -1,9 +1,9 @@
 //! The sparse index of a segment: where to start the search for an offset, and which bytes are damaged.
 
-use std::{ops::Range, sync::Arc};
+use std::{num::NonZeroI64, ops::Range, sync::Arc};
 
 use super::scan::{Place, Step};
-use crate::format::Offset;
+use crate::format::{FrameHeader, IndexEntry, Offset};
 
 /// Bytes of frames between two index entries.
 const SPACING: u64 = 16 << 10;
@@ -19,8 +19,8 @@ pub(super) struct Hole {
 /// The sparse index. It covers the file up to [`place`](Self::place).
 #[derive(Debug, Clone)]
 pub(crate) struct SparseIndex {
-    /// First offset and position of some of the frames, ascending.
-    entries: Vec<(Offset, u64)>,
+    /// Some of the frames, ascending.
+    entries: Vec<IndexEntry>,
     /// Ascending by position. Shared with running reads.
     holes: Arc<Vec<Hole>>,
     place: Place,
@@ -41,17 +41,23 @@ impl SparseIndex {
     /// ends before it.
     pub(crate) fn note(&mut self, step: &Step, after: Place) {
         match step {
-            Step::Frame { pos, header, .. } => self.push(header.base, *pos, after),
+            Step::Frame { pos, header, .. } => self.push(header.base, header.crc, *pos, None, after),
             Step::Misplaced { pos } => self.note_hole(*pos, after, after.expected..after.expected),
             Step::Damage { pos, lost } => self.note_hole(*pos, after, lost.clone()),
             Step::Torn { .. } | Step::End => {}
         }
     }
 
+    /// Adds a frame that was written at `pos`. `commit_ms` is the time of its first record.
+    pub(crate) fn note_written(&mut self, header: &FrameHeader, pos: u64, commit_ms: Option<i64>) {
+        let after = Place { pos: pos + header.frame_len(), expected: header.end() };
+        self.push(header.base, header.crc, pos, commit_ms, after);
+    }
+
     /// Adds the frame at `pos` whose first offset is `base`.
-    pub(crate) fn push(&mut self, base: Offset, pos: u64, after: Place) {
-        if self.entries.last().is_none_or(|&(_, last)| pos - last >= SPACING) {
-            self.entries.push((base, pos));
+    pub(super) fn push(&mut self, base: Offset, crc: u32, pos: u64, commit_ms: Option<i64>, after: Place) {
+        if self.entries.last().is_none_or(|last| pos - last.pos >= SPACING) {
+            self.entries.push(IndexEntry { base, pos, crc, commit_ms: commit_ms.and_then(NonZeroI64::new) });
         }
         self.place = after;
     }
@@ -70,7 +76,7 @@ impl SparseIndex {
 
     /// Removes every frame from `place` on.
     pub(crate) fn truncate(&mut self, place: Place) {
-        self.entries.retain(|&(_, pos)| pos < place.pos);
+        self.entries.retain(|entry| entry.pos < place.pos);
         if self.holes.iter().any(|hole| hole.pos >= place.pos) {
             Arc::make_mut(&mut self.holes).retain(|hole| hole.pos < place.pos);
         }
@@ -79,8 +85,17 @@ impl SparseIndex {
 
     /// Returns the last entry at or before `offset`: a frame's first offset and position.
     pub(crate) fn floor(&self, offset: Offset) -> Option<(Offset, u64)> {
-        let index = self.entries.partition_point(|&(base, _)| base <= offset);
-        self.entries.get(index.checked_sub(1)?).copied()
+        floor_of(&self.entries, offset).map(|entry| (entry.base, entry.pos))
+    }
+
+    /// Returns the entries, ascending.
+    pub(crate) fn entries(&self) -> &[IndexEntry] {
+        &self.entries
+    }
+
+    /// Returns the entries, if they cover a file of `len` bytes that has no known damage.
+    pub(super) fn whole(&self, len: u64) -> Option<&[IndexEntry]> {
+        (self.place.pos == len && self.holes.is_empty()).then_some(&self.entries)
     }
 
     /// Returns the known damage.
@@ -93,4 +108,10 @@ impl SparseIndex {
         let hole = self.holes.get(self.holes.partition_point(|hole| hole.lost.end <= offset))?;
         hole.lost.contains(&offset).then(|| hole.lost.clone())
     }
+}
+
+/// Returns the last of `entries` that begins at or before `offset`.
+pub(super) fn floor_of(entries: &[IndexEntry], offset: Offset) -> Option<IndexEntry> {
+    let index = entries.partition_point(|entry| entry.base <= offset);
+    entries.get(index.checked_sub(1)?).copied()
 }

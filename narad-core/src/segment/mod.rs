@@ -18,6 +18,7 @@ mod pages;
 mod reading;
 mod run;
 mod scan;
+mod seek;
 mod stored_codecs;
 mod stretch;
 mod trial;
@@ -31,10 +32,11 @@ pub(crate) use self::{
     damaged_header::is_plausible,
     decoded::{DecodedFrame, Stored, Unreadable},
     encode::{EncodeError, encode_frame, mark_sparse, may_hold_frame},
-    file::{Found, ReadContext, Segment, is_written},
+    file::{Found, NewFrame, ReadContext, Segment, is_written},
     index::SparseIndex,
     reading::{Bounds, MAX_RECORDS_PER_BYTE},
     scan::{Place, Step, Walk},
+    seek::index_path,
     stored_codecs::stored_codecs,
     window::{Joining, READ_CHUNK, ReadWindow},
 };

@@ -15,11 +15,12 @@ const SMALL: usize = 8 << 10;
 /// Frames are joined up to about this size, in bytes.
 const JOINED: usize = 64 << 10;
 
-/// The result of reading consecutive frames, with the position after each frame and after the whole run.
+/// The result of reading consecutive frames, and the position after the whole run.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) found: Found,
-    pub(super) frames: Vec<(Offset, Place)>,
+    /// The first offset and the CRC of each frame, and the position after it.
+    pub(super) frames: Vec<(Offset, u32, Place)>,
     pub(super) after: Place,
 }
 
@@ -63,7 +64,7 @@ pub(super) fn decode_run(
 ) -> Run {
     let ReadContext { codecs, log, .. } = context;
     let mut after = Place { pos: pos + header.frame_len(), expected: header.end() };
-    let mut frames = vec![(header.base, after)];
+    let mut frames = vec![(header.base, header.crc, after)];
     let stored_at = Some(pos + HEADER_LEN as u64);
     let first = match DecodedFrame::decode_checked(&header, stored, window.held(), stored_at, codecs, log) {
         Ok(frame) => frame,
@@ -85,7 +86,7 @@ pub(super) fn decode_run(
             break;
         }
         after = Place { pos: after.pos + header.frame_len(), expected: header.end() };
-        frames.push((header.base, after));
+        frames.push((header.base, header.crc, after));
     }
     Run { found: Found::Frame(joined.finish()), frames, after }
 }

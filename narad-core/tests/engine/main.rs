@@ -65,6 +65,7 @@ mod rc_04_power_loss_inner_frames;
 mod rc_05_sealed_damage;
 mod rc_06_offsets_never_step_back;
 mod rc_07_arbitrary_bytes;
+mod rd_06_stored_index;
 mod rd_parts;
 mod rd_reads;
 mod rd_records;

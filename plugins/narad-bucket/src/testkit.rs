@@ -116,6 +116,7 @@ struct State {
     versions: u64,
     requests: usize,
     written_bytes: u64,
+    read_bytes: u64,
     /// When each name was last written to, if [`Limits::name_interval`] is set.
     written_at: HashMap<Path, Instant>,
     faults: Faults,
@@ -367,6 +368,7 @@ impl ObjectStore for SimBucket {
             let bounds = usize::try_from(range.start).unwrap_or(usize::MAX)
                 ..usize::try_from(range.end).unwrap_or(usize::MAX);
             let content = object.content.slice(bounds);
+            state.read_bytes += content.len() as u64;
             let payload = GetResultPayload::Stream(body(content, state.limits.read_rate));
             Ok(GetResult {
                 payload,

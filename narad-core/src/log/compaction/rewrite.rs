@@ -10,7 +10,7 @@ use crate::{
     error::{Error, Result},
     format::{Gap, Offset, crc32c_append, write_entry},
     log::{replace::NewFile, writer::WriteContext},
-    segment::{Segment, Stored, mark_sparse},
+    segment::{Segment, SparseIndex, Stored, mark_sparse},
 };
 
 /// A frame gets no more records once it has this many bytes. A read of one record decodes its whole frame.
@@ -51,7 +51,10 @@ struct Frames<'a> {
     raw: Vec<u8>,
     gap: Option<Gap>,
     is_sparse: bool,
+    /// The commit time of its first record.
+    first_ms: Option<i64>,
     digest: Digest,
+    index: SparseIndex,
 }
 
 impl Frames<'_> {
@@ -69,6 +72,7 @@ impl Frames<'_> {
                 }
                 self.end_gap();
                 write_entry(record, &mut self.raw);
+                self.first_ms = self.first_ms.or_else(|| stored.committed_at_ms());
                 self.next = self.next.saturating_add(1);
             }
             Stored::Gap(Gap { mut offsets, committed_at_ms }) => {
@@ -105,10 +109,11 @@ impl Frames<'_> {
         }
         let start = self.encoded.len();
         let count = u32::try_from(self.next.since(self.base)).unwrap_or(u32::MAX);
-        let header = self.context.encode(self.base, count, &self.raw, &mut self.encoded)?;
+        let mut header = self.context.encode(self.base, count, &self.raw, &mut self.encoded)?;
         if std::mem::take(&mut self.is_sparse) {
-            mark_sparse(header, self.encoded.get_mut(start..).unwrap_or_default());
+            header = mark_sparse(header, self.encoded.get_mut(start..).unwrap_or_default());
         }
+        self.index.note_written(&header, self.file.len + start as u64, self.first_ms.take());
         self.raw.clear();
         self.base = self.next;
         if self.encoded.len() >= SYNC_BYTES { self.write() } else { Ok(()) }
@@ -123,13 +128,13 @@ impl Frames<'_> {
 
 impl Pass<'_> {
     /// Writes what stays of `group` to `file`, syncs it and checks it. `path` is the name that it will get. Returns the
-    /// members that have damaged bytes.
+    /// members that have damaged bytes, and the index of the file.
     pub(super) fn rewrite<'g>(
         &self,
         group: &'g Group,
         judge: &Judge<'_>,
         (file, path): (&mut NewFile, &Path),
-    ) -> Result<Vec<&'g Planned>, Halt> {
+    ) -> Result<(Vec<&'g Planned>, SparseIndex), Halt> {
         let mut frames = Frames {
             context: self.log.write_context(&self.codecs),
             file,
@@ -139,7 +144,9 @@ impl Pass<'_> {
             raw: Vec::new(),
             gap: None,
             is_sparse: false,
+            first_ms: None,
             digest: Digest::default(),
+            index: SparseIndex::new(group.offsets().start),
         };
         let mut damaged = Vec::new();
         for member in &group.members {
@@ -163,9 +170,9 @@ impl Pass<'_> {
         }
         frames.end_frame()?;
         frames.write()?;
-        let written = frames.digest;
+        let Frames { digest: written, index, .. } = frames;
         self.read_back(group.segment_at(path, file.len), &file.path, &written)?;
-        Ok(damaged)
+        Ok((damaged, index))
     }
 
     /// Decodes the file at `unfinished`, which will be `segment`, and compares it with what was `written`.

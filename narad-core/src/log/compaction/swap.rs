@@ -18,6 +18,7 @@ use crate::{
         replace::{NewFile, sync_dir},
         view::{Entry, Times, View},
     },
+    segment::SparseIndex,
 };
 
 /// Removes an unfinished file unless it has got its name, also after a panic.
@@ -46,7 +47,7 @@ impl Pass<'_> {
         let unfinished = unfinished_path(&path);
         let cleanup = Unfinished(self, &unfinished);
         let mut file = log.with_paths(|| NewFile::create(&**log.runtime.disk(), unfinished.clone()))?;
-        let damaged = self.rewrite(&group, judge, (&mut file, &path))?;
+        let (damaged, index) = self.rewrite(&group, judge, (&mut file, &path))?;
         let (written_bytes, damaged_segments) = (file.len, damaged.len() as u64);
         log.with_paths(|| {
             self.check_goes_on()?;
@@ -55,7 +56,7 @@ impl Pass<'_> {
                 return Err(Halt::Overtaken);
             }
             damaged.into_iter().try_for_each(|member| self.keep_damaged(member))?;
-            self.swap(&group, file, &path)
+            self.swap(&group, file, &path, &index)
         })?;
         std::mem::forget(cleanup);
         done.removed_records += group.members.iter().map(|member| member.removed).sum::<u64>();
@@ -80,13 +81,14 @@ impl Pass<'_> {
         Ok(())
     }
 
-    fn swap(&self, group: &Group, file: NewFile, path: &Path) -> Result<(), Halt> {
+    fn swap(&self, group: &Group, file: NewFile, path: &Path, index: &SparseIndex) -> Result<(), Halt> {
         let log = self.log;
         let segment = Arc::new(group.segment_at(path, file.len));
         let first = group.members.iter().map(|member| member.info.first_write_ms).min().unwrap_or_default();
         let last = group.members.iter().map(|member| member.info.last_write_ms).max().unwrap_or_default();
         let entry = Entry { segment, times: Times::Known { first, last }, ahead_since: None };
         let swapped = file.rename(&**log.runtime.disk(), path).map_err(Halt::from).and_then(|()| {
+            log.store_index(&entry.segment, entry.segment.end(), index.entries());
             log.change_segments(|view| {
                 let at = first_of(group, view).ok_or(Halt::Overtaken)?;
                 view.segments.drain(at..at + group.members.len());

@@ -14,7 +14,7 @@ use super::{
     file::OpenFile,
     piece::index,
     state::Shared,
-    tree::{FileState, Tree},
+    tree::{FileState, Tree, is_index},
 };
 
 /// Linux generates a new boot id at each boot.
@@ -100,7 +100,9 @@ impl Shared {
         let (segments, others): (Vec<_>, Vec<_>) = {
             let tree = &self.state.lock().tree;
             let missing = tree.files().filter(|(_, file)| file.copy.is_none());
-            missing.map(|(number, file)| (number, file.is_segment())).partition(|(_, is_segment)| *is_segment)
+            // A reader that goes through a segment never opens its index.
+            let is_segment = |file: &FileState| file.is_segment() && !is_index(&file.path);
+            missing.map(|(number, file)| (number, is_segment(file))).partition(|(_, is_segment)| *is_segment)
         };
         if others.is_empty() {
             return true;

@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::disk::{FileKind, Metadata};
+use narad_core::{
+    disk::{FileKind, Metadata},
+    internal::SegmentName,
+};
 
 use super::{
     change::{CreateFile, Exclude, Kind, Rename, SetLen, Write},
@@ -84,8 +87,14 @@ impl FileState {
 }
 
 /// Returns true for the files that only grow: the segments of a log, also those that compaction is still writing.
+/// The index of a segment counts as one, so that a start does not read it and memory does not keep it.
 pub(super) fn is_segment(path: &str) -> bool {
-    path.ends_with(".log")
+    path.ends_with(".log") || is_index(path)
+}
+
+/// Returns true for the stored index of a segment.
+pub(super) fn is_index(path: &str) -> bool {
+    path.rsplit('/').next().is_some_and(|name| SegmentName::of_index(name.as_ref()).is_some())
 }
 
 /// Returns false for the state files of narad-core. They stay correct as long as the bucket gets their changes in

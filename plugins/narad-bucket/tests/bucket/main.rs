@@ -4,6 +4,7 @@
 mod conditions;
 mod directory;
 mod histories;
+mod old_messages;
 mod slow_store;
 mod snapshot;
 mod take_over;

@@ -37,7 +37,7 @@ pub(crate) struct Listed {
     /// Its path below the topic's directory.
     pub(crate) name: String,
     pub(crate) len: u64,
-    /// True for a segment that does not change again while this node owns the shard.
+    /// True for a segment or an index that does not change again while this node owns the shard.
     pub(crate) is_sealed: bool,
 }
 
@@ -64,7 +64,9 @@ impl ShardFiles {
         for name in names.into_iter().rev() {
             let Some(file) = if_there(self.disk.metadata(&dir.join(&name)))? else { continue };
             let is_segment = name.strip_prefix(&own).is_some_and(is_segment);
-            all.push(Listed { name, len: file.len, is_sealed: is_segment && has_later_frames });
+            // The pause of a move would otherwise grow with the number of segments. An index that differs costs a scan.
+            let is_index = name.strip_prefix(&own).is_some_and(is_index);
+            all.push(Listed { name, len: file.len, is_sealed: (is_segment || is_index) && has_later_frames });
             has_later_frames |= is_segment && file.len > 0;
         }
         Ok(all)
@@ -288,6 +290,11 @@ fn partition_name(partition: PartitionId) -> String {
 /// Returns true for a slash and the name of a segment.
 fn is_segment(name: &str) -> bool {
     name.strip_prefix('/').is_some_and(|name| SegmentName::parse(name.as_ref()).is_some())
+}
+
+/// Returns true for a slash and the name of a segment's index.
+fn is_index(name: &str) -> bool {
+    name.strip_prefix('/').is_some_and(|name| SegmentName::of_index(name.as_ref()).is_some())
 }
 
 /// Joins a path that another node has sent. Fails if it could lead out of `dir`.
