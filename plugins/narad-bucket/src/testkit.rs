@@ -149,6 +149,7 @@ impl SimBucket {
             versions: 0,
             requests: 0,
             written_bytes: 0,
+            read_bytes: 0,
             written_at: HashMap::new(),
             faults,
             limits: Limits::default(),
@@ -175,6 +176,12 @@ impl SimBucket {
     /// Returns how many bytes were written.
     pub fn written_bytes(&self) -> u64 {
         self.state.lock().written_bytes
+    }
+
+    /// Returns how many bytes of objects were read. Not promised.
+    #[doc(hidden)]
+    pub fn read_bytes(&self) -> u64 {
+        self.state.lock().read_bytes
     }
 
     /// Changes how it misbehaves.

@@ -39,8 +39,12 @@ fn main() {
     let rounds = std::env::args().nth(2).map(|text| text.parse().expect("a number of rounds above 0"));
     let rounds = rounds.map_or(DEFAULT_ROUNDS, NonZero::get);
     println!("| what | result | compared with | job |\n| --- | --- | --- | --- |");
-    let is_raft_alone = std::env::args().nth(3).is_some_and(|part| part == "raft");
-    for &(threads, records, bytes) in if is_raft_alone { &[] } else { JOBS } {
+    let part = std::env::args().nth(3);
+    let is_chosen = |name: &str| part.as_ref().is_none_or(|part| part == name);
+    for &(threads, records, bytes) in JOBS {
+        if !is_chosen(&format!("{threads}x{records}x{bytes}")) {
+            continue;
+        }
         thread::sleep(REST);
         let dir = tempfile::tempdir_in(&dir).expect("a directory of its own");
         let job = Job { dir: dir.path(), rounds, threads, batch: vec![vec![0x5A; bytes]; records] };
@@ -58,7 +62,7 @@ fn main() {
              | {okaywal} of okaywal, {fjall} of fjall, {raw} of raw overwrites; bare: {bare} of okaywal | `peers` |"
         );
     }
-    for entries in [1, 64] {
+    for entries in [1, 64].into_iter().filter(|_| is_chosen("raft")) {
         thread::sleep(REST);
         let dir = tempfile::tempdir_in(&dir).expect("a directory of its own");
         Job { dir: dir.path(), rounds, threads: 1, batch: vec![vec![0x5A; 256]; entries] }.raft();

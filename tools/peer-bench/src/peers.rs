@@ -1,7 +1,7 @@
 //! The compared logs. All have the same interface: append a batch, and return when it is durable.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io,
     os::unix::fs::FileExt,
     path::Path,
@@ -27,23 +27,37 @@ pub type Peer = fn(&Path) -> Append;
 
 /// The size of the file that [`raw`] overwrites, in bytes.
 const RAW_BYTES: usize = 64 << 20;
+/// [`narad`] and [`bare`] drop their records each time that they have this many bytes, as okaywal does.
+const TRIMMED_BYTES: u64 = 64 << 20;
 
 pub fn narad(dir: &Path) -> Append {
     let options = LogOptions::new("peer-bench", Arc::new(narad_codecs::None));
     let log = Log::open(&Runtime::default(), &dir.join("log"), options).expect("narad opens");
+    let written = AtomicU64::new(0);
     Box::new(move |records| {
         let batch: Batch = records.iter().map(|record| ("", record)).collect();
-        log.commit(batch).expect("narad commits");
+        let bytes = batch.size() as u64;
+        let offsets = log.commit(batch).expect("narad commits");
+        if written.fetch_add(bytes, Ordering::Relaxed) % TRIMMED_BYTES + bytes >= TRIMMED_BYTES {
+            log.trim(offsets.start).expect("narad trims");
+        }
     })
 }
 
 /// Opens a [`BareLog`]. It does not look at the records, and threads share no fsync.
 pub fn bare(dir: &Path) -> Append {
-    let log = Mutex::new((BareLog::create(&dir.join("log")), Vec::new()));
+    let path = dir.join("log");
+    let log = Mutex::new((BareLog::create(&path), Vec::new(), 0));
     Box::new(move |records| {
-        let (log, filler) = &mut *log.lock().expect("no append panics");
+        let (log, filler, written) = &mut *log.lock().expect("no append panics");
         filler.resize(records.iter().map(Vec::len).sum(), 1);
         log.commit(filler);
+        *written += filler.len() as u64;
+        if *written >= TRIMMED_BYTES {
+            fs::remove_file(&path).expect("the bare log is deleted");
+            *log = BareLog::create(&path);
+            *written = 0;
+        }
     })
 }
 

@@ -208,6 +208,21 @@ async fn sh_13_the_copies_are_completed_when_the_last_segment_without_one_is_rem
 }
 
 #[tokio::test(start_paused = true)]
+async fn sh_13_the_copies_are_completed_although_no_reader_has_opened_an_index() {
+    const INDEX: &str = "00000000000000000000.index";
+    let disk = machine(1);
+    let bucket = SimBucket::new(0, Faults::default());
+    let first = open(&machine(0), &bucket).await.unwrap();
+    put(&first, INDEX).await.unwrap();
+    drop(first);
+
+    let _owned = open(&disk, &bucket).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+
+    assert_eq!(disk.contents(path(INDEX)).unwrap(), INDEX.as_bytes());
+}
+
+#[tokio::test(start_paused = true)]
 async fn sh_13_a_repair_stops_the_old_owner() {
     let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
     let old = with_files(&disk, &bucket).await;
