@@ -80,8 +80,8 @@ impl Bench {
 
     /// Returns the first offsets of the segment files.
     pub fn segments(&self) -> Vec<u64> {
-        let names = self.disk.paths().into_iter().filter_map(|path| path.file_stem()?.to_str()?.parse().ok());
-        names.collect()
+        let base = |path: &Path| path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok();
+        self.disk.paths().iter().filter_map(|path| base(path)).collect()
     }
 
     pub fn hwm_file(&self) -> Option<Vec<u8>> {
