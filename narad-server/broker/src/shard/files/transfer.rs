@@ -304,3 +304,26 @@ fn below(dir: &Path, name: &str) -> io::Result<PathBuf> {
     }
     Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name:?} is no path below a directory")))
 }
+
+#[cfg(test)]
+mod tests {
+    use narad_core::testkit::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_move_compares_the_index_of_a_sealed_segment_only_once() {
+        let disk = SimDisk::new(0);
+        for name in
+            ["00000000000000000000.index", "00000000000000000000.log", "00000000000000000009.log", "hwm"]
+        {
+            disk.plant(format!("/data/topics/t/p00000/{name}"), "content");
+        }
+        let files = ShardFiles { disk: Arc::new(disk), root: "/data".into() };
+
+        let listed = files.list("t", PartitionId(0)).unwrap();
+
+        let sealed: Vec<_> = listed.iter().filter(|file| file.is_sealed).map(|file| &*file.name).collect();
+        assert_eq!(sealed, ["p00000/00000000000000000000.log", "p00000/00000000000000000000.index"]);
+    }
+}
