@@ -7,7 +7,7 @@ use narad_bucket::{
     testkit::{Faults, Limits, SimBucket},
 };
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode},
+    disk::{Disk, FileExt, OpenMode, Replica},
     format::Offset,
     log::{Log, LogOptions},
     runtime::{Runtime, RuntimeOptions},
@@ -90,6 +90,7 @@ async fn rd_06_a_start_fetches_no_index() {
     };
     (0..50).for_each(|base| write(format!("{base:020}.index"), 40_000));
     write(format!("{:020}.log", 50), 100);
+    disk.settled().await.unwrap();
     disk.close().await.unwrap();
     let before = bucket.read_bytes();
 
