@@ -116,6 +116,7 @@ struct State {
     versions: u64,
     requests: usize,
     written_bytes: u64,
+    read_bytes: u64,
     /// When each name was last written to, if [`Limits::name_interval`] is set.
     written_at: HashMap<Path, Instant>,
     faults: Faults,
@@ -148,6 +149,7 @@ impl SimBucket {
             versions: 0,
             requests: 0,
             written_bytes: 0,
+            read_bytes: 0,
             written_at: HashMap::new(),
             faults,
             limits: Limits::default(),
@@ -174,6 +176,12 @@ impl SimBucket {
     /// Returns how many bytes were written.
     pub fn written_bytes(&self) -> u64 {
         self.state.lock().written_bytes
+    }
+
+    /// Returns how many bytes of objects were read. Not promised.
+    #[doc(hidden)]
+    pub fn read_bytes(&self) -> u64 {
+        self.state.lock().read_bytes
     }
 
     /// Changes how it misbehaves.
@@ -367,6 +375,7 @@ impl ObjectStore for SimBucket {
             let bounds = usize::try_from(range.start).unwrap_or(usize::MAX)
                 ..usize::try_from(range.end).unwrap_or(usize::MAX);
             let content = object.content.slice(bounds);
+            state.read_bytes += content.len() as u64;
             let payload = GetResultPayload::Stream(body(content, state.limits.read_rate));
             Ok(GetResult {
                 payload,
