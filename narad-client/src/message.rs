@@ -6,10 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{
-    Error, ErrorKind,
-    internal::{self, PayloadType},
-};
+use crate::{Error, ErrorKind, internal};
 
 /// A stored message. To test a handler, begin with `Message::default()` and set fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +66,7 @@ impl Message {
             offset: read.offset,
             key: read.key,
             payload: read.payload,
-            is_tombstone: read.payload_type == PayloadType::Null,
+            is_tombstone: read.is_tombstone,
             headers,
             timestamp: since_epoch.and_then(|since| UNIX_EPOCH.checked_add(since)).unwrap_or(UNIX_EPOCH),
             deliveries: read.deliveries.unwrap_or(0),

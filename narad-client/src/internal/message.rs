@@ -1,16 +1,18 @@
-//! A consumed message. Converts the JSON of `/v1` back to exactly the bytes that were produced, and writes messages as
+//! A consumed message. Converts both forms of `/v1` back to exactly the bytes that were produced, and writes messages as
 //! JSON.
 //!
 //! A JSON payload is never parsed and written again, because that would change white space and number formats.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Number, Value, value::RawValue};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::{Map, Number, Value, json, value::RawValue};
+
+use super::batch::{Content, LIST_MAGIC, head_of_list};
 
 /// The type of a payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum PayloadType {
+enum PayloadType {
     /// Valid JSON.
     Json,
     /// Other UTF-8 text.
@@ -34,8 +36,8 @@ pub struct Message {
     pub key: Vec<u8>,
     /// The message, byte for byte.
     pub payload: Vec<u8>,
-    /// The type of the payload.
-    pub payload_type: PayloadType,
+    /// True if the payload is null.
+    pub is_tombstone: bool,
     /// The commit time in Unix seconds.
     pub timestamp: Number,
     /// The headers as the server states them; `None` if there are none.
@@ -92,17 +94,74 @@ pub(super) fn parse_single(body: &str) -> Result<Message, String> {
 }
 
 /// Parses the answer to a batch consume request. The error says what is wrong with the answer.
-pub(super) fn parse_batch(body: &str) -> Result<Vec<Message>, String> {
-    let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
-    batch.messages.into_iter().map(|wire| decode(body, wire)).collect()
+pub(super) fn parse_batch(topic: &str, body: &[u8]) -> Result<Vec<Message>, String> {
+    parse_list(topic, body).map(|list| list.messages)
 }
 
 /// Parses the answer to a request for consecutive messages. The error says what is wrong with the answer.
-pub(super) fn parse_run(body: &str) -> Result<Run, String> {
+pub(super) fn parse_run(topic: &str, body: &[u8]) -> Result<Run, String> {
+    let List { messages, next_offset, is_compacted } = parse_list(topic, body)?;
+    Ok(Run { messages, next_offset: next_offset.ok_or("it has no next_offset")?, is_compacted })
+}
+
+/// An answer with several messages.
+struct List {
+    messages: Vec<Message>,
+    next_offset: Option<u64>,
+    is_compacted: bool,
+}
+
+fn parse_list(topic: &str, body: &[u8]) -> Result<List, String> {
+    if body.starts_with(LIST_MAGIC) {
+        return Ok(parse_binary(topic, body)?);
+    }
+    let body = str::from_utf8(body).map_err(|_| "it is not UTF-8")?;
     let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
-    let next_offset = batch.next_offset.ok_or("it has no next_offset")?;
     let messages = batch.messages.into_iter().map(|wire| decode(body, wire)).collect::<Result<_, _>>()?;
-    Ok(Run { messages, next_offset, is_compacted: batch.compacted })
+    Ok(List { messages, next_offset: batch.next_offset, is_compacted: batch.compacted })
+}
+
+fn parse_binary(topic: &str, body: &[u8]) -> Result<List, &'static str> {
+    let (head, mut unread) = head_of_list(body)?;
+    let mut messages = Vec::new();
+    for _ in 0..head.count {
+        let partition = unread.u32()?;
+        let offset = unread.u64()?;
+        let timestamp = unread.u64()?.cast_signed().div_euclid(1000).into();
+        let deliveries = unread.u32()?;
+        let receipt = Some(unread.text()?).filter(|handle| !handle.is_empty());
+        let Content { key, headers, payload, .. } = unread.content()?;
+        messages.push(Message {
+            topic: topic.to_owned(),
+            partition,
+            offset,
+            key: key.to_vec(),
+            payload: payload.unwrap_or_default().to_vec(),
+            is_tombstone: payload.is_none(),
+            timestamp,
+            headers: (!headers.is_empty()).then(|| json_headers(&headers)),
+            receipt: receipt.map(str::to_owned),
+            deliveries: receipt.map(|_| deliveries),
+        });
+    }
+    unread.end()?;
+    Ok(List { messages, next_offset: head.next_offset, is_compacted: head.is_compacted })
+}
+
+/// Returns headers as the JSON form has them: sorted by name, with a list for a name that comes several times.
+fn json_headers(headers: &[(&str, Option<&[u8]>)]) -> Map<String, Value> {
+    let value = |bytes: Option<&[u8]>| {
+        let Some(bytes) = bytes else { return Value::Null };
+        str::from_utf8(bytes).map_or_else(|_| json!({"base64": BASE64_STANDARD.encode(bytes)}), Value::from)
+    };
+    let mut sorted = headers.to_vec();
+    sorted.sort_by_key(|(name, _)| *name);
+    let field = |of_name: &[(&str, Option<&[u8]>)]| match of_name {
+        [] => None,
+        [(name, only)] => Some(((*name).to_owned(), value(*only))),
+        [(name, _), ..] => Some(((*name).to_owned(), of_name.iter().map(|(_, one)| value(*one)).collect())),
+    };
+    sorted.chunk_by(|(one, _), (next, _)| one == next).filter_map(field).collect()
 }
 
 fn decode(body: &str, wire: Wire<'_>) -> Result<Message, String> {
@@ -133,7 +192,7 @@ fn decode(body: &str, wire: Wire<'_>) -> Result<Message, String> {
         offset: wire.offset,
         key,
         payload,
-        payload_type,
+        is_tombstone: payload_type == PayloadType::Null,
         timestamp: wire.timestamp,
         headers: wire.headers,
         receipt: wire.receipt_handle,
@@ -192,7 +251,13 @@ impl Serialize for Message {
             }
         };
         let text = String::from_utf8_lossy(&self.payload);
-        let (payload, payload_encoding) = match self.payload_type {
+        let payload_type = match str::from_utf8(&self.payload) {
+            _ if self.is_tombstone => PayloadType::Null,
+            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => PayloadType::Json,
+            Ok(_) => PayloadType::Text,
+            Err(_) => PayloadType::Binary,
+        };
+        let (payload, payload_encoding) = match payload_type {
             PayloadType::Json => (RawValue::from_string(text.replace(['\n', '\r'], " ")), None),
             PayloadType::Text => (serde_json::value::to_raw_value(&text), None),
             PayloadType::Null => (RawValue::from_string("null".to_owned()), None),
@@ -208,7 +273,7 @@ impl Serialize for Message {
             key_encoding,
             payload: payload.map_err(serde::ser::Error::custom)?,
             payload_encoding,
-            payload_type: self.payload_type,
+            payload_type,
             timestamp: &self.timestamp,
             headers: self.headers.as_ref(),
             receipt_handle: self.receipt.as_deref(),
@@ -240,7 +305,7 @@ mod tests {
             let last = format!(
                 r#"{{"topic":"t","partition":1,"offset":7,"timestamp":1,"payload_type":"json","payload":{json}}}"#
             );
-            let batch = parse_batch(&format!(r#"{{"messages":[{last},{last}]}}"#)).unwrap();
+            let batch = parse_batch("t", format!(r#"{{"messages":[{last},{last}]}}"#).as_bytes()).unwrap();
             assert!(
                 batch.iter().all(|message| message.payload == json.as_bytes()),
                 "{json:?} at an object's end"
@@ -264,7 +329,32 @@ mod tests {
         assert!(parse_single(&answer(r#""payload":"x","payload_encoding":"rot13""#)).is_err());
         assert!(parse_single(&answer(r#""payload":"!","payload_type":"binary""#)).is_err());
         assert!(parse_single(&answer(r#""payload":"x","key":"!","key_encoding":"base64""#)).is_err());
-        assert!(parse_batch("{}").is_err());
+        assert!(parse_batch("t", b"{}").is_err());
+    }
+
+    /// A leased message with a key and the headers `b`, `a` and `b`, and then a tombstone.
+    const BINARY: &[u8] = b"NRM1\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff\0\
+        \0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\x07\xcf\0\0\0\x02\0\0\0\x051:7:9\
+        \x03\0\0\0\x01\xff\0\0\0\x03\
+        \0\0\0\x01b\0\0\0\x01\xff\0\0\0\x01a\0\0\0\x01x\0\0\0\x01b\xff\xff\xff\xff\0\0\0\x03 {}\
+        \0\0\0\x01\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff";
+
+    #[test]
+    fn a_message_reads_the_same_in_either_form() {
+        let json = r#"{"messages":[
+            {"topic":"t","partition":1,"offset":7,"timestamp":1,"deliveries":2,"receipt_handle":"1:7:9","key":"/w==",
+             "key_encoding":"base64","headers":{"a":"x","b":[{"base64":"/w=="},null]},"payload_type":"json","payload": {}},
+            {"topic":"t","partition":1,"offset":8,"timestamp":0,"payload_type":"null","payload":null}]}"#;
+
+        assert_eq!(parse_batch("t", BINARY).unwrap(), parse_batch("t", json.as_bytes()).unwrap());
+    }
+
+    #[test]
+    fn a_binary_answer_that_is_cut_or_goes_on_is_an_error() {
+        for length in 0..BINARY.len() {
+            assert!(parse_batch("t", &BINARY[..length]).is_err(), "{length}");
+        }
+        assert!(parse_batch("t", &[BINARY, b"x"].concat()).is_err());
     }
 
     #[test]

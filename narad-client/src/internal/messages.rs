@@ -3,17 +3,18 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::{Method, StatusCode, header::CONTENT_TYPE};
+use hyper::{Method, StatusCode, header::ACCEPT};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Client, ClientError, Result,
+    batch::BINARY,
     http::{Request, Response},
     message::{self, Message, Run},
     present,
 };
 
-const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// The destination of a produced message.
 #[derive(Debug, Clone, Default)]
@@ -137,18 +138,6 @@ impl Client {
         Ok(request.body(payload))
     }
 
-    /// Produces a batch, all messages or none. `body` is its JSON and `messages` their number. When this returns, they
-    /// are synced to disk. A repeat with the same idempotency `key` stores nothing.
-    pub async fn produce_batch(&self, topic: &str, key: &str, messages: u64, body: Bytes) -> Result<()> {
-        let response = self.send(self.batch_request(topic, body)?.header(IDEMPOTENCY_KEY, key)).await?;
-        self.check_accepted(&response.body, messages)
-    }
-
-    pub(super) fn batch_request(&self, topic: &str, body: Bytes) -> Result<Request> {
-        let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
-        Ok(request.header(CONTENT_TYPE.as_str(), "application/json").body(body))
-    }
-
     /// Returns an error unless the answer to a batch says that all its `messages` were accepted.
     pub(super) fn check_accepted(&self, answer: &[u8], messages: u64) -> Result<()> {
         #[derive(Deserialize)]
@@ -165,7 +154,7 @@ impl Client {
 
     /// Leases up to `poll.max` messages. Returns none if the wait ended without one.
     pub async fn consume(&self, topic: &str, group: &Group, poll: Poll) -> Result<Leased> {
-        self.leased(self.send(self.consume_request(topic, group, poll)?).await?)
+        self.leased(topic, self.send(self.consume_request(topic, group, poll)?).await?)
     }
 
     /// Like [`consume`](Self::consume), with leases of this `length`.
@@ -177,12 +166,15 @@ impl Client {
         length: Duration,
     ) -> Result<Leased> {
         let request = self.consume_request(topic, group, poll)?;
-        self.leased(self.send(request.query(&[("visibility", format!("{}ms", length.as_millis()))])).await?)
+        self.leased(
+            topic,
+            self.send(request.query(&[("visibility", format!("{}ms", length.as_millis()))])).await?,
+        )
     }
 
     pub(super) fn consume_request(&self, topic: &str, group: &Group, poll: Poll) -> Result<Request> {
         Ok(self
-            .request(Method::GET, &["topics", topic, "consume"])?
+            .list_request(topic)?
             .query(&[("wait", format!("{}ms", poll.wait.as_millis()))])
             .query(&[("max", poll.max)])
             .query(&group.to_consume())
@@ -190,14 +182,20 @@ impl Client {
             .timeout(self.poll_timeout(poll.wait)))
     }
 
+    /// Begins a consume that asks for several messages. A broker that does not know the binary form answers JSON.
+    fn list_request(&self, topic: &str) -> Result<Request> {
+        let request = self.request(Method::GET, &["topics", topic, "consume"])?;
+        Ok(request.header(ACCEPT.as_str(), &format!("{BINARY}, application/json")))
+    }
+
     /// Reads the answer to a consume.
-    pub(super) fn leased(&self, response: Response) -> Result<Leased> {
+    pub(super) fn leased(&self, topic: &str, response: Response) -> Result<Leased> {
         let since = response.began;
         if response.status == StatusCode::NO_CONTENT {
             return Ok(Leased { batch: Vec::new(), since });
         }
-        let (text, asked) = self.text(response)?;
-        let batch = message::parse_batch(&text).map_err(|reason| self.not_understood(asked, reason))?;
+        let batch = message::parse_batch(topic, &response.body)
+            .map_err(|reason| self.not_understood(response.path, reason))?;
         Ok(Leased { batch, since })
     }
 
@@ -221,13 +219,13 @@ impl Client {
 
     /// Reads up to `max` consecutive messages, without leases. `max` is 1 to 1000.
     pub async fn read_run(&self, topic: &str, partition: u32, offset: u64, max: u64) -> Result<Run> {
-        let request = self.request(Method::GET, &["topics", topic, "consume"])?.query(&[
+        let request = self.list_request(topic)?.query(&[
             ("partition", u64::from(partition)),
             ("offset", offset),
             ("max", max),
         ]);
-        let (text, asked) = self.text(self.send(request).await?)?;
-        message::parse_run(&text).map_err(|reason| self.not_understood(asked, reason))
+        let Response { body, path, .. } = self.send(request).await?;
+        message::parse_run(topic, &body).map_err(|reason| self.not_understood(path, reason))
     }
 
     /// Waits up to `wait` until a partition has reached `offset`.

@@ -5,6 +5,7 @@
 
 mod answer;
 mod api;
+pub mod batch;
 pub mod cluster;
 mod compaction;
 pub mod cursor;
@@ -31,7 +32,7 @@ pub use self::{
     api::{Client, Credentials, DEFAULT_SERVER},
     compaction::Compacted,
     error::ClientError,
-    message::{Message, PayloadType, Run},
+    message::{Message, Run},
     messages::{Group, Leased, Poll, Replayed, Settle, Settled, Target},
     repeat::{Prepared, Repeater},
     secret::Secret,

@@ -1,20 +1,22 @@
 //! The requests that change a partition at an offset: an append and a trim.
 
 use bytes::Bytes;
-use hyper::Method;
+use hyper::{Method, header::CONTENT_TYPE};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::{Client, Result};
 
 impl Client {
-    /// Produces a batch that has `expected_offset`, and checks that its messages begin there.
+    /// Produces a batch in JSON that has `expected_offset`, and checks that its messages begin there.
     pub async fn append(&self, topic: &str, expected: u64, body: Bytes) -> Result<()> {
         #[derive(Deserialize)]
         struct Appended {
             offset: u64,
         }
-        let Appended { offset } = self.json(self.batch_request(topic, body)?).await?;
+        let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
+        let request = request.header(CONTENT_TYPE.as_str(), "application/json").body(body);
+        let Appended { offset } = self.json(request).await?;
         if offset == expected {
             return Ok(());
         }

@@ -3,7 +3,11 @@
 //! A load generator needs this. A request through the pool costs about as much as the broker's work for it, and the pool
 //! opens more connections than it was asked to.
 
-use std::{future::poll_fn, time::Instant};
+use std::{
+    future::poll_fn,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -21,6 +25,7 @@ use super::{
     Client, Group, Leased, Poll, Result, Settle, Target,
     answer::{self, Answer},
     api::refusal,
+    batch::Batch,
     http::{CONNECT_TIMEOUT, Failure, Request, Response, failure},
     messages::Settled,
 };
@@ -31,23 +36,32 @@ type Stream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 #[derive(Clone)]
 pub struct Prepared {
     bytes: Bytes,
-    /// The number of messages, if it is a batch.
-    batch: Option<u64>,
+    batch: Option<Arc<PreparedBatch>>,
+}
+
+struct PreparedBatch {
+    topic: String,
+    batch: Batch,
+    /// The request as JSON, once the broker has refused the binary one.
+    json: OnceLock<Bytes>,
 }
 
 impl Client {
     /// Prepares the request of [`produce`](Self::produce).
     pub fn prepare_produce(&self, target: &Target, payload: Bytes) -> Result<Prepared> {
-        self.prepare(self.produce_request(target, payload)?, None)
+        Ok(Prepared { bytes: self.encode(self.produce_request(target, payload)?)?, batch: None })
     }
 
     /// Prepares the request of [`produce_batch`](Self::produce_batch).
-    pub fn prepare_batch(&self, topic: &str, messages: u64, body: Bytes) -> Result<Prepared> {
-        self.prepare(self.batch_request(topic, body)?, Some(messages))
+    pub fn prepare_batch(&self, topic: &str, messages: u64, binary: Bytes) -> Result<Prepared> {
+        let batch = self.batch(messages, binary);
+        let bytes = self.encode(self.batch_request(topic, &batch)?)?;
+        let batch = PreparedBatch { topic: topic.to_owned(), batch, json: OnceLock::new() };
+        Ok(Prepared { bytes, batch: Some(Arc::new(batch)) })
     }
 
-    fn prepare(&self, request: Request, batch: Option<u64>) -> Result<Prepared> {
-        Ok(Prepared { bytes: request.encode().map_err(|failure| self.failed(failure))?, batch })
+    fn encode(&self, request: Request) -> Result<Bytes> {
+        request.encode().map_err(|failure| self.failed(failure))
     }
 }
 
@@ -75,8 +89,18 @@ impl<'a> Repeater<'a> {
 
     /// Sends `request` once. When this returns, its messages are synced to disk.
     pub async fn send(&mut self, request: &Prepared) -> Result<()> {
-        let Answer { body, .. } = self.ask(&request.bytes).await?;
-        request.batch.map_or(Ok(()), |messages| self.client.check_accepted(&body, messages))
+        let client = self.client;
+        let Some(PreparedBatch { topic, batch, json }) = request.batch.as_deref() else {
+            return self.ask(&request.bytes).await.map(drop);
+        };
+        let answer = match self.ask(json.get().unwrap_or(&request.bytes)).await {
+            Err(error) if client.falls_back(batch, &error) => {
+                let again = client.encode(client.batch_request(topic, batch)?)?;
+                self.ask(json.get_or_init(|| again)).await
+            }
+            answer => answer,
+        };
+        client.check_accepted(&answer?.body, batch.messages)
     }
 
     /// Like [`Client::consume`], for the default group.
@@ -84,13 +108,10 @@ impl<'a> Repeater<'a> {
         let Answer { status, body, .. } =
             self.call(self.client.consume_request(topic, &Group::default(), poll)?).await?;
         let path = "GET consume".to_owned();
-        self.client.leased(Response {
-            status,
-            headers: HeaderMap::new(),
-            body: body.into(),
-            path,
-            began: Instant::now(),
-        })
+        self.client.leased(
+            topic,
+            Response { status, headers: HeaderMap::new(), body: body.into(), path, began: Instant::now() },
+        )
     }
 
     /// Acks messages of the default group, as [`Client::settle`] does.
@@ -101,7 +122,7 @@ impl<'a> Repeater<'a> {
     }
 
     async fn call(&mut self, request: Request) -> Result<Answer> {
-        let bytes = request.encode().map_err(|failure| self.client.failed(failure))?;
+        let bytes = self.client.encode(request)?;
         self.ask(&bytes).await
     }
 

@@ -10,10 +10,11 @@ use super::{
     new_message::Prepared,
     sent::{Failures, Outcome, Sent},
 };
-use crate::internal::sizes::MAX_BATCH;
+use crate::internal::{
+    batch::{HEAD_BYTES, fill_head},
+    sizes::MAX_BATCH,
+};
 
-const HEAD: &[u8] = br#"{"messages":["#;
-const TAIL: &[u8] = b"]}";
 /// A batch of this size takes no further message.
 const FULL_BYTES: usize = 512 << 10;
 
@@ -59,9 +60,7 @@ impl Batch {
     pub(super) fn push(&mut self, message: &Prepared<'_>) -> Sent {
         let index = self.ends.len();
         if index == 0 {
-            self.body.extend_from_slice(HEAD);
-        } else {
-            self.body.push(b',');
+            self.body.resize(HEAD_BYTES, 0);
         }
         message.write(&mut self.body);
         self.newest = Instant::now();
@@ -71,7 +70,7 @@ impl Batch {
 
     pub(super) fn seal(self) -> Sealed {
         let Self { number, newest, mut body, ends, report, .. } = self;
-        body.extend_from_slice(TAIL);
+        fill_head(&mut body, ends.len());
         Sealed { number, newest, body: body.into(), ends, report }
     }
 }
@@ -92,8 +91,10 @@ impl Sealed {
             return self.body.clone();
         }
         let end_before = |index: usize| self.ends.get(index.checked_sub(1)?).copied();
-        let start = end_before(messages.start).map_or(HEAD.len(), |comma| comma + 1);
+        let start = end_before(messages.start).unwrap_or(HEAD_BYTES);
         let end = end_before(messages.end).unwrap_or(start);
-        [HEAD, self.body.get(start..end).unwrap_or_default(), TAIL].concat().into()
+        let mut body = [&[0; HEAD_BYTES], self.body.get(start..end).unwrap_or_default()].concat();
+        fill_head(&mut body, messages.len());
+        body.into()
     }
 }

@@ -2,15 +2,14 @@
 
 use std::{
     borrow::Cow,
-    io::Write,
     time::{Duration, SystemTime},
 };
 
-use base64::{prelude::BASE64_STANDARD, write::EncoderWriter};
-use serde::{Serialize, de::IgnoredAny};
+use serde::Serialize;
 
 use crate::{
     Error, ErrorKind,
+    internal::batch::{Content, Deliver},
     start::unix_ms,
     trace::{self, TRACEPARENT, TRACESTATE},
 };
@@ -28,12 +27,6 @@ pub struct NewMessage<'a> {
     headers: Vec<(&'a str, Cow<'a, [u8]>)>,
     deliver: Option<Deliver>,
     is_tombstone: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Deliver {
-    After(Duration),
-    At(SystemTime),
 }
 
 impl<'a> NewMessage<'a> {
@@ -79,12 +72,12 @@ impl<'a> NewMessage<'a> {
 
     /// Lets consumers get the message this long after the broker has accepted it.
     pub fn delay(self, delay: Duration) -> Self {
-        Self { deliver: Some(Deliver::After(delay)), ..self }
+        Self { deliver: Some(Deliver::AfterMs(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX))), ..self }
     }
 
     /// Lets consumers get the message at this time of the broker's clock.
     pub fn deliver_at(self, time: SystemTime) -> Self {
-        Self { deliver: Some(Deliver::At(time)), ..self }
+        Self { deliver: Some(Deliver::AtUnixMs(unix_ms(time))), ..self }
     }
 
     /// Adds the caller's trace context, and checks what a batch cannot hold. The broker checks the rest.
@@ -105,7 +98,7 @@ impl<'a> NewMessage<'a> {
                 self.headers.push((TRACESTATE, trace.state.into_bytes().into()));
             }
         }
-        Ok(Prepared { is_json: is_bare_json(&self.payload), message: self })
+        Ok(Prepared { message: self })
     }
 }
 
@@ -115,81 +108,17 @@ impl<'a, T: AsRef<[u8]> + ?Sized> From<&'a T> for NewMessage<'a> {
     }
 }
 
-/// Returns true if `payload` is one JSON value without white space around it. A batch keeps such a payload as it is.
-fn is_bare_json(payload: &[u8]) -> bool {
-    payload.trim_ascii().len() == payload.len()
-        && str::from_utf8(payload).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
-}
-
 /// A message that can go into a batch.
 pub(super) struct Prepared<'a> {
     pub(super) message: NewMessage<'a>,
-    is_json: bool,
 }
 
 impl Prepared<'_> {
-    /// Appends the message to `body` as a JSON object.
+    /// Appends the message to the body of a batch.
     pub(super) fn write(&self, body: &mut Vec<u8>) {
         let NewMessage { payload, key, partition, headers, deliver, is_tombstone } = &self.message;
-        body.extend_from_slice(br#"{"payload":"#);
-        if *is_tombstone {
-            body.extend_from_slice(br#"null,"tombstone":true"#);
-        } else if self.is_json {
-            body.extend_from_slice(payload);
-        } else {
-            write_base64(payload, body);
-            body.extend_from_slice(br#","payload_encoding":"base64""#);
-        }
-        if !key.is_empty() {
-            body.extend_from_slice(br#","key":"#);
-            if let Ok(key) = str::from_utf8(key) {
-                write_string(key, body);
-            } else {
-                write_base64(key, body);
-                body.extend_from_slice(br#","key_encoding":"base64""#);
-            }
-        }
-        // Writing to a vector cannot fail.
-        if let Some(partition) = partition {
-            _ = write!(body, r#","partition":{partition}"#);
-        }
-        match deliver {
-            Some(Deliver::After(delay)) => _ = write!(body, r#","deliver_after_ms":{}"#, delay.as_millis()),
-            Some(Deliver::At(time)) => _ = write!(body, r#","deliver_at_ms":{}"#, unix_ms(*time)),
-            None => {}
-        }
-        if !headers.is_empty() {
-            write_headers(headers, body);
-        }
-        body.push(b'}');
+        let headers = headers.iter().map(|(name, value)| (*name, Some(&**value))).collect();
+        let payload = (!is_tombstone).then_some(&**payload);
+        Content { key, headers, partition: *partition, deliver: *deliver, payload }.write(body);
     }
-}
-
-/// The broker takes a name that comes twice in the object as two headers.
-fn write_headers(headers: &[(&str, Cow<'_, [u8]>)], body: &mut Vec<u8>) {
-    body.extend_from_slice(br#","headers":"#);
-    for (index, (name, value)) in headers.iter().enumerate() {
-        body.push(if index == 0 { b'{' } else { b',' });
-        write_string(name, body);
-        body.push(b':');
-        if let Ok(value) = str::from_utf8(value) {
-            write_string(value, body);
-        } else {
-            body.extend_from_slice(br#"{"base64":"#);
-            write_base64(value, body);
-            body.push(b'}');
-        }
-    }
-    body.push(b'}');
-}
-
-fn write_string(text: &str, body: &mut Vec<u8>) {
-    _ = serde_json::to_writer(body, text);
-}
-
-fn write_base64(bytes: &[u8], body: &mut Vec<u8>) {
-    body.push(b'"');
-    // The writer adds the last characters when it is dropped.
-    _ = EncoderWriter::new(&mut *body, &BASE64_STANDARD).write_all(bytes);
-    body.push(b'"');
 }

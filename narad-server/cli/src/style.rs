@@ -5,7 +5,7 @@ use std::io;
 use narad_core::units::text::escaped;
 
 use crate::{
-    client::{Message, PayloadType},
+    client::Message,
     error::CliError,
     output::{Output, printable},
 };
@@ -39,7 +39,7 @@ impl Style {
         match self {
             Self::Raw => out.raw_line(&message.payload),
             Self::Object => out.object(message),
-            Self::Shown if message.payload_type == PayloadType::Null => {
+            Self::Shown if message.is_tombstone => {
                 out.line(shown(message.partition, message.offset, &message.key, b"(tombstone)"))
             }
             Self::Shown => out.line(shown(message.partition, message.offset, &message.key, &message.payload)),

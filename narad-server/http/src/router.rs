@@ -26,7 +26,7 @@ use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
     gate::{Admitted, counting::Counted, prepare},
     handlers::{messages, settle},
-    requests::params::NamePath,
+    requests::{form::Form, params::NamePath},
     shortcut::Shortcut,
 };
 
@@ -112,10 +112,11 @@ impl Routes {
                     message.send(&producer).await.into_response()
                 }
                 Single::Consume => {
+                    let form = Form::accepted(request.headers());
                     drop(request);
                     let (app, session) = (State(self.app.clone()), Extension(session));
                     // This future is larger than the others. In a box, it does not add to the memory of idle connections.
-                    Box::pin(messages::consume(app, session, link, topic, query)).await.into_response()
+                    Box::pin(messages::consume(app, session, link, topic, query, form)).await.into_response()
                 }
                 Single::Ack => {
                     drop(request);

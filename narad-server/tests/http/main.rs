@@ -16,6 +16,7 @@ mod activity;
 mod apply;
 mod audit;
 mod auth;
+mod binary;
 mod children;
 mod children_users;
 mod compaction;

@@ -18,7 +18,7 @@ use super::body::{Batch, MAX_BATCH_MESSAGES};
     that of a batch ack, and everything in the topic is consumed, what was there before included.\n\
     \n\
     A message is random letters, --size bytes long. In a batch it is a JSON string, and its two quotes count. A batch has \
-    at most 16 MiB as JSON. Without a key its messages go to one \
+    at most 16 MiB. Without a key its messages go to one \
     partition, and those of the next batch to the next one.\n\
     \n\
     Ctrl-C ends the run and the figures so far are shown. While it runs a line on standard error says how it goes. Exit \

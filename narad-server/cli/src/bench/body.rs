@@ -2,17 +2,13 @@
 
 use bytes::Bytes;
 use rand::RngExt;
-use serde_json::Value;
+
+use crate::client::batch::{Content, HEAD_BYTES, fill_head};
 
 /// The maximum number of messages that a broker accepts in a batch.
 pub(super) const MAX_BATCH_MESSAGES: i64 = 1000;
 /// The longest batch body that a broker accepts, in bytes.
 const LONGEST: usize = 16 << 20;
-
-/// The JSON around and between the messages of a batch.
-const HEAD: &[u8] = b"{\"messages\":[";
-const BETWEEN: &[u8] = b",";
-const TAIL: &[u8] = b"]}";
 
 /// Creates a message of `size` bytes.
 pub(super) fn message(size: u64) -> Bytes {
@@ -38,31 +34,25 @@ impl Batch {
     /// # Errors
     /// The batch would be longer than a broker accepts. The text is meant for the user.
     pub(super) fn new(messages: u64, size: u64, key: Option<&str>) -> Result<Self, String> {
-        let key = key.map(|key| format!("\"key\":{},", Value::from(key))).unwrap_or_default();
-        let before = format!("{{{key}\"payload\":");
-        let (payload, after) = (length(size), b"}");
-        let each = before.len() + payload + after.len();
-        let long = end_of(messages, each) + TAIL.len();
+        let key = key.unwrap_or_default().as_bytes();
+        let mut payload = vec![0; length(size)];
+        let mut push = |whole: &mut Vec<u8>| {
+            json(&mut payload);
+            Content { key, payload: Some(&payload), ..Content::default() }.write(whole);
+        };
+        let mut whole = vec![0; HEAD_BYTES];
+        push(&mut whole);
+        let each = whole.len() - HEAD_BYTES;
+        let long = HEAD_BYTES + length(messages) * each;
         if long > LONGEST {
-            let most = (LONGEST - TAIL.len() - HEAD.len() + BETWEEN.len()) / (each + BETWEEN.len());
+            let most = (LONGEST - HEAD_BYTES) / each;
             return Err(format!(
-                "a batch of {messages} such messages takes {long} bytes as JSON and a broker takes {LONGEST}: \
+                "a batch of {messages} such messages takes {long} bytes and a broker takes {LONGEST}: \
                 give --batch {most} or less, or a smaller --size"
             ));
         }
-        let mut whole = Vec::with_capacity(long);
-        whole.extend_from_slice(HEAD);
-        for message in 0..messages {
-            if message > 0 {
-                whole.extend_from_slice(BETWEEN);
-            }
-            whole.extend_from_slice(before.as_bytes());
-            let start = whole.len();
-            whole.resize(start + payload, 0);
-            json(whole.get_mut(start..).unwrap_or_default());
-            whole.extend_from_slice(after);
-        }
-        whole.extend_from_slice(TAIL);
+        (1..messages).for_each(|_| push(&mut whole));
+        fill_head(&mut whole, length(messages));
         Ok(Self { whole: whole.into(), each, messages })
     }
 
@@ -71,17 +61,13 @@ impl Batch {
         if messages == self.messages {
             return self.whole.clone();
         }
-        let head = self.whole.get(..end_of(messages, self.each)).unwrap_or_default();
-        [head, TAIL].concat().into()
+        let mut body = self.whole.slice(..HEAD_BYTES + length(messages) * self.each).to_vec();
+        fill_head(&mut body, length(messages));
+        body.into()
     }
 }
 
-/// Returns the end position of a batch of `messages` messages of `each` bytes.
-fn end_of(messages: u64, each: usize) -> usize {
-    HEAD.len() + length(messages) * (each + BETWEEN.len()) - BETWEEN.len()
-}
-
-/// Fills all of `payload` with a JSON value. A broker stores it as written, including the quotes.
+/// Fills all of `payload` with a JSON value. A batch for an older broker then needs no base64.
 fn json(payload: &mut [u8]) {
     match payload {
         [digit] => *digit = b'7',
@@ -110,10 +96,9 @@ mod tests {
 
     /// Returns the payloads of a body as they are stored, and the keys.
     fn messages(body: &Bytes) -> Vec<(String, Option<String>)> {
-        let body: Value = serde_json::from_slice(body).unwrap();
-        let messages = body["messages"].as_array().unwrap();
-        let key = |message: &Value| message["key"].as_str().map(String::from);
-        messages.iter().map(|message| (message["payload"].to_string(), key(message))).collect()
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+        let messages = crate::client::batch::contents(body).unwrap();
+        messages.iter().map(|message| (text(message.payload.unwrap()), Some(text(message.key)))).collect()
     }
 
     #[test]
@@ -143,8 +128,8 @@ mod tests {
         assert!(refused.contains("--batch 255 or less"), "{refused}");
         assert!(Batch::new(256, 64 << 10, None).is_err());
         assert!(Batch::new(255, 64 << 10, None).unwrap().of(255).len() <= LONGEST);
-        // The exact limit: 15 bytes around all messages and 13 for each message, except that the last one has no comma.
-        let size = (LONGEST as u64 - 15 + 1) / 16 - 13;
+        // The exact limit: 16 bytes before all messages, and 5 for each.
+        let size = (LONGEST as u64 - 16) / 16 - 5;
         assert!(Batch::new(16, size, None).unwrap().of(16).len() > LONGEST - 16);
         assert!(Batch::new(16, size + 1, None).is_err());
     }

@@ -4,39 +4,58 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::client::Target;
+use crate::client::{
+    Target,
+    batch::{Content, Deliver, HEAD_BYTES, fill_head},
+};
 
-/// The JSON that all messages for one target have in common.
+/// The size of the length before a payload.
+const LENGTH_BYTES: usize = 4;
+
+/// What all messages for one target have in common.
 pub(super) struct Envelope {
-    /// A message up to the first character of its payload.
-    head: String,
+    /// A message up to the length of its payload.
+    head: Vec<u8>,
 }
 
 impl Envelope {
     pub(super) fn new(target: &Target) -> Self {
-        let fields = fields_of(target);
-        // Only base64 keeps every line as it is: JSON would lose the white space around it.
-        Self { head: format!(r#"{{{fields}"payload_encoding":"base64","payload":""#) }
+        let named = named(&target.headers);
+        let headers = named
+            .iter()
+            .flat_map(|(name, values)| values.iter().map(|value| (name.as_str(), Some(value.as_bytes()))));
+        let after = target.deliver_after.map(|pause| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+        let content = Content {
+            key: target.key.as_deref().unwrap_or_default().as_bytes(),
+            headers: headers.collect(),
+            partition: target.partition,
+            deliver: after.map(Deliver::AfterMs).or(target.deliver_at.map(Deliver::AtUnixMs)),
+            payload: None,
+        };
+        let mut head = Vec::new();
+        content.write(&mut head);
+        head.truncate(head.len() - LENGTH_BYTES);
+        Self { head }
     }
 
-    /// Returns about how many bytes `payload` takes in a body.
+    /// Returns how many bytes `payload` takes in a body.
     pub(super) fn size_of(&self, payload: &[u8]) -> usize {
-        self.head.len() + payload.len().div_ceil(3) * 4
+        self.head.len() + LENGTH_BYTES + payload.len()
     }
 
     pub(super) fn body(&self, payloads: &[&Bytes]) -> Bytes {
-        let mut body = String::from(r#"{"messages":["#);
-        for (index, payload) in payloads.iter().enumerate() {
-            body += if index == 0 { "" } else { "," };
-            body += &self.head;
-            BASE64_STANDARD.encode_string(payload, &mut body);
-            body += "\"}";
+        let mut body = vec![0; HEAD_BYTES];
+        fill_head(&mut body, payloads.len());
+        for payload in payloads {
+            body.extend_from_slice(&self.head);
+            body.extend_from_slice(&(payload.len() as u32).to_be_bytes());
+            body.extend_from_slice(payload);
         }
-        (body + "]}").into()
+        body.into()
     }
 }
 
-/// Returns a batch of one message that must get the offset `expected`.
+/// Returns a batch of one message that must get the offset `expected`, as JSON.
 pub(crate) fn append_body(target: &Target, expected: u64, payload: &Bytes) -> Bytes {
     let content = if target.is_tombstone {
         r#""tombstone":true,"payload":null"#.to_owned()
@@ -62,7 +81,7 @@ fn fields_of(target: &Target) -> String {
 
 /// Returns the headers as HTTP would deliver them: names in lower case, values without the spaces around them, and the
 /// values of one name together.
-fn headers(given: &[(String, String)]) -> String {
+fn named(given: &[(String, String)]) -> Vec<(String, Vec<&str>)> {
     let mut named: Vec<(String, Vec<&str>)> = Vec::new();
     for (name, value) in given {
         let (name, value) = (name.to_ascii_lowercase(), value.trim_matches(' '));
@@ -71,6 +90,10 @@ fn headers(given: &[(String, String)]) -> String {
             None => named.push((name, vec![value])),
         }
     }
+    named
+}
+
+fn headers(given: &[(String, String)]) -> String {
     let field = |(name, values)| format!("{}:{}", Value::from(name), Value::from(values));
-    format!("{{{}}}", named.into_iter().map(field).collect::<Vec<_>>().join(","))
+    format!("{{{}}}", named(given).into_iter().map(field).collect::<Vec<_>>().join(","))
 }

@@ -134,9 +134,9 @@ impl Publisher<'_> {
                 produce::once(self.client, retry, None, stop, call).await
             }
             _ => {
-                let (messages, body) = (payloads.len() as u64, &self.envelope.body(payloads));
+                let batch = &self.client.batch(payloads.len() as u64, self.envelope.body(payloads));
                 let call = |client: Client, key: String| async move {
-                    client.produce_batch(&target.topic, &key, messages, body.clone()).await
+                    client.produce_batch(&target.topic, &key, batch).await
                 };
                 produce::once(self.client, retry, None, stop, call).await
             }

@@ -1,5 +1,6 @@
 //! Produces up to a thousand messages, all or none.
 
+mod binary;
 mod quick;
 mod string;
 mod unread;
@@ -13,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{MAX_BATCH_MESSAGES, Message, Offset, Session, UpTo};
+use narad_broker::{MAX_BATCH_MESSAGES, Message, Offset, Session, UpTo, front_end::Held};
 use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
@@ -31,6 +32,7 @@ use crate::{
     gate::body::MAX_BATCH_BYTES,
     requests::{
         encoding::Encoding,
+        form::{BINARY, Form},
         headers::{self, JsonHeaders},
         idempotency::idempotency_key,
         params::{
@@ -52,7 +54,7 @@ struct RawBatch<'a> {
 }
 
 /// The content of a body.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct Parsed {
     messages: Vec<Message>,
     expected: Option<Offset>,
@@ -127,8 +129,15 @@ pub(crate) async fn produce(
         ));
     }
     let encoding = Encoding::of(&request)?;
-    let reading = app.0.decoders.read(encoding, body, MAX_BATCH_BYTES, session.identity(), parse);
-    let (Parsed { mut messages, expected }, _held) = reading.await?;
+    let decode = |body, parse: fn(&Bytes) -> _| {
+        app.0.decoders.read(encoding, body, MAX_BATCH_BYTES, session.identity(), parse)
+    };
+    let (Parsed { mut messages, expected }, _held) = match Form::sent(&request) {
+        Form::Json => decode(body, parse_json).await?,
+        // This does not look at the payloads, so even a large body needs no other thread.
+        Form::Binary if encoding == Encoding::Plain => (parse_binary(&body)?, Held::default()),
+        Form::Binary => decode(body, parse_binary).await?,
+    };
     let trace = headers::trace_of(&request);
     if !trace.is_empty() {
         messages.iter_mut().for_each(|message| message.trace = trace.clone());
@@ -140,31 +149,50 @@ pub(crate) async fn produce(
     Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
 }
 
-/// Reads the messages of a body. Payloads share the memory of the body if they make up most of it.
-fn parse(body: &Bytes) -> Result<Parsed, ApiError> {
+fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
+    if body.starts_with(binary::MAGIC) {
+        return Err(ApiError::bad_request(format!(
+            "body: a JSON object is expected; a binary batch needs Content-Type: {BINARY}"
+        )));
+    }
     let body = match utf8_body(body)? {
         Cow::Borrowed(part) => body.slice_ref(part),
         Cow::Owned(converted) => converted.into(),
     };
-    let Parsed { mut messages, expected } = match quick::read(&body) {
+    let parsed = match quick::read(&body) {
         Some(messages) => Parsed { messages, expected: None },
         None => read_each(&body)?,
     };
-    // A view keeps the whole body in memory. If the payloads are only a small part of it, copies take less.
-    let kept: usize = messages.iter().map(|message| message.payload.len()).sum();
-    if kept < body.len() / 2 {
-        for message in &mut messages {
-            message.payload = Bytes::copy_from_slice(&message.payload);
+    Ok(parsed.compacted(&body))
+}
+
+fn parse_binary(body: &Bytes) -> Result<Parsed, ApiError> {
+    Ok(binary::read(body)?.compacted(body))
+}
+
+impl Parsed {
+    /// Copies the messages out of `body` if they are only a small part of it. A view keeps the whole body in memory.
+    fn compacted(mut self, body: &Bytes) -> Self {
+        let kept: usize = self.messages.iter().map(|message| message.payload.len()).sum();
+        if kept < body.len() / 2 {
+            for message in &mut self.messages {
+                message.key = Bytes::copy_from_slice(&message.key);
+                message.payload = Bytes::copy_from_slice(&message.payload);
+            }
         }
+        self
     }
-    Ok(Parsed { messages, expected })
+}
+
+fn too_many(count: usize) -> ApiError {
+    ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}"))
 }
 
 /// Reads the messages one by one, and returns an error for the first that is refused.
 fn read_each(body: &Bytes) -> Result<Parsed, ApiError> {
     let RawBatch { messages: FirstMessages { first: messages, count }, expected_offset } = json_object(body)?;
     if count > MAX_BATCH_MESSAGES {
-        return Err(ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}")));
+        return Err(too_many(count));
     }
     let messages = messages.iter().enumerate().map(|(index, raw)| {
         let refused = |reason| ApiError::bad_request(format!("message {index}: {reason}"));
@@ -257,7 +285,7 @@ mod tests {
 
     fn message(raw: &str) -> Result<Message, String> {
         let body = Bytes::from(format!(r#"{{"messages":[{raw}]}}"#));
-        let mut messages = parse(&body).map_err(|error| error.message)?.messages;
+        let mut messages = parse_json(&body).map_err(|error| error.message)?.messages;
         Ok(messages.remove(0))
     }
 
@@ -267,15 +295,19 @@ mod tests {
             Bytes::from(format!(r#"{{"messages":[{}]}}"#, vec![r#"{"payload":[1]}"#; count].join(",")))
         };
         let body = batch(MAX_BATCH_MESSAGES);
-        let messages = parse(&body).unwrap().messages;
+        let messages = parse_json(&body).unwrap().messages;
         assert_eq!(messages.len(), MAX_BATCH_MESSAGES);
-        let error = parse(&batch(MAX_BATCH_MESSAGES + 1)).unwrap_err();
+        let error = parse_json(&batch(MAX_BATCH_MESSAGES + 1)).unwrap_err();
         assert_eq!(error.message, "messages: 1 to 1000, not 1001");
-        assert_eq!(parse(&batch(0)).unwrap().messages, [], "that it is too small is the broker's to say");
+        assert_eq!(
+            parse_json(&batch(0)).unwrap().messages,
+            [],
+            "that it is too small is the broker's to say"
+        );
         for (body, name) in
             [("[[]]", "object"), (r#"{"messages":{}}"#, "messages"), (r#"{"message":[]}"#, "message")]
         {
-            let error = parse(&Bytes::from(body)).unwrap_err();
+            let error = parse_json(&Bytes::from(body)).unwrap_err();
             assert!(error.message.contains(name), "{body}: {}", error.message);
         }
     }
@@ -284,7 +316,7 @@ mod tests {
     fn messages_are_views_of_the_body_that_they_are_most_of_and_keep_no_other() {
         let is_view = |payload: &str| {
             let body = Bytes::from(format!(r#"{{"messages":[{{"payload":{payload}}}]}}"#));
-            let messages = parse(&body).unwrap().messages;
+            let messages = parse_json(&body).unwrap().messages;
             body.as_ptr_range().contains(&messages[0].payload.as_ptr())
         };
         assert!(is_view(&format!("\"{}\"", "x".repeat(100))));

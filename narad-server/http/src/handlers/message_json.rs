@@ -5,14 +5,9 @@ use std::{
     io::{self, Write},
 };
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
-};
+use axum::http::StatusCode;
 use base64::{Engine, display::Base64Display, engine::general_purpose::STANDARD};
 use jiter::Jiter;
-use narad_broker::Session;
 use narad_core::{
     format::{Headers, Record},
     identity::PartitionId,
@@ -98,56 +93,8 @@ fn with_payload(head: &mut Schema) {
     }
 }
 
-/// The maximum size of a response body, in bytes.
-const MAX_BODY_BYTES: usize = 8 << 20;
-/// Room in a body for what follows the list of messages, in bytes.
-const REST_BYTES: usize = 64;
 /// Room for the fields around the payload of a message without headers, in bytes.
 const USUAL_HEAD_BYTES: usize = 256;
-
-/// The first part of a response with several messages.
-pub(crate) struct List {
-    /// The JSON up to the end of the list. The object around it is still open.
-    pub(crate) body: Vec<u8>,
-    /// How many messages fit.
-    pub(crate) taken: usize,
-}
-
-/// Returns the most bytes for a list that `session` gets now.
-fn room(session: &Session) -> usize {
-    session.response_room().min(MAX_BODY_BYTES)
-}
-
-/// Returns how many bytes of keys and payloads to read for a list. Half of the room stays for what JSON adds.
-pub(crate) fn bytes_to_read(session: &Session) -> usize {
-    room(session) / 2
-}
-
-/// Builds a list of as many message objects as fit in a response, and at least one. JSON escaping can make text six
-/// times larger.
-pub(crate) fn list<'a>(
-    session: &Session,
-    objects: impl Iterator<Item = Object<'a>> + Clone,
-) -> Result<List, ApiError> {
-    let (room, expected) = (room(session), objects.clone().map(|one| one.usual_bytes()).sum::<usize>());
-    let (mut body, mut taken) = (Vec::with_capacity(room.min(expected + REST_BYTES)), 0);
-    body.extend_from_slice(b"{\"messages\":[");
-    for object in objects {
-        let end = body.len();
-        if taken > 0 {
-            body.push(b',');
-        }
-        object.write(&mut body).map_err(|error| unwritten(&error))?;
-        if taken > 0 && body.len() + REST_BYTES > room {
-            body.truncate(end);
-            body.shrink_to(end + REST_BYTES);
-            break;
-        }
-        taken += 1;
-    }
-    body.push(b']');
-    Ok(List { body, taken })
-}
 
 /// Returns the schema of a consume response: a message or a list of messages.
 pub(crate) fn delivered(answers: &mut SchemaGenerator) -> Schema {
@@ -171,13 +118,7 @@ pub(crate) fn delivered(answers: &mut SchemaGenerator) -> Schema {
     schemars::json_schema!({"oneOf": [message, list]})
 }
 
-/// Wraps a message object or a finished list in a response.
-pub(crate) fn response(session: &Session, body: Vec<u8>) -> Response {
-    let json = HeaderValue::from_static("application/json");
-    ([(header::CONTENT_TYPE, json)], Body::from(session.count_response(body))).into_response()
-}
-
-fn unwritten(error: &io::Error) -> ApiError {
+pub(super) fn unwritten(error: &io::Error) -> ApiError {
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("the message could not be written: {error}"))
 }
 
@@ -197,11 +138,11 @@ impl Object<'_> {
         Ok(body)
     }
 
-    fn usual_bytes(&self) -> usize {
+    pub(super) fn usual_bytes(&self) -> usize {
         USUAL_HEAD_BYTES + self.record.size()
     }
 
-    fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
+    pub(super) fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
         let &Self { topic, partition, record, lease } = self;
         let (payload_type, payload) = classify(record);
         let (key, key_encoding) = match std::str::from_utf8(&record.key) {

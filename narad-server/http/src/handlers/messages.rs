@@ -19,12 +19,14 @@ use smallvec::SmallVec;
 
 use super::{
     append, groups,
-    message_json::{self, Lease, List, Object},
+    message_json::{Lease, Object},
+    message_list::{self, List},
     replay,
 };
 use crate::{
     ApiError, App, Link,
     requests::{
+        form::Form,
         headers,
         idempotency::idempotency_key,
         params::{NamePath, Query},
@@ -109,10 +111,11 @@ pub(crate) async fn consume(
     link: Link,
     NamePath(topic): NamePath,
     query: Query,
+    form: Form,
 ) -> Result<Response, ApiError> {
     let mut consumer = session.consumer(&topic)?;
     if query.bytes("offset")?.is_some() {
-        return replay::read(&app, &link, &session, &consumer, &topic, &query).await;
+        return replay::read(&app, &link, &session, &consumer, &topic, &query, form).await;
     }
     let group = groups::of_query(&query)?;
     if let Some((name, start)) = group {
@@ -124,7 +127,7 @@ pub(crate) async fn consume(
         wait,
         partition: query.partition()?,
         max: max.and_then(|max| usize::try_from(max).ok()).unwrap_or(1),
-        max_bytes: max.map_or(usize::MAX, |_| message_json::bytes_to_read(&session)),
+        max_bytes: max.map_or(usize::MAX, |_| message_list::bytes_to_read(&session)),
         visibility: query.duration("visibility", SHORTEST_LEASE, LONGEST_LEASE)?,
     };
     let deliveries = tokio::select! {
@@ -136,8 +139,8 @@ pub(crate) async fn consume(
     give_back_if_it_breaks(&link, &session, &topic, group, &deliveries);
     let mut response = match (deliveries.first(), max) {
         (None, _) => StatusCode::NO_CONTENT.into_response(),
-        (Some(only), None) => message_json::response(&session, object(&topic, only).encode()?),
-        (Some(_), Some(_)) => batch(&session, &consumer, &topic, &deliveries).await?,
+        (Some(only), None) => message_list::response(&session, Form::Json, object(&topic, only).encode()?),
+        (Some(_), Some(_)) => batch(&session, &consumer, &topic, &deliveries, form).await?,
     };
     say_clamped(&mut response, clamped);
     Ok(response)
@@ -194,12 +197,11 @@ async fn batch(
     consumer: &Consumer<'_>,
     topic: &str,
     deliveries: &[Delivery],
+    form: Form,
 ) -> Result<Response, ApiError> {
-    let List { mut body, taken } =
-        message_json::list(session, deliveries.iter().map(|one| object(topic, one)))?;
-    body.push(b'}');
-    let response = message_json::response(session, body);
-    let rest: Vec<_> = deliveries.iter().skip(taken).map(|delivery| delivery.receipt).collect();
+    let list = List::new(session, form, deliveries.iter().map(|one| object(topic, one)))?;
+    let rest: Vec<_> = deliveries.iter().skip(list.taken).map(|delivery| delivery.receipt).collect();
+    let response = list.into_response(session, None);
     if !rest.is_empty() {
         // This fails only for a lease that is already gone.
         let _ = consumer.settle_each(&rest, Settle::Undelivered).await;

@@ -13,12 +13,16 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
-    message_json::{self, List, Object},
+    message_json::Object,
+    message_list::{self, List, RunEnd},
     messages,
 };
 use crate::{
     ApiError, App, Link,
-    requests::params::{NamePath, Query},
+    requests::{
+        form::Form,
+        params::{NamePath, Query},
+    },
 };
 
 /// The maximum number of messages in one read.
@@ -32,22 +36,23 @@ pub(crate) async fn read(
     consumer: &Consumer<'_>,
     topic: &str,
     query: &Query,
+    form: Form,
 ) -> Result<Response, ApiError> {
     let partition = partition(query, "offset")?;
     let offset = query.number("offset", Offset::MAX.get())?.and_then(Offset::new).unwrap_or_default();
     if let Some(max) = query.number_from("max", 1, MAX_RUN)? {
         let (wait, clamped) = messages::wait(query, app.0.settings.max_consume_wait.0)?;
         let max = usize::try_from(max).unwrap_or(1);
-        let max_bytes = message_json::bytes_to_read(session);
+        let max_bytes = message_list::bytes_to_read(session);
         let request = ReadRun { partition, from: offset, max, max_bytes, wait };
-        let mut response = read_run(link, session, consumer, topic, request).await?;
+        let mut response = read_run(link, session, consumer, topic, request, form).await?;
         messages::say_clamped(&mut response, clamped);
         return Ok(response);
     }
     match consumer.replay(partition, offset).await? {
         Replayed::Record(record) => {
             let object = Object { topic, partition, record: &record, lease: None };
-            Ok(message_json::response(session, object.encode()?))
+            Ok(message_list::response(session, Form::Json, object.encode()?))
         }
         Replayed::PastTheEnd => Ok(StatusCode::NO_CONTENT.into_response()),
     }
@@ -59,6 +64,7 @@ async fn read_run(
     consumer: &Consumer<'_>,
     topic: &str,
     request: ReadRun,
+    form: Form,
 ) -> Result<Response, ApiError> {
     let (run, is_compacted) = tokio::select! {
         run = internal::read_run(consumer, request) => run?,
@@ -67,14 +73,10 @@ async fn read_run(
     };
     let objects =
         run.records.iter().map(|record| Object { topic, partition: request.partition, record, lease: None });
-    let List { mut body, taken } = message_json::list(session, objects)?;
+    let list = List::new(session, form, objects)?;
     // The next read begins with the first message that did not fit.
-    let next = run.records.get(taken).map_or(run.next, |record| record.offset);
-    if is_compacted {
-        body.extend_from_slice(b",\"compacted\":true");
-    }
-    body.extend_from_slice(format!(",\"next_offset\":{next}}}").as_bytes());
-    Ok(message_json::response(session, body))
+    let next = run.records.get(list.taken).map_or(run.next, |record| record.offset);
+    Ok(list.into_response(session, Some(RunEnd { next, is_compacted })))
 }
 
 /// The place of the first message since a time, or the end of the partition.

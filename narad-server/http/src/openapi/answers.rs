@@ -3,6 +3,8 @@
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
+use crate::requests::form::BINARY;
+
 /// Error statuses that any request can get before it reaches a route. The causes: a truncated, late or oversized body,
 /// a cross-origin browser request, or an oversized head.
 pub(crate) const ANY: &[u16] = &[400, 403, 408, 413, 431];
@@ -32,6 +34,8 @@ pub(crate) struct Link {
 pub(crate) enum Content {
     None,
     Json(fn(&mut SchemaGenerator) -> Schema),
+    /// JSON of this type, or a binary list of messages.
+    Messages(fn(&mut SchemaGenerator) -> Schema),
     Text,
 }
 
@@ -61,6 +65,7 @@ impl Answer {
         let content = match self.content {
             Content::None => None,
             Content::Json(schema) => Some(json!({"application/json": {"schema": schema(answers)}})),
+            Content::Messages(schema) => Some(both_forms(schema(answers))),
             Content::Text => Some(json!({"text/plain": {"schema": {"type": "string"}}})),
         };
         if let Value::Object(described) = &mut described {
@@ -83,6 +88,15 @@ impl Link {
         let parameters: serde_json::Map<_, _> = parameters.collect();
         (self.operation.to_owned(), json!({"operationId": self.operation, "parameters": parameters}))
     }
+}
+
+/// Describes a body that is JSON with this schema, or has the binary form.
+pub(super) fn both_forms(json: Schema) -> Value {
+    let description = "Messages with lengths in place of JSON: see docs/reference/api/binary.md";
+    json!({
+        "application/json": {"schema": json},
+        BINARY: {"schema": {"type": "string", "format": "binary", "description": description}},
+    })
 }
 
 /// Describes the error with this status.

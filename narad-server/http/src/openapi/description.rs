@@ -42,6 +42,8 @@ pub(super) enum Body {
     None,
     /// A JSON object of this type.
     Json(fn(&mut SchemaGenerator) -> Schema),
+    /// A JSON object of this type, or a binary batch.
+    Batch(fn(&mut SchemaGenerator) -> Schema),
     /// A JSON object of this type, or nothing.
     OptionalJson(fn(&mut SchemaGenerator) -> Schema),
     /// At least one byte, and at most this many.
@@ -144,6 +146,9 @@ impl Body {
         match self {
             Self::None => None,
             Self::Json(schema) => Some(json!({"required": true, "content": json(schema(requests))})),
+            Self::Batch(schema) => {
+                Some(json!({"required": true, "content": answers::both_forms(schema(requests))}))
+            }
             Self::OptionalJson(schema) => Some(json!({"required": false, "content": json(schema(requests))})),
             Self::Toml => {
                 Some(json!({"required": false, "content": {"text/plain": {"schema": {"type": "string"}}}}))

@@ -360,7 +360,7 @@ static ROUTES: &[Route] = &[
             id: "produceBatch",
             summary: "Produce up to a thousand messages, all or none, in order",
             repeatable: true,
-            body: Body::Json(|requests| requests.subschema_for::<batch::Batch<'_>>()),
+            body: Body::Batch(|requests| requests.subschema_for::<batch::Batch<'_>>()),
             answers: &[
                 APPENDED,
                 Answer::json(202, "They are synced to disk", |answers| {
@@ -406,8 +406,8 @@ static ROUTES: &[Route] = &[
             answers: &[
                 Answer {
                     status: 200,
-                    says: "The message, or with `max` the messages",
-                    content: Content::Json(message_json::delivered),
+                    says: "The message, or with `max` the messages. Only these can be binary, if `Accept` names that form",
+                    content: Content::Messages(message_json::delivered),
                     headers: &[("X-Narad-Wait-Clamped", "The longest wait, when `wait` was longer")],
                     links: &[Link {
                         operation: "ack",

@@ -2,6 +2,7 @@
 
 mod decompress;
 pub(crate) mod encoding;
+pub(crate) mod form;
 pub(crate) mod headers;
 pub(crate) mod idempotency;
 pub(crate) mod link;

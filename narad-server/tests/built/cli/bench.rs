@@ -6,6 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use narad_client::internal::batch::contents;
 use serde_json::{Value, json};
 
 use super::stub::{Answer, Stub};
@@ -86,9 +87,8 @@ async fn batches_are_counted_by_their_messages_and_timed_by_their_requests() {
         assert_eq!((&phases[0]["batch"], &phases[1]["batch"]), (&json!(100), &Value::Null));
         assert_eq!(requests(&phases[0]), 3, "the last of them is smaller");
     }
-    // The longest possible body: 15 bytes around all messages and 13 for each message, except that the last one has no
-    // comma.
-    let size = (((16 << 20) - 15 + 1) / 16 - 13).to_string();
+    // The longest possible body: 16 bytes before all messages, and 5 for each.
+    let size = (((16 << 20) - 16) / 16 - 5).to_string();
     let phases = run(&["--messages", "16", "--batch", "16", "--size", &size, "--connections", "1"]).await;
     assert_eq!((&phases[0]["messages"], &phases[1]["messages"]), (&json!(16), &json!(16)));
 
@@ -99,6 +99,18 @@ async fn batches_are_counted_by_their_messages_and_timed_by_their_requests() {
     assert!(began.elapsed() >= std::time::Duration::from_millis(200), "{text}");
     assert!(text.starts_with("produce: 90 messages in ") && text.contains(" in batches of 30: "), "{text}");
     assert!(text.contains("latency of a batch produce: p50 "), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_broker_gets_json_after_one_refusal() {
+    let stub = broker(|| Answer::body(202, r#"{"accepted":2}"#)).await;
+    stub.script("NRB1", [Answer::body(400, r#"{"error":"body: a JSON object is expected"}"#)]);
+
+    let ran = stub.narad(&["bench", "t", "--messages", "4", "--batch", "2", "--connections", "1"], b"").await;
+
+    assert_eq!(ran.status, 0, "{}", ran.text());
+    let batches = stub.asked().into_iter().filter(|asked| asked.is_batch());
+    assert_eq!(batches.map(|asked| asked.body[0]).collect::<Vec<_>>(), b"N{{");
 }
 
 fn requests(phase: &Value) -> u64 {
@@ -112,16 +124,12 @@ async fn a_batch_has_the_key_in_each_message_and_ends_with_what_is_left() {
     let args = ["--json", "bench", "t", "--messages", "170", "--batch", "40", "--connections", "1"];
     let ran = stub.narad(&[&args[..], &["--key", "k\"", "--size", "10"]].concat(), b"").await;
     assert_eq!(ran.status, 1);
-    let sent: Vec<Value> = stub
-        .asked()
-        .iter()
-        .filter(|asked| asked.request == "POST /v1/topics/t/produce/batch")
-        .map(|asked| serde_json::from_slice(&asked.body).unwrap())
-        .collect();
-    let lengths: Vec<usize> = sent.iter().map(|body| body["messages"].as_array().unwrap().len()).collect();
-    assert_eq!(lengths, [40, 40, 40, 40, 10]);
-    for message in sent.iter().flat_map(|body| body["messages"].as_array().unwrap()) {
-        assert_eq!((&message["key"], message["payload"].to_string().len()), (&json!("k\""), 10));
+    let asked = stub.asked();
+    let sent: Vec<_> =
+        asked.iter().filter(|asked| asked.is_batch()).map(|asked| contents(&asked.body).unwrap()).collect();
+    assert_eq!(sent.iter().map(Vec::len).collect::<Vec<_>>(), [40, 40, 40, 40, 10]);
+    for message in sent.iter().flatten() {
+        assert_eq!((message.key, message.payload.unwrap().len()), (&b"k\""[..], 10));
     }
     let phase = &ran.objects()[0];
     assert_eq!(

@@ -13,7 +13,7 @@ use axum::{
     http::{Method, StatusCode, Uri},
     response::{IntoResponse, Response},
 };
-use base64::{Engine, prelude::BASE64_STANDARD};
+use narad_client::internal::batch::contents;
 
 /// A request to the stub.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,14 +35,11 @@ impl Asked {
         if !self.is_batch() {
             return vec![self.body.clone()];
         }
-        let batch: serde_json::Value = serde_json::from_slice(&self.body).unwrap();
-        let payload = |message: &serde_json::Value| match message["payload"].as_str() {
-            Some(text) if message["payload_encoding"] == "base64" => {
-                BASE64_STANDARD.decode(text).unwrap().into()
-            }
-            _ => message["payload"].to_string().into(),
-        };
-        batch["messages"].as_array().unwrap().iter().map(payload).collect()
+        contents(&self.body)
+            .unwrap()
+            .iter()
+            .map(|message| self.body.slice_ref(message.payload.unwrap()))
+            .collect()
     }
 }
 

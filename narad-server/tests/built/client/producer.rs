@@ -15,7 +15,7 @@ use super::{
     DEADLINE, broker_with,
     proxy::{
         Proxy,
-        Step::{Away, Hold, Limit, LoseAnswer, Refuse},
+        Step::{Away, Hold, Limit, LoseAnswer, OldBroker, Refuse},
     },
     stored, texts, until,
 };
@@ -147,7 +147,7 @@ async fn a_bad_message_of_a_batch_fails_alone() {
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert!(error.to_string().starts_with("payload: not what version 1 of the schema"), "{error}");
     assert_eq!(texts(&stored(&client, "t").await), ["0", "1", "2", "4", "6"]);
-    assert!(proxy.asked("produce").iter().any(|asked| asked.body.matches("\"key\"").count() > 1), "no batch");
+    assert!(proxy.asked("produce").iter().any(|asked| asked.body.matches("\x01k").count() > 1), "no batch");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,6 +172,58 @@ async fn a_batch_that_is_too_large_for_a_proxy_goes_in_parts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn payloads_keys_and_headers_arrive_byte_for_byte() {
     let (_broker, client) = broker_with(|topic| topic).await;
+    check_bytes(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_broker_gets_json_after_one_refusal() {
+    let (broker, direct) = broker_with(|topic| topic.set("compaction", "tombstones")).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("/", repeat_n(OldBroker, 1000));
+    let client = proxy.client();
+
+    check_bytes(&client).await;
+    check_times_and_tombstone(&client, 10).await;
+
+    assert_eq!(proxy.asked("produce").iter().filter(|asked| asked.body.starts_with("NRB1")).count(), 1);
+    assert!(stored(&client, "t").await == stored(&direct, "t").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_that_meets_an_old_node_stores_nothing_twice() {
+    for (first, expected) in [(Refuse(502), Ok(())), (LoseAnswer, Err(ErrorKind::OutcomeUnknown))] {
+        let (broker, client) = broker_with(|topic| topic).await;
+        let proxy = Proxy::start(broker.url("")).await;
+        proxy.script("produce", [first, OldBroker, OldBroker]);
+
+        let outcome = proxy.client().producer("t").send("once").await.unwrap().await;
+
+        assert_eq!(outcome.map_err(|error| error.kind()), expected);
+        assert_eq!(texts(&stored(&client, "t").await), ["once"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_in_doubt_keeps_its_form_when_another_is_refused() {
+    let (broker, client) = broker_with(|topic| topic).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("/t/produce", repeat_n(LoseAnswer, 1000));
+    proxy.script("/dead/produce", [Refuse(415)]);
+    let proxied = proxy.client();
+    let in_doubt = proxied.producer("t").send("once").await.unwrap();
+    until(async || !proxy.asked("/t/produce").is_empty()).await;
+
+    proxied.producer("dead").send("json").await.unwrap().await.unwrap();
+    let earlier = proxy.asked("/t/produce").len();
+    until(async || proxy.asked("/t/produce").len() > earlier + 1).await;
+    proxy.pass_all_to(broker.url(""));
+
+    in_doubt.await.unwrap();
+    assert_eq!(texts(&stored(&client, "t").await), ["once"]);
+}
+
+/// Sends ten awkward messages to the empty topic `t`, and reads them back.
+async fn check_bytes(client: &Client) {
     let all_bytes: Vec<u8> = (0..=255).collect();
     let largest = vec![0xFF; 1 << 20];
     let payloads: [&[u8]; 10] = [
@@ -194,7 +246,7 @@ async fn payloads_keys_and_headers_arrive_byte_for_byte() {
     }
     producer.flush().await.unwrap();
 
-    let messages = stored(&client, "t").await;
+    let messages = stored(client, "t").await;
     assert!(messages.iter().map(|message| &*message.payload).eq(payloads));
     let header = |name: &str, value: &[u8]| (name.to_owned(), Some(value.to_vec()));
     assert_eq!(messages[0].headers, [header("Raw", b"\xFE"), header("n", b"\"1\""), header("n", b"2")]);
@@ -206,6 +258,14 @@ async fn payloads_keys_and_headers_arrive_byte_for_byte() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_can_have_a_time_or_be_a_tombstone() {
     let (broker, client) = broker_with(|topic| topic.set("compaction", "tombstones")).await;
+
+    check_times_and_tombstone(&client, 0).await;
+
+    assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.json()["key"], "c");
+}
+
+/// Sends two delayed messages and a tombstone to the topic `t`, which has `earlier` messages, and reads them back.
+async fn check_times_and_tombstone(client: &Client, earlier: usize) {
     let producer = client.producer("t");
     let at_ms = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000 + 3_600_000;
 
@@ -217,10 +277,10 @@ async fn a_message_can_have_a_time_or_be_a_tombstone() {
     producer.send(NewMessage::tombstone("c")).await.unwrap();
     producer.close().await.unwrap();
 
-    let messages = stored(&client, "t").await;
+    let messages = stored(client, "t").await.split_off(earlier);
+    assert!(messages[0].header("narad-deliver-at").is_some());
     assert_eq!(messages[1].header("narad-deliver-at"), Some(&*at_ms.to_string()));
     assert!(messages[2].is_tombstone && !messages[1].is_tombstone);
-    assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.json()["key"], "c");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -78,7 +78,7 @@ fn optional<T: DeserializeOwned>(raw: Option<&str>) -> serde_json::Result<Option
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{parse, read_each},
+        super::{parse_json, read_each},
         *,
     };
 
@@ -135,7 +135,10 @@ mod tests {
 
     #[test]
     fn rare_json_is_still_accepted() {
-        assert_eq!(parse(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap().messages[0].payload, "1");
+        assert_eq!(
+            parse_json(&r#"{"m\u0065ssages":[{"payload":1}]}"#.into()).unwrap().messages[0].payload,
+            "1"
+        );
         let deep = "[".repeat(1000) + &"]".repeat(1000);
         let long = "9".repeat(5000);
         for (name, payload) in
@@ -143,7 +146,7 @@ mod tests {
         {
             let body = Bytes::from(format!(r#"{{"messages":[{{"{name}":{payload}}}]}}"#));
 
-            assert_eq!(parse(&body).unwrap().messages[0].payload, payload);
+            assert_eq!(parse_json(&body).unwrap().messages[0].payload, payload);
         }
     }
 }

@@ -1,0 +1,29 @@
+//! Batches in the binary form of `/v1`, and their JSON for a broker that does not know that form.
+
+mod json;
+mod read;
+mod request;
+mod write;
+
+pub use read::contents;
+pub(super) use read::{Unread, head_of_list};
+pub use request::Batch;
+pub use write::{Content, Deliver, HEAD_BYTES, fill_head};
+
+/// The media type of the binary form.
+pub(super) const BINARY: &str = "application/vnd.narad.batch";
+/// How a produce begins.
+const BATCH_MAGIC: &[u8] = b"NRB1";
+/// How the answer to a consume begins.
+pub(super) const LIST_MAGIC: &[u8] = b"NRM1";
+/// The length that stands for a null payload or a null header value.
+const NULL: u32 = u32::MAX;
+
+/// The bits that say which fields a message has.
+mod flags {
+    pub(super) const KEY: u8 = 1;
+    pub(super) const HEADERS: u8 = 2;
+    pub(super) const PARTITION: u8 = 4;
+    pub(super) const DELIVER_AFTER: u8 = 8;
+    pub(super) const DELIVER_AT: u8 = 16;
+}
