@@ -49,7 +49,7 @@ def test_single_sends_become_batches(relay: Relay, relayed: narad.Client, client
     go_on.set()
     producer.flush()
 
-    assert [len(json.loads(request.body)["messages"]) for request in relay.requests] == [1, 1000, 200]
+    assert [int.from_bytes(request.body[4:8]) for request in relay.requests] == [1, 1000, 200]
     assert stored(client, topic) == list(range(1201))
 
 
@@ -208,7 +208,7 @@ def test_a_batch_is_split_at_the_message_that_the_broker_names(relay: Relay, cli
     errors = send_as_one_batch(relay.url, topic, [b"" if number == 77 else number for number in range(200)])
 
     assert [number for number, error in enumerate(errors) if error] == [77]
-    assert [len(json.loads(request.body)["messages"]) for request in relay.requests] == [200, 77, 1, 22, 100]
+    assert [int.from_bytes(request.body[4:8]) for request in relay.requests] == [200, 77, 1, 22, 100]
     assert stored(client, topic) == [number for number in range(200) if number != 77]
 
 

@@ -12,9 +12,9 @@ from . import _signals, _topics, _trace
 from ._batcher import Batcher, Batchers
 from ._http import Http
 from ._message import Message
+from ._new_message import write_message
 from ._pools import Tasks
 from ._replay import Replay
-from ._wire import write_message
 from ._work import Options, Start, Work
 
 

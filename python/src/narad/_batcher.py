@@ -15,6 +15,7 @@ import weakref
 from collections.abc import Callable
 from typing import NamedTuple
 
+from ._binary import write_batch
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
 from ._http import Http, log, now, topic_path
 
@@ -22,7 +23,7 @@ Outcome = asyncio.Future[None] | concurrent.futures.Future[None]
 BATCH_MESSAGES = 1000
 # Below the 1 MiB that nginx takes by default.
 BATCH_BYTES = 1000 * 1000
-# What a waiting message takes beside its JSON. Most of it is its future.
+# What a waiting message takes beside its bytes. Most of it is its future.
 OVERHEAD_BYTES = 1500
 # One message may be the cause of these statuses. After a try in doubt they are no `Refused`, so such a batch is never split.
 _SPLITS = (400, 413)
@@ -120,7 +121,7 @@ class Batcher:
         batch, size = list[Entry](), 0
         with self._lock:
             while self._waiting and len(batch) < BATCH_MESSAGES:
-                size += len(self._waiting[0].written) + 1
+                size += len(self._waiting[0].written)
                 if batch and size > BATCH_BYTES:
                     break
                 batch.append(self._waiting.popleft())
@@ -128,7 +129,7 @@ class Batcher:
         return batch
 
     async def _send_part(self) -> None:
-        body = b'{"messages":[%b]}' % b",".join([entry.written for entry in self._parts[0]])
+        body = write_batch([entry.written for entry in self._parts[0]])
         try:
             await self._http.request("POST", self._path, None, body, with_key=True)
         except Refused as refusal:

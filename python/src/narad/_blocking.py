@@ -14,9 +14,9 @@ from ._batcher import Batcher, Batchers
 from ._http import Http
 from ._loop import LoopThread
 from ._message import Message
+from ._new_message import write_message
 from ._pools import Threads
 from ._replay import Replay
-from ._wire import write_message
 from ._work import Options, Start, Work
 
 

@@ -17,6 +17,7 @@ from typing import Any
 
 import aiohttp
 
+from . import _binary
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
 from ._resolver import Resolver
 from ._wire import not_a_broker
@@ -27,6 +28,8 @@ Query = Mapping[str, str | int]
 LONGEST_TIMEOUT = 480
 CONNECT_TIMEOUT, LAST_TRY_TIMEOUT, TRY_TIMEOUT = 4.0, 5.0, 30.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
+# How a broker of 6e924cd7 or older refuses a binary batch.
+_NOT_JSON = "body: a JSON object is expected"
 
 
 def now() -> float:
@@ -84,10 +87,12 @@ class Http:
         check_range("timeout", timeout, 0.1, LONGEST_TIMEOUT)
         self.timeout = timeout
         self._url = url.rstrip("/")
-        self._headers = {"Content-Type": "application/json", "User-Agent": "narad-python", **_login(token, user, password)}
+        self._headers = {"Accept": f"{_binary.MEDIA_TYPE}, application/json", "User-Agent": "narad-python", **_login(token, user, password)}
         self._tls = _tls(ca_file, client_cert) if parts.scheme == "https" else None
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
+        # True once the broker has refused a binary batch.
+        self._needs_json = False
 
     def check_open(self) -> None:
         if self._is_closed:
@@ -115,11 +120,17 @@ class Http:
         timeout = self.timeout
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
         key = uuid.uuid4().hex if with_key else None
+        if self._needs_json and body and body.startswith(_binary.BATCH):
+            body = _binary.batch_as_json(body)
         while True:
             try:
                 limit = min(max(deadline - now(), LAST_TRY_TIMEOUT), TRY_TIMEOUT)
                 return await self.once(method, path, query, body, key=key, timeout=limit)
             except NaradError as error:
+                if body and body.startswith(_binary.BATCH) and _refuses_binary(error):
+                    # The key stays. If an earlier try was stored, the JSON gets 422 and is not stored too.
+                    self._needs_json, body = True, _binary.batch_as_json(body)
+                    continue
                 if may_be_done and not (isinstance(error, Refused) and error.status in decisive):
                     raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat has failed: {error}") from error
                 raise
@@ -150,7 +161,10 @@ class Http:
                 cookie_jar=aiohttp.DummyCookieJar(),
                 timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             )
-        url, headers = f"{self._url}/v1/{path}", {"Idempotency-Key": key} if key else None
+        url = f"{self._url}/v1/{path}"
+        headers = {"Content-Type": _binary.MEDIA_TYPE if body and body.startswith(_binary.BATCH) else "application/json"}
+        if key:
+            headers["Idempotency-Key"] = key
         try:
             async with (
                 asyncio.timeout(timeout),
@@ -169,7 +183,7 @@ class Http:
                 raise NaradError(f"{method} {url}: the broker demands another client_cert: {error}") from error
             raise Transient(f"{method} {url}: {str(error) or type(error).__name__}", may_be_done=True) from error
         if answer.status < 300:
-            if text and not text.startswith(b"{"):
+            if text and not text.startswith((b"{", _binary.LIST)):
                 raise not_a_broker(text)
             return text
         said = _error_of(text)
@@ -185,6 +199,10 @@ class Http:
 
 def is_transient(status: int) -> bool:
     return status in (408, 429) or status >= 500
+
+
+def _refuses_binary(error: NaradError) -> bool:
+    return isinstance(error, Refused) and (error.status == 415 or error.reason.startswith(_NOT_JSON))
 
 
 def json_body(fields: Mapping[str, Any]) -> bytes:

@@ -60,7 +60,7 @@ class Replay:
     async def _read(self, partition: int, at: int, end: int) -> int:
         """Adds one run of messages to `fetched`, and returns the next offset."""
         query: Query = {"partition": partition, "offset": at, "max": min(RUN, end - at), "wait": "1s"}
-        messages, rest = read_messages(await self._http.request("GET", topic_path(self._topic, "consume"), query))
+        messages, rest = read_messages(self._topic, await self._http.request("GET", topic_path(self._topic, "consume"), query))
         is_compacted = rest.get("compacted")
         for message, _ in messages:
             if message.offset > at and not is_compacted:

@@ -1,17 +1,16 @@
-"""Writes and reads the JSON of messages. It never changes a byte of a payload."""
+"""Reads the answers of the broker. It never changes a byte of a payload."""
 
 import base64
 import datetime
 import json
 import re
-from collections.abc import Mapping
+import struct
 from typing import Any
 
-from ._errors import NaradError, check_range
+from . import _binary
+from ._errors import NaradError
 from ._message import Message
 
-LONGEST_DELAY = 365 * 24 * 3600
-_encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
 _decode = json.JSONDecoder().raw_decode
 _LIST = re.compile(r'"messages"\s*:\s*\[')
 _NEXT = re.compile(r"[\s,]*")
@@ -33,53 +32,6 @@ def unix_ms(name: str, time: datetime.datetime) -> int:
     return int(time.timestamp() * 1000)
 
 
-def write_message(
-    payload: object,
-    key: str | bytes | None,
-    headers: Mapping[str, str | bytes] | None,
-    delay: float | None,
-    deliver_at: datetime.datetime | None,
-    partition: int | None,
-    tombstone: bool,
-) -> bytes:
-    """Returns one message of a batch."""
-    fields: dict[str, object]
-    if tombstone:
-        if payload is not None or not key:
-            raise ValueError("a tombstone needs a key, and None as its payload")
-        fields = {"payload": None, "tombstone": True}
-    elif isinstance(payload, str):
-        fields = {"payload": _base64(payload.encode()), "payload_encoding": "base64"}
-    elif isinstance(payload, bytes | bytearray | memoryview):
-        fields = {"payload": _base64(payload), "payload_encoding": "base64"}
-    elif payload is None:
-        raise TypeError("payload is None: pass tombstone=True to delete a key, or b'null' for the JSON value")
-    else:
-        fields = {"payload": payload}
-    if isinstance(key, str):
-        fields["key"] = key
-    elif isinstance(key, bytes):
-        fields |= {"key": _base64(key), "key_encoding": "base64"}
-    elif key is not None:
-        raise TypeError(f"key must be str or bytes, not {type(key).__name__}")
-    if headers:
-        fields["headers"] = {name: {"base64": _base64(value)} if isinstance(value, bytes) else value for name, value in headers.items()}
-    if delay is not None:
-        check_range("delay", delay, 0, LONGEST_DELAY)
-        fields["deliver_after_ms"] = round(delay * 1000)
-    if deliver_at is not None:
-        if delay is not None:
-            raise ValueError("pass either delay or deliver_at")
-        fields["deliver_at_ms"] = unix_ms("deliver_at", deliver_at)
-    if partition is not None:
-        fields["partition"] = partition
-    return _encode(fields).encode()
-
-
-def _base64(data: bytes | bytearray | memoryview) -> str:
-    return base64.b64encode(data).decode()
-
-
 def read_object(body: bytes) -> dict[str, Any]:
     try:
         answer = json.loads(body)
@@ -94,12 +46,14 @@ def not_a_broker(body: bytes) -> NaradError:
     return NaradError(f"this is not an answer of a Narad broker: {body[:200]!r}")
 
 
-def read_messages(body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:
+def read_messages(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:
     """Returns the messages of an answer, each with its receipt handle, and the other fields of the answer.
 
     `json.loads` would lose the text of a JSON payload, and would fail for the whole answer if one is too deep for it.
     """
     try:
+        if body.startswith(_binary.LIST):
+            return _binary.read_list(topic, body)
         text = body.decode()
         if not (opening := _LIST.search(text)):
             raise not_a_broker(body)
@@ -110,7 +64,7 @@ def read_messages(body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any
             messages.append((_message(fields, text[start:end]), fields.get("receipt_handle", "")))
             at = _skip(text, end + 1)
         return messages, json.loads(text[: opening.end()] + text[at:])
-    except (ValueError, LookupError) as error:
+    except (ValueError, LookupError, struct.error) as error:
         raise not_a_broker(body) from error
 
 

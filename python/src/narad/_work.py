@@ -185,7 +185,7 @@ class Work:
 
     def _take(self, answer: bytes) -> None:
         taken_at = now()
-        jobs = [Job(message, handle, taken_at) for message, handle in read_messages(answer)[0]]
+        jobs = [Job(message, handle, taken_at) for message, handle in read_messages(self._topic, answer)[0]]
         self._leases.held.update(jobs)
         if self._stopping.is_set():
             for job in jobs:

@@ -1,0 +1,133 @@
+"""The binary form of batches and lists, and the JSON of a batch for a broker that does not know that form."""
+
+import base64
+import json
+import struct
+from typing import Any
+
+from ._message import Message
+
+MEDIA_TYPE = "application/vnd.narad.batch"
+# How a produce begins, and how the answer to a consume begins.
+BATCH, LIST = b"NRB1", b"NRM1"
+Header = tuple[str, bytes | None]
+_KEY, _HEADERS, _PARTITION, _AFTER, _AT = 1, 2, 4, 8, 16
+_NULL = 0xFFFFFFFF
+_U32, _U64 = struct.Struct(">I"), struct.Struct(">Q")
+_BATCH_HEAD, _LIST_HEAD = struct.Struct(">4sIq"), struct.Struct(">4sIqB")
+# A message of a list, up to the length of its receipt handle.
+_PLACE = struct.Struct(">IQqII")
+
+
+def write_content(
+    key: bytes | None, headers: list[Header], partition: int | None, after_ms: int | None, at_ms: int | None, payload: bytes | None
+) -> bytes:
+    """Returns one message of a batch. A tombstone has no payload."""
+    flags, fields = 0, b""
+    if key:
+        flags, fields = _KEY, _sized(key)
+    if headers:
+        flags |= _HEADERS
+        fields += _U32.pack(len(headers)) + b"".join([_sized(name.encode()) + _sized(value) for name, value in headers])
+    if partition is not None:
+        flags, fields = flags | _PARTITION, fields + _U32.pack(partition)
+    if after_ms is not None:
+        flags, fields = flags | _AFTER, fields + _U64.pack(after_ms)
+    if at_ms is not None:
+        flags, fields = flags | _AT, fields + _U64.pack(at_ms)
+    return b"%c%b%b" % (flags, fields, _sized(payload))
+
+
+def _sized(data: bytes | None) -> bytes:
+    return _U32.pack(_NULL) if data is None else _U32.pack(len(data)) + data
+
+
+def write_batch(contents: list[bytes]) -> bytes:
+    return b"".join([_BATCH_HEAD.pack(BATCH, len(contents), -1), *contents])
+
+
+def batch_as_json(batch: bytes) -> bytes:
+    """Returns the JSON that stores the same messages as the result of `write_batch`."""
+    messages, at = list[dict[str, object]](), _BATCH_HEAD.size
+    while at < len(batch):
+        flags = batch[at]
+        key, headers, at = _read_key_and_headers(batch, at)
+        fields = dict[str, object]()
+        if key:
+            fields |= {"key": _base64(key), "key_encoding": "base64"}
+        if headers:
+            fields["headers"] = _grouped([(name, None if value is None else {"base64": _base64(value)}) for name, value in headers])
+        for flag, name, number in ((_PARTITION, "partition", _U32), (_AFTER, "deliver_after_ms", _U64), (_AT, "deliver_at_ms", _U64)):
+            if flags & flag:
+                fields[name], at = number.unpack_from(batch, at)[0], at + number.size
+        payload, at = _read_sized(batch, at)
+        fields |= {"payload": None, "tombstone": True} if payload is None else {"payload": _base64(payload), "payload_encoding": "base64"}
+        messages.append(fields)
+    return json.dumps({"messages": messages}, separators=(",", ":")).encode()
+
+
+def _base64(data: bytes) -> str:
+    return base64.b64encode(data).decode()
+
+
+def read_list(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:
+    """Like `read_messages`. Raises `ValueError`, `LookupError` or `struct.error` if the list is damaged."""
+    _, count, next_offset, is_compacted = _LIST_HEAD.unpack_from(body)
+    messages, at = list[tuple[Message, str]](), _LIST_HEAD.size
+    for _ in range(count):
+        partition, offset, unix_ms, deliveries, length = _PLACE.unpack_from(body, at)
+        at += _PLACE.size + length
+        handle = body[at - length : at].decode()
+        key, headers, at = _read_key_and_headers(body, at)
+        payload, at = _read_sized(body, at)
+        message = Message(
+            payload=payload or b"",
+            key=key,
+            # JSON sorts the names too.
+            headers=dict(sorted(_grouped([(name, _text(value)) for name, value in headers]).items())) if headers else {},
+            topic=topic,
+            partition=partition,
+            offset=offset,
+            timestamp=unix_ms // 1000,
+            deliveries=deliveries,
+            is_tombstone=payload is None,
+        )
+        messages.append((message, handle))
+    if at != len(body):
+        raise ValueError("the list does not end with its last message")
+    return messages, {"next_offset": next_offset, "compacted": bool(is_compacted)}
+
+
+def _read_key_and_headers(body: bytes, at: int) -> tuple[bytes | None, list[Header], int]:
+    """Reads a message from its flags on. Like `_read_sized`, it also returns the place of the next field."""
+    flags, key, at = body[at], None, at + 1
+    headers: list[Header] = []
+    if flags & _KEY:
+        key, at = _read_sized(body, at)
+    if flags & _HEADERS:
+        count, at = _U32.unpack_from(body, at)[0], at + 4
+        for _ in range(count):
+            name, at = _read_sized(body, at)
+            value, at = _read_sized(body, at)
+            headers.append(((name or b"").decode(), value))
+    return key, headers, at
+
+
+def _read_sized(body: bytes, at: int) -> tuple[bytes | None, int]:
+    length, at = _U32.unpack_from(body, at)[0], at + 4
+    return (None, at) if length == _NULL else (body[at : at + length], at + length)
+
+
+def _text(value: bytes | None) -> str | bytes | None:
+    try:
+        return None if value is None else value.decode()
+    except UnicodeDecodeError:
+        return value
+
+
+def _grouped(headers: list[tuple[str, object]]) -> dict[str, object]:
+    """Gives a name that comes several times a list of its values."""
+    lists = dict[str, list[object]]()
+    for name, value in headers:
+        lists.setdefault(name, []).append(value)
+    return {name: values[0] if len(values) == 1 else values for name, values in lists.items()}
