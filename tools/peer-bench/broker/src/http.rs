@@ -30,6 +30,18 @@ pub fn values<'a>(answer: &'a [u8], start: &'static str, end: u8) -> impl Iterat
     })
 }
 
+/// Takes a message with neither key nor headers from a binary list, and returns its handle.
+fn binary_handle<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    let mut sized_after = |skipped: usize| {
+        let length = u32::from_be_bytes(*rest.split_off(..skipped + 4)?.last_chunk()?);
+        rest.split_off(..length as usize)
+    };
+    // The place, the time and the deliveries come before the handle, and the flags before the payload.
+    let handle = sized_after(24)?;
+    sized_after(1)?;
+    str::from_utf8(handle).ok()
+}
+
 impl Protocol for Http {
     fn answer_length(&self, bytes: &[u8]) -> Result<Option<usize>> {
         let mut headers = [httparse::EMPTY_HEADER; 16];
@@ -74,8 +86,19 @@ impl Protocol for Http {
         get(&format!("{TOPIC}/consume?wait=1s{max}{partition}"))
     }
 
+    fn consume_binary(&self, _: usize, max: usize) -> Request {
+        let accept = "accept: application/vnd.narad.batch";
+        Request::single(format!(
+            "GET {TOPIC}/consume?wait=1s&max={max} HTTP/1.1\r\nhost: localhost\r\n{accept}\r\n\r\n"
+        ))
+    }
+
     fn handles<'a>(&self, answer: &'a [u8]) -> Vec<&'a str> {
-        values(answer, r#""receipt_handle":""#, b'"').collect()
+        let body = memmem::find(answer, "\r\n\r\n").and_then(|end| answer.get(end + 4..)).unwrap_or_default();
+        let Some(mut rest) = body.strip_prefix(b"NRM1").and_then(|list| list.get(13..)) else {
+            return values(body, r#""receipt_handle":""#, b'"').collect();
+        };
+        std::iter::from_fn(|| binary_handle(&mut rest)).collect()
     }
 
     fn ack(&self, handles: &[&str]) -> Request {

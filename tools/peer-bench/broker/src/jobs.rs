@@ -23,6 +23,8 @@ pub struct Load {
     pub backlog: usize,
     /// The most messages in a consume, and so in an ack.
     pub consume_max: usize,
+    /// Consumers ask for the binary form, as the clients do.
+    pub binary: bool,
     /// Sends one message at a time to a consumer that waits for it, with pauses.
     pub paced: bool,
     /// Produces with `narad bench`.
@@ -78,6 +80,7 @@ const fn producers(producers: usize) -> Load {
         backlog: 0,
         delayed: false,
         consume_max: 1,
+        binary: false,
         paced: false,
         by_command: false,
     }
@@ -146,6 +149,11 @@ pub const JOBS: &[Job] = &[
         "2 consumers with batches, a backlog in 600 partitions",
         600,
         Load { backlog: 600, batch: 1000, ..FLOW_IN_BATCHES },
+    ),
+    against_redis(
+        "drain",
+        "2 consumers consume and ack a backlog, in batches of 100",
+        Load { backlog: 2000, batch: 1000, binary: true, ..FLOW_IN_BATCHES },
     ),
     against_redis("flow-single", "produce, consume and ack, 64 + 64 connections", FLOW),
     against_redis(

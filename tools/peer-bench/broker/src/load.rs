@@ -116,21 +116,36 @@ impl Clients {
         Ok(())
     }
 
-    /// Consumes the backlog for `duration`. Returns the time until the last answer.
+    /// Consumes the backlog for `duration`, or until a consumer could find it empty. Returns the time until the last answer.
     pub async fn drain(self: &Rc<Self>, server: &Server, duration: Duration) -> Result<Duration> {
         let (began, mut consumers) = (Instant::now(), JoinSet::<Result<()>>::new());
         for number in 0..self.load.consumers {
-            let consume = server.protocol.consume(number, self.load.consume_max, false);
+            let consume = if self.load.binary {
+                server.protocol.consume_binary(number, self.load.consume_max)
+            } else {
+                server.protocol.consume(number, self.load.consume_max, false)
+            };
             let (clients, mut connection) = (Rc::clone(self), server.connect().await?);
             consumers.spawn_local(async move {
-                while began.elapsed() < duration {
+                while began.elapsed() < duration
+                    && clients.left() > clients.load.consume_max * clients.load.consumers
+                {
                     clients.consume_once(&mut connection, &consume).await?;
                 }
                 Ok(())
             });
         }
         consumers.join_all().await.into_iter().collect::<Result<()>>()?;
-        Ok(self.last_answer.get() - began)
+        Ok(self
+            .last_answer
+            .get()
+            .checked_duration_since(began)
+            .ok_or("the backlog is too small: use fewer --seconds")?)
+    }
+
+    /// Returns the number of messages that are not acked yet.
+    fn left(&self) -> usize {
+        self.accepted.get() - self.acked.get()
     }
 
     /// Returns the number of messages so far that count for the rate.

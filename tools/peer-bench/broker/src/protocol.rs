@@ -33,6 +33,11 @@ pub trait Protocol: Sync {
     /// Waits for up to a second for a message. A `pinned` consumer asks only the partition with its number.
     fn consume(&self, consumer: usize, max: usize, pinned: bool) -> Request;
 
+    /// Like `consume`, in the most compact form that the protocol has.
+    fn consume_binary(&self, consumer: usize, max: usize) -> Request {
+        self.consume(consumer, max, false)
+    }
+
     /// Returns the handles of the messages in the answer to a consume.
     fn handles<'a>(&self, answer: &'a [u8]) -> Vec<&'a str>;
 
