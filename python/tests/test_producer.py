@@ -4,7 +4,6 @@ import asyncio
 import concurrent.futures
 import contextlib
 import datetime
-import json
 import threading
 import time
 

@@ -1,5 +1,6 @@
 """Topics are created, read, changed, deleted and replayed."""
 
+import dataclasses
 import contextlib
 import datetime
 import json
@@ -116,7 +117,7 @@ def test_a_replay_names_deleted_messages(client: narad.Client, broker: brokers.B
 
 def test_a_replay_names_damage_and_can_go_on(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
     def leave_out_offset_1(request: Request) -> Answer | None:
-        answer = relay.forward(request)
+        answer = relay.forward(dataclasses.replace(request, headers=request.headers | {"accept": "application/json"}))
         if answer and "/consume" in request.path:
             start = f'{{"topic":"{topic}","partition":0,"offset":'.encode()
             answer.body = answer.body[: answer.body.index(start + b"1")] + answer.body[answer.body.index(start + b"2") :]

@@ -153,7 +153,7 @@ pub const JOBS: &[Job] = &[
     against_redis(
         "drain",
         "2 consumers consume and ack a backlog, in batches of 100",
-        Load { backlog: 2000, batch: 1000, binary: true, ..FLOW_IN_BATCHES },
+        Load { backlog: 1000, batch: 1000, binary: true, ..FLOW_IN_BATCHES },
     ),
     against_redis("flow-single", "produce, consume and ack, 64 + 64 connections", FLOW),
     against_redis(
