@@ -1,7 +1,7 @@
 """Topics are created, read, changed, deleted and replayed."""
 
-import dataclasses
 import contextlib
+import dataclasses
 import datetime
 import json
 import time
