@@ -6,7 +6,7 @@ mod request;
 mod write;
 
 pub use read::contents;
-pub(super) use read::{Unread, head_of_list};
+pub(super) use read::head_of_list;
 pub use request::Batch;
 pub use write::{Content, Deliver, HEAD_BYTES, fill_head};
 
