@@ -94,7 +94,8 @@ impl Protocol for Http {
     }
 
     fn handles<'a>(&self, answer: &'a [u8]) -> Vec<&'a str> {
-        let body = memmem::find(answer, "\r\n\r\n").and_then(|end| answer.get(end + 4..)).unwrap_or_default();
+        let body =
+            memmem::find(answer, b"\r\n\r\n").and_then(|end| answer.get(end + 4..)).unwrap_or_default();
         let Some(mut rest) = body.strip_prefix(b"NRM1").and_then(|list| list.get(13..)) else {
             return values(body, r#""receipt_handle":""#, b'"').collect();
         };
