@@ -56,6 +56,9 @@ pub struct ProduceLogOptions {
     pub sync: Option<Arc<dyn SyncPolicy>>,
     /// Without `sync`: how long a lane waits for more messages while many arrive. A lone message never waits.
     pub linger: Duration,
+    /// The longest time that a lane defers its commit while the consumers of its topic are busy. Not promised.
+    #[doc(hidden)]
+    pub defer_for: Duration,
     /// How long to wait before a failed partition is retried.
     pub retry: Duration,
     /// How long a partition must fail before its messages go to the next working one. Messages whose producer chose the
@@ -95,6 +98,7 @@ impl Default for ProduceLogOptions {
             batch_bytes: 4 << 20,
             sync: None,
             linger: Duration::from_millis(5),
+            defer_for: Duration::from_millis(250),
             retry: Duration::from_secs(1),
             reroute_after: Duration::from_secs(3),
             park_after: Duration::from_secs(2),

@@ -10,6 +10,7 @@ use narad_core::{
     log::Log,
     store::TopicSpec,
 };
+use tokio::sync::futures::OwnedNotified;
 
 use crate::ThreadLender;
 
@@ -49,6 +50,14 @@ pub trait Partitions: Send + Sync + 'static {
     fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
         _ = (topic, id);
         Duration::ZERO
+    }
+
+    /// If all readers of the topic are busy with earlier messages, returns a future that ends when one needs more. Lanes
+    /// may defer their commits until then. Never waits. Not promised.
+    #[doc(hidden)]
+    fn busy_until(&self, topic: &str, id: Incarnation) -> Option<OwnedNotified> {
+        _ = (topic, id);
+        None
     }
 
     /// Returns the lender of serving threads, or `None` if only workers may commit.

@@ -16,6 +16,7 @@ mod authenticator;
 mod backups;
 mod batches;
 mod builder;
+mod busy_consumers;
 mod clean_stop;
 mod clock_steps;
 #[cfg(feature = "codec-aead")]

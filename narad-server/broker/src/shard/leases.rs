@@ -1,6 +1,6 @@
 //! Leases messages from the queue of a group, and settles the leases.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
@@ -12,7 +12,7 @@ use narad_queue::{
 
 use super::{
     Hosted, Shard,
-    demand::reading,
+    demand::{consuming, reading},
     reads,
     topics::{groups::InUse, waiting},
 };
@@ -35,8 +35,8 @@ impl Shard {
         request: Consume,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let _reading = reading(self, hosted).await;
-        match self.queues.consume(&queue, request).await {
+        let mut reading = consuming(self, hosted, request).await;
+        match reading.watch(pin!(self.queues.consume(&queue, request))).await {
             Ok(deliveries) => Ok(deliveries),
             Err(error) => Err(Box::pin(failed(self, hosted, error)).await),
         }
@@ -51,8 +51,8 @@ impl Shard {
         runs: Runs,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let _reading = reading(self, hosted).await;
-        match self.queues.consume_runs(&queue, request, runs).await {
+        let mut reading = consuming(self, hosted, request).await;
+        match reading.watch(pin!(self.queues.consume_runs(&queue, request, runs))).await {
             Ok(deliveries) => Ok(deliveries),
             Err(error) => Err(failed(self, hosted, error).await),
         }

@@ -37,9 +37,10 @@ impl Lanes {
             match self.plan(&route) {
                 None => return,
                 Some(Plan::Own { company }) => {
-                    if let Some(company) = company {
-                        self.gather(&route, company, woken).await;
-                    }
+                    let _front = match company {
+                        Some(company) => self.gather(&route, company, woken).await,
+                        None => None,
+                    };
                     let _turn = self.turn(&route).write_owned().await;
                     self.commit_next(&route, &route).await;
                 }

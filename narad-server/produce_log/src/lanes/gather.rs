@@ -3,48 +3,76 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use narad_core::{format::Offset, identity::Incarnation};
-use tokio::{sync::futures::Notified, time::timeout};
+use tokio::{
+    sync::futures::{Notified, OwnedNotified},
+    time::timeout,
+};
 
-use super::{Lanes, lane::Lane, table::State};
+use super::{Lanes, lane::Lane, slots::Front, table::State};
 use crate::{
     log::destination::Route,
     pace::{self, Company},
 };
 
 impl Lanes {
-    /// Lingers, and then takes the topic's leisure. If `woken` comes first, it waits no longer.
-    pub(super) async fn gather(&self, route: &Route, company: Company, woken: Notified<'_>) {
+    /// Lingers, and then takes the topic's leisure or defers the commit. If `woken` comes first, it waits no longer.
+    pub(super) async fn gather(&self, route: &Route, company: Company, woken: Notified<'_>) -> Option<Front> {
         let clock = self.runtime.clock();
         let wait = pace::wait(company, &self.options, clock.monotonic());
         if !wait.linger.is_zero() {
             if timeout(wait.linger, woken).await.is_ok() {
-                return;
+                return None;
             }
             let is_idle = self.pending.available_permits() >= self.options.pending_bytes as usize;
             let now = clock.monotonic();
             self.state.lock().arrivals.note_linger(wait.linger, is_idle, now);
         }
-        if wait.takes_leisure {
-            self.take_time(route).await;
-        }
+        if wait.takes_leisure { self.take_time(route).await } else { None }
     }
 
     /// Waits as long as the topic allows, until the lane has enough for a commit, or until it is hurried.
-    async fn take_time(&self, route: &Route) {
+    async fn take_time(&self, route: &Route) -> Option<Front> {
         let hurried = {
             let state = self.state.lock();
             let may_wait = |lane: &&Lane| {
                 lane.oldest() >= Some(state.hurried_to.max(lane.hurried_to))
                     && !lane.held().hurries_lane(&self.options)
             };
-            let Some(lane) = state.lanes.get(route).filter(may_wait) else { return };
+            let lane = state.lanes.get(route).filter(may_wait)?;
             Arc::clone(&lane.hurried).notified_owned()
         };
         let leisure = self.partitions.leisure(&route.topic, route.id);
+        if leisure.is_zero() {
+            return self.defer(route, hurried).await;
+        }
         // Waiting would delay opening a closed partition, and so its first reader.
-        if !leisure.is_zero() && self.is_open(route).await {
+        if self.is_open(route).await {
             _ = timeout(leisure, hurried).await;
+        }
+        None
+    }
+
+    /// Stands in the topic's line, and at its front waits until a consumer needs messages. Gives up its place when the
+    /// time is over, or when it is hurried.
+    async fn defer(&self, route: &Route, hurried: OwnedNotified) -> Option<Front> {
+        let (due, front) = self.slots.line(route.id);
+        let longest = pace::deferral(due, &self.options);
+        if longest.is_zero() {
+            return front.now_or_never().flatten();
+        }
+        let needed = async {
+            let front = front.await;
+            if let Some(needed) = self.partitions.busy_until(&route.topic, route.id) {
+                needed.await;
+            }
+            front
+        };
+        tokio::select! {
+            biased;
+            front = needed => front,
+            _ = timeout(longest, hurried) => None,
         }
     }
 }

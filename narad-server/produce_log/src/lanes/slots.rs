@@ -4,7 +4,9 @@ use std::{collections::HashMap, sync::Arc};
 
 use narad_core::identity::Incarnation;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::pace;
 
 pub(super) struct Slots {
     count: usize,
@@ -14,22 +16,46 @@ pub(super) struct Slots {
     closed: Semaphore,
     /// For each topic, one permit for each driver that may hold a slot or wait for one. So other topics never wait
     /// behind all its partitions.
-    shares: Mutex<HashMap<Incarnation, Arc<Semaphore>>>,
+    shares: OfTopics,
+    /// For each topic, the line of the drivers that may defer their commits. It is apart from `shares`, so that a driver
+    /// in a hurry never waits behind them.
+    lines: OfTopics,
 }
+
+type OfTopics = Mutex<HashMap<Incarnation, Arc<Semaphore>>>;
+
+/// A place at the front of a topic's line. A driver keeps it until its commit has ended.
+pub(super) type Front = OwnedSemaphorePermit;
 
 impl Slots {
     pub(super) fn new(count: usize) -> Self {
         let count = count.min(Semaphore::MAX_PERMITS);
-        Self { count, open: Semaphore::new(count), closed: Semaphore::new(count), shares: Mutex::default() }
+        Self {
+            count,
+            open: Semaphore::new(count),
+            closed: Semaphore::new(count),
+            shares: Mutex::default(),
+            lines: Mutex::default(),
+        }
     }
 
     /// Waits for a slot. Dropping the result frees it.
     pub(super) async fn take(&self, topic: Incarnation, is_open: bool) -> impl Sized {
-        // A topic whose partitions are slow leaves a slot to the others.
-        let new_share = || Semaphore::new(self.count.saturating_sub(1).max(1)).into();
-        let share = Arc::clone(self.shares.lock().entry(topic).or_insert_with(new_share));
+        let share = self.of_topic(&self.shares, topic);
         let slots = if is_open { &self.open } else { &self.closed };
         (share.acquire_owned().await, slots.acquire().await)
+    }
+
+    /// Returns how many places at the front of a topic's line are taken, and a future that waits for one.
+    pub(super) fn line(&self, topic: Incarnation) -> (usize, impl Future<Output = Option<Front>>) {
+        let line = self.of_topic(&self.lines, topic);
+        let taken = pace::topic_share(self.count).saturating_sub(line.available_permits());
+        (taken, async { line.acquire_owned().await.ok() })
+    }
+
+    fn of_topic(&self, all: &OfTopics, topic: Incarnation) -> Arc<Semaphore> {
+        let new = || Semaphore::new(pace::topic_share(self.count)).into();
+        Arc::clone(all.lock().entry(topic).or_insert_with(new))
     }
 
     pub(super) fn is_any_taken(&self) -> bool {
@@ -37,6 +63,8 @@ impl Slots {
     }
 
     pub(super) fn forget_idle_topics(&self) {
-        self.shares.lock().retain(|_, share| Arc::strong_count(share) > 1);
+        for all in [&self.shares, &self.lines] {
+            all.lock().retain(|_, permits| Arc::strong_count(permits) > 1);
+        }
     }
 }

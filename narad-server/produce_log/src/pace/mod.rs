@@ -25,8 +25,13 @@
 //!    It does so after a whole linger, or without one if that last commit was shared or a crowd. The leisure ends when
 //!    the lane holds 512 KiB or a sixteenth of the memory, when all lanes hold half of it (`held.rs`), or when a caller
 //!    waits for the messages.
+//!
+//! If the topic is read, the lane may *defer* its commit in place of the leisure (`deferral.rs`). It does so if the topic's
+//! other lanes already fill its share of the commits, which is 15. It then stands in line with them. The first 15 of the
+//! line commit as soon as a consumer waits. A lane leaves the line after 250 ms, or for whatever would end its leisure.
 
 mod arrivals;
+mod deferral;
 mod held;
 mod rest;
 #[cfg(test)]
@@ -36,6 +41,7 @@ mod wait_budget;
 mod way;
 
 pub(crate) use arrivals::Arrivals;
+pub(crate) use deferral::{deferral, topic_share};
 pub(crate) use held::{Held, LANE_SHARE};
 pub(crate) use rest::Rest;
 pub(crate) use wait::{Company, wait};

@@ -163,6 +163,15 @@ fn a_sync_policy_sets_the_linger() {
 }
 
 #[test]
+fn a_lane_defers_only_beyond_the_share_of_its_topic() {
+    for (parallel_commits, due, expected) in [(16, 14, 0), (16, 15, 7), (1, 0, 0), (1, 1, 7)] {
+        let options = ProduceLogOptions { parallel_commits, defer_for: 7 * MS, ..Default::default() };
+
+        assert_eq!(deferral(due, &options), expected * MS, "{parallel_commits} {due}");
+    }
+}
+
+#[test]
 fn messages_in_memory_end_the_leisure() {
     let options = ProduceLogOptions { memory_records: 1600, memory_bytes: 64 << 20, ..Default::default() };
 

@@ -16,7 +16,7 @@ const FOR_EVER: Duration = Duration::from_secs(3600);
 
 /// Makes every lane gather, as a crowd of producers does.
 #[derive(Debug)]
-struct Gathers;
+pub(crate) struct Gathers;
 
 impl SyncPolicy for Gathers {
     fn name(&self) -> &str {

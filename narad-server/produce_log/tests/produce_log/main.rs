@@ -9,6 +9,7 @@ mod checkpoint;
 mod commit_notes;
 mod compacted;
 mod crash;
+mod deferral;
 mod direct;
 mod encryption;
 mod failures;

@@ -28,7 +28,10 @@ use narad_produce_log::{
     partitions::{Lookup, Partitions},
 };
 use parking_lot::Mutex;
-use tokio::{sync::Notify, task::JoinHandle};
+use tokio::{
+    sync::{Notify, futures::OwnedNotified},
+    task::JoinHandle,
+};
 
 /// Longer than anything that a test waits for.
 pub(crate) const BOUND: Duration = Duration::from_secs(30);
@@ -56,6 +59,10 @@ pub(crate) struct Fake {
     topic: Mutex<Option<Arc<TopicSpec>>>,
     /// The next lane that asks takes this leisure.
     pub(crate) next_leisure: Mutex<Duration>,
+    /// How often a lane has asked for leisure.
+    pub(crate) asked_for_leisure: AtomicU32,
+    /// Set while the consumers are busy. Each lane that waits for them has a clone.
+    pub(crate) busy_consumers: Mutex<Option<Arc<Notify>>>,
     /// True while an older program may open the produce log next.
     pub(crate) forbids_parking: Mutex<bool>,
     /// True if all topics are compacted.
@@ -100,6 +107,8 @@ impl Fake {
             too_large: Mutex::default(),
             topic: Mutex::default(),
             next_leisure: Mutex::default(),
+            asked_for_leisure: AtomicU32::new(0),
+            busy_consumers: Mutex::default(),
             forbids_parking: Mutex::default(),
             is_compacted: AtomicBool::new(false),
             thread_lender: OnceLock::new(),
@@ -273,7 +282,12 @@ impl Partitions for Fake {
     }
 
     fn leisure(&self, _: &str, _: Incarnation) -> Duration {
+        self.asked_for_leisure.fetch_add(1, Ordering::SeqCst);
         std::mem::take(&mut self.next_leisure.lock())
+    }
+
+    fn busy_until(&self, _: &str, _: Incarnation) -> Option<OwnedNotified> {
+        self.busy_consumers.lock().clone().map(Notify::notified_owned)
     }
 
     fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {

@@ -13,6 +13,7 @@ use narad_produce_log::{
     ThreadLender,
     partitions::{Lookup, Partitions},
 };
+use tokio::sync::futures::OwnedNotified;
 
 use super::{Catalog, unavailable};
 use crate::{
@@ -99,6 +100,10 @@ impl Partitions for Catalog {
 
     fn leisure(&self, topic: &str, id: Incarnation) -> Duration {
         self.unless_always_read(topic, id).map_or(Duration::ZERO, |cached| cached.state.demand.give_leisure())
+    }
+
+    fn busy_until(&self, topic: &str, id: Incarnation) -> Option<OwnedNotified> {
+        self.unless_always_read(topic, id)?.state.demand.busy_until()
     }
 
     fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
