@@ -21,6 +21,8 @@ use super::{
 
 /// A batch from a backlog consists of about this many runs of consecutive records. Each run costs a read.
 const RUNS: usize = 4;
+/// With more active partitions, a batch is one run. Their frames may not fit into the cache, so most runs need the file.
+const MANY_ACTIVE: usize = 64;
 /// How often the store hears of consumers. Otherwise it would close quiet logs, and the next consume would scan them.
 const KEEP_OPEN: Duration = Duration::from_secs(1);
 
@@ -60,8 +62,9 @@ impl State {
     /// Takes a run of records from each partition in turn, so that a busy partition does not starve the others.
     fn collect_any(&mut self, (ticket, max): (Ticket, usize), shared: &Shared, now: Duration) -> Grants {
         let after = |partition: PartitionId| PartitionId(partition.0.saturating_add(1));
+        let runs = if self.active.len() > MANY_ACTIVE { 1 } else { RUNS };
         // On an ordered topic, consecutive records often have to wait for each other.
-        let run = if self.topic.ordered { 1 } else { (max / RUNS).max(1) };
+        let run = if self.topic.ordered { 1 } else { (max / runs).max(1) };
         let (mut grants, mut again) = (Grants::new(), VecDeque::new());
         let (mut unasked, mut next) = (self.active.len(), self.turn);
         while let Some(partition) = if unasked > 0 { self.next_active(next) } else { again.pop_front() } {

@@ -96,6 +96,23 @@ async fn a_batch_takes_from_the_partitions_in_turn_and_the_next_one_goes_on_ther
 }
 
 #[tokio::test]
+async fn with_many_active_partitions_each_batch_is_one_run_of_the_next() {
+    let mut bed = Bed::open(&SimDisk::new(seed()));
+    Arc::make_mut(&mut bed.topic.spec).partitions = 65;
+    for partition in 0..65 {
+        bed.put(partition, &["a"; 10]);
+        // A partition that is still opening gets no turn.
+        bed.consume(pinned(partition, BOUND)).await.unwrap();
+    }
+
+    for partition in 0..2 {
+        let batch = bed.consume(Consume { max: 8, ..wait(BOUND) }).await.unwrap();
+
+        assert_eq!(Vec::from_iter(batch.iter().map(|one| one.partition.0)), [partition; 8]);
+    }
+}
+
+#[tokio::test]
 async fn each_of_many_pinned_consumers_gets_the_record_of_its_partition() {
     let mut bed = Bed::open(&SimDisk::new(seed()));
     Arc::make_mut(&mut bed.topic.spec).partitions = 50;
