@@ -92,7 +92,7 @@ impl Default for ProduceLogOptions {
             backlog_records: 1_000_000,
             produce_wait: Duration::from_secs(2),
             memory_bytes: 64 << 20,
-            memory_records: 32_768,
+            memory_records: 131_072,
             parallel_commits: 16,
             batch_records: 4096,
             batch_bytes: 4 << 20,

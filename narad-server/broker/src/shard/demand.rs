@@ -15,8 +15,10 @@ use tokio::{
 
 use super::{Hosted, Shard};
 
-/// How long lanes gather for a topic that is not read. Also how long a reader then waits for a slow partition.
-const LEISURE: Duration = Duration::from_millis(250);
+/// How long lanes gather for a topic that is not read.
+const LEISURE: Duration = Duration::from_millis(750);
+/// How long a reader waits for messages that have stayed in their lanes.
+const CATCH_UP: Duration = Duration::from_millis(250);
 /// A topic counts as read for this long after a call, because consumers pause between their requests.
 const PAUSE: Duration = Duration::from_millis(100);
 /// After a reader has waited in vain for a slow partition, the topic counts as read for this long.
@@ -130,7 +132,7 @@ async fn begin<'a>(shard: &'a Shard, hosted: &'a Hosted, is_long_poll: bool) -> 
         (Reading { shard, demand, is_long_poll, is_urgent }, is_behind)
     };
     if is_behind {
-        let arrived = Box::pin(timeout(LEISURE, shard.produce_logs.clear_of(hosted.topic.id))).await;
+        let arrived = Box::pin(timeout(CATCH_UP, shard.produce_logs.clear_of(hosted.topic.id))).await;
         let mut state = demand.state.lock();
         state.is_behind = false;
         // Beside a long poll, lanes may have deferred again.

@@ -21,7 +21,7 @@
 //!    5 ms of the one before. While other lanes commit, 2 messages suffice (`arrivals.rs`). A quiet topic beside a busy
 //!    one sees no crowd. Nor does any topic for 50 ms after the producers fell silent during a linger.
 //! 2. It takes the *leisure* of a topic that has no reader: [`Partitions::leisure`](crate::partitions::Partitions), which is
-//!    250 ms in the broker.
+//!    750 ms in the broker.
 //!    It does so after a whole linger, or without one if that last commit was shared or a crowd. The leisure ends when
 //!    the lane holds 512 KiB or a sixteenth of the memory, when all lanes hold half of it (`held.rs`), or when a caller
 //!    waits for the messages.
