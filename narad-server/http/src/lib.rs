@@ -1,6 +1,7 @@
 //! The broker's HTTP API: the `/v1` routes and the mapping of errors to statuses. Handlers delegate to the broker.
 
 mod app;
+mod call_span;
 mod compat;
 mod error;
 mod front_end;

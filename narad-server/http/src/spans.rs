@@ -11,6 +11,8 @@ use tracing::{
 };
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
+pub use crate::call_span::CallSpan;
+
 /// Creates the span of a request, which is disabled if the request is not sampled. It belongs to the trace that the
 /// request's `traceparent` names, if there is one. If the `route` is not known yet, [`routed`] adds it later.
 pub fn request(

@@ -1,0 +1,1 @@
+//! Metadata, and the requests that manage topics.

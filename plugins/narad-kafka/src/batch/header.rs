@@ -1,0 +1,147 @@
+//! The first 61 bytes of a batch.
+
+use bytes::{Buf, BufMut};
+use kafka_protocol::ResponseError;
+
+use super::{compression::Compression, records::Refusal};
+
+pub(super) const SIZE: usize = 61;
+/// The largest batch as it is sent, in bytes: Kafka's default of `max.message.bytes`.
+pub(crate) const MAX_BATCH_BYTES: usize = 1_048_588;
+const MAX_RECORDS: usize = 200_000;
+/// The length of a batch counts the bytes from here on.
+const LENGTH_END: usize = 12;
+/// Where all formats have their number.
+const MAGIC_AT: usize = 16;
+const MAGIC: u8 = 2;
+/// The checksum covers the bytes from here on.
+const CHECKSUM_END: usize = 21;
+
+const COMPRESSION: u16 = 0b111;
+const LOG_APPEND_TIME: u16 = 1 << 3;
+const TRANSACTIONAL: u16 = 1 << 4;
+const CONTROL: u16 = 1 << 5;
+
+/// The place of a batch among those of an idempotent producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Sequence {
+    /// Not negative.
+    pub(crate) producer_id: i64,
+    /// Not negative.
+    pub(crate) epoch: i16,
+    /// The sequence of the first record. Not negative.
+    pub(crate) first: i32,
+}
+
+/// The header of a batch that a producer has sent.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Received {
+    pub(super) compression: Option<Compression>,
+    pub(super) base_time: i64,
+    pub(super) sequence: Option<Sequence>,
+    pub(super) count: usize,
+}
+
+/// The header of a batch for a consumer.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) base_offset: u64,
+    pub(super) last_delta: i32,
+    pub(super) base_time: i64,
+    pub(super) max_time: i64,
+    pub(super) count: i32,
+}
+
+impl Received {
+    /// Checks that `batch` is one whole batch that a producer may send, with a right checksum.
+    pub(super) fn check(batch: &[u8]) -> Result<Self, Refusal> {
+        if batch.is_empty() {
+            return Err(Refusal::invalid("a partition has no batch"));
+        }
+        if let Some(magic) = batch.get(MAGIC_AT).filter(|magic| **magic != MAGIC) {
+            return Err(Refusal::invalid(format!("the batch has magic {magic}, and only 2 is taken")));
+        }
+        // The reads below take these 61 bytes, and no more.
+        let mut header =
+            batch.get(..SIZE).ok_or_else(|| Refusal::corrupt("the batch has no whole header"))?;
+        let base_offset = header.get_i64();
+        let size = (header.get_u32() as usize).saturating_add(LENGTH_END);
+        let _leader_epoch = header.get_i32();
+        let _magic = header.get_u8();
+        let claimed_checksum = header.get_u32();
+        let attributes = header.get_u16();
+        let last_delta = header.get_i32();
+        let base_time = header.get_i64();
+        let _max_time = header.get_i64();
+        let sequence =
+            Sequence { producer_id: header.get_i64(), epoch: header.get_i16(), first: header.get_i32() };
+        let count = header.get_i32();
+
+        if !(SIZE..=batch.len()).contains(&size) {
+            return Err(Refusal::corrupt(format!("the batch claims {size} bytes, and has {}", batch.len())));
+        }
+        if size < batch.len() {
+            return Err(Refusal::invalid("a partition has more than one batch"));
+        }
+        if size > MAX_BATCH_BYTES {
+            return Err(Refusal::too_large(format!(
+                "the batch has {size} bytes; at most {MAX_BATCH_BYTES} are taken"
+            )));
+        }
+        if checksum(batch) != claimed_checksum {
+            return Err(Refusal::corrupt("the batch has a wrong checksum"));
+        }
+        if attributes & (TRANSACTIONAL | CONTROL) != 0 {
+            return Err(Refusal::invalid("Narad has no transactions"));
+        }
+        if attributes & LOG_APPEND_TIME != 0 {
+            return Err(Refusal::new(ResponseError::InvalidTimestamp, "a producer cannot set LogAppendTime"));
+        }
+        if base_offset != 0 {
+            return Err(Refusal::invalid(format!("the batch begins at offset {base_offset}, not at 0")));
+        }
+        if count < 1 || last_delta != count - 1 {
+            return Err(Refusal::invalid(format!(
+                "the batch claims {count} records, and the last offset delta {last_delta}"
+            )));
+        }
+        let count = count.unsigned_abs() as usize;
+        if count > MAX_RECORDS {
+            return Err(Refusal::too_large(format!(
+                "the batch has {count} records; at most {MAX_RECORDS} are taken"
+            )));
+        }
+        let sequence = Some(sequence).filter(|sequence| sequence.producer_id >= 0);
+        if sequence.is_some_and(|sequence| sequence.epoch < 0 || sequence.first < 0) {
+            return Err(Refusal::invalid("the batch has a producer id, but no epoch or no sequence"));
+        }
+        Ok(Self { compression: Compression::numbered(attributes & COMPRESSION)?, base_time, sequence, count })
+    }
+}
+
+impl Sent {
+    /// Writes this header to the start of `batch`, whose records follow it.
+    pub(super) fn write(self, batch: &mut [u8]) {
+        let length = u32::try_from(batch.len() - LENGTH_END).unwrap_or(u32::MAX);
+        let mut header = &mut *batch;
+        header.put_u64(self.base_offset);
+        header.put_u32(length);
+        header.put_i32(-1); // The leader epoch.
+        header.put_u8(MAGIC);
+        header.put_u32(0); // The checksum.
+        header.put_u16(0); // Not compressed, and the times are create times.
+        header.put_i32(self.last_delta);
+        header.put_i64(self.base_time);
+        header.put_i64(self.max_time);
+        header.put_bytes(0xff, 14); // No producer id, epoch or sequence.
+        header.put_i32(self.count);
+        let checksum = checksum(batch).to_be_bytes();
+        if let Some(field) = batch.get_mut(MAGIC_AT + 1..CHECKSUM_END) {
+            field.copy_from_slice(&checksum);
+        }
+    }
+}
+
+fn checksum(batch: &[u8]) -> u32 {
+    crc_fast::crc32_iscsi(batch.get(CHECKSUM_END..).unwrap_or_default())
+}

@@ -1,0 +1,20 @@
+//! Reads and writes record batches of magic 2.
+//!
+//! kafka-protocol has code for batches too, but it loses repeated headers and decompresses without a limit.
+//!
+//! Keys and values are not copied when a batch is read: they share the buffer of the request, or of the decompressed
+//! batch. They are copied once when a batch is written.
+
+mod compression;
+mod header;
+mod read;
+mod records;
+mod varint;
+mod write;
+
+pub(crate) use self::{
+    header::Sequence,
+    read::{Batch, read},
+    records::{NewRecord, Refusal},
+    write::Writer,
+};

@@ -1,0 +1,91 @@
+//! Reads the batch of a producer, within the memory budget and without blocking other connections.
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use narad_broker::front_end::Held;
+
+use super::{
+    compression::{Compression, Failure},
+    header::{self, Received, Sequence},
+    records::{self, NewRecord, Refusal},
+};
+use crate::context::Context;
+
+/// The most bytes that the records of a batch have when they are decompressed.
+const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
+/// Decompressing so many bytes takes about a millisecond at most. More is done on a thread that may block.
+const QUICK_BYTES: usize = 256 << 10;
+/// The first attempt expects at most this ratio of compression, and each further one so much more.
+const RATIO: usize = 8;
+
+/// A checked batch of a producer.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    /// `None` if the producer is not idempotent.
+    pub(crate) sequence: Option<Sequence>,
+    /// At least one.
+    pub(crate) records: Vec<NewRecord>,
+    /// The memory of the records. Keep it until they are stored.
+    pub(crate) held: Held,
+}
+
+/// Reads the field `records` of a partition in Produce. It must be exactly one batch.
+pub(crate) async fn read(context: &Context, batch: Bytes) -> Result<Batch, Refusal> {
+    let header = Received::check(&batch)?;
+    let sent = batch.slice(header::SIZE..);
+    let (bytes, new_bytes) = match header.compression {
+        None => (sent, 0),
+        Some(compression) => {
+            let bytes = decompress(context, compression, sent).await?;
+            let size = bytes.len();
+            (bytes.into(), size)
+        }
+    };
+    let held =
+        reserve(context, new_bytes + records::at_most(header.count, &bytes) * size_of::<NewRecord>()).await?;
+    let is_quick = new_bytes <= header::MAX_BATCH_BYTES;
+    let records = run(is_quick, move || records::read(&header, &bytes)).await??;
+    Ok(Batch { sequence: header.sequence, records, held })
+}
+
+/// Decompresses with growing limits, so that a usual batch does not reserve the memory of the largest one.
+async fn decompress(context: &Context, compression: Compression, sent: Bytes) -> Result<Vec<u8>, Refusal> {
+    let mut limit = sent.len().saturating_mul(RATIO).clamp(QUICK_BYTES, MAX_DECOMPRESSED_BYTES);
+    loop {
+        let _held = reserve(context, limit).await?;
+        let sent = sent.clone();
+        match run(limit <= QUICK_BYTES, move || compression.decompress(&sent, limit)).await? {
+            Ok(bytes) => return Ok(bytes),
+            Err(Failure::AboveLimit) if limit < MAX_DECOMPRESSED_BYTES => {
+                limit = (limit * RATIO).min(MAX_DECOMPRESSED_BYTES);
+            }
+            Err(Failure::AboveLimit) => {
+                return Err(Refusal::too_large(format!("the batch decompresses to more than {limit} bytes")));
+            }
+            Err(Failure::Corrupt(reason)) => {
+                return Err(Refusal::corrupt(format!(
+                    "the batch does not decompress as {compression:?}: {reason}"
+                )));
+            }
+        }
+    }
+}
+
+async fn reserve(context: &Context, bytes: usize) -> Result<Held, Refusal> {
+    context.reserve(bytes).await.map_err(|error| Refusal { fault: error.into(), record: None })
+}
+
+async fn run<T: Send + 'static>(
+    is_quick: bool,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    if is_quick {
+        // A request can have thousands of batches.
+        tokio::task::coop::consume_budget().await;
+        return Ok(work());
+    }
+    let failed = |_| {
+        Refusal::new(ResponseError::UnknownServerError, "the broker stopped before it had read the batch")
+    };
+    tokio::task::spawn_blocking(work).await.map_err(failed)
+}

@@ -1,0 +1,90 @@
+//! Runs the started requests of a connection to their end, and writes their answers in order.
+
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt, stream::FuturesOrdered};
+use narad_broker::front_end::Held;
+use narad_http::spans::CallSpan;
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt},
+    sync::{OwnedSemaphorePermit, mpsc},
+    time::timeout,
+};
+
+use crate::{
+    context::{Connection, Shared},
+    metrics::{code_name, is_failure},
+    table::Running,
+    wire::Answer,
+};
+
+/// How long a client may send no request, or leave an answer unread.
+pub(super) const IDLE: Duration = Duration::from_secs(600);
+
+/// A request that has taken its place.
+pub(super) struct Started {
+    pub(super) name: &'static str,
+    pub(super) span: CallSpan,
+    pub(super) running: Running,
+    pub(super) turn: OwnedSemaphorePermit,
+    pub(super) held: Held,
+}
+
+/// An answer that waits to be written.
+struct Finished {
+    answer: Answer,
+    turn: OwnedSemaphorePermit,
+}
+
+/// Answers requests until the reader has ended and none is left.
+pub(super) async fn run(
+    shared: &Shared,
+    connection: &Connection,
+    mut out: impl AsyncWrite + Unpin,
+    mut started: mpsc::UnboundedReceiver<Started>,
+) {
+    let mut running = FuturesOrdered::new();
+    let mut is_open = true;
+    loop {
+        let first = tokio::select! {
+            biased;
+            Some(request) = started.recv() => {
+                running.push_back(finish(shared, request));
+                continue;
+            }
+            Some(finished) = running.next() => finished,
+            else => return,
+        };
+        // Produces that have shared an fsync share a write.
+        let Finished { mut answer, mut turn } = first;
+        while !answer.is_last
+            && let Some(Some(next)) = running.next().now_or_never()
+        {
+            answer.bytes.extend_from_slice(&next.answer.bytes);
+            answer.is_last = next.answer.is_last;
+            turn.merge(next.turn);
+        }
+        is_open = is_open && write(&mut out, &answer.bytes).await && !answer.is_last;
+        if !is_open {
+            started.close();
+            connection.end();
+        }
+    }
+}
+
+async fn finish(shared: &Shared, request: Started) -> Finished {
+    let Started { name, span, running, turn, held: _held } = request;
+    let answer = span.run(running).await;
+    shared.counts.add(name, answer.code);
+    span.answered(&code_name(answer.code), is_failure(answer.code));
+    Finished { answer, turn }
+}
+
+/// Returns false if the client has left, or does not read.
+async fn write(out: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> bool {
+    let write = async {
+        out.write_all(bytes).await?;
+        out.flush().await
+    };
+    matches!(timeout(IDLE, write).await, Ok(Ok(())))
+}

@@ -1,0 +1,136 @@
+//! What a handler gets: the state of the front end, of its connection, and of its request.
+
+use std::{
+    mem,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use futures_util::future::BoxFuture;
+use kafka_protocol::protocol::StrBytes;
+use narad_broker::{
+    Broker, Session,
+    front_end::{Held, Memory, NoMemory, Stop},
+};
+use parking_lot::Mutex;
+use tokio::{sync::watch, task::JoinSet};
+
+use crate::{Settings, metrics::Counts};
+
+/// The state that all connections share.
+pub(crate) struct Shared {
+    pub(crate) broker: Broker,
+    pub(crate) stop: Stop,
+    pub(crate) settings: Settings,
+    pub(crate) counts: Counts,
+    /// `None` once the front end has ended.
+    tasks: Mutex<Option<JoinSet<()>>>,
+}
+
+/// Aborts the tasks of [`Shared::spawn`] when it is dropped.
+pub(crate) struct Tasks<'a>(&'a Shared);
+
+/// One connection of a client.
+pub(crate) struct Connection {
+    pub(crate) peer: SocketAddr,
+    /// The address at which the client has reached the broker.
+    pub(crate) local: SocketAddr,
+    has_ended: watch::Sender<bool>,
+    cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
+}
+
+/// One request.
+///
+/// The `Bytes` and `StrBytes` of a request share its buffer. Copy those that outlive the request.
+pub(crate) struct Context {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) connection: Arc<Connection>,
+    /// The caller, with the grants that it has now.
+    pub(crate) session: Session,
+    /// The version of the request, and of its answer.
+    pub(crate) version: i16,
+    /// Empty if the client has sent none.
+    pub(crate) client_id: StrBytes,
+    /// True once the request has waited for memory in vain.
+    pub(crate) is_starved: AtomicBool,
+}
+
+impl Shared {
+    pub(crate) fn new(broker: Broker, stop: Stop, settings: Settings) -> Self {
+        let counts = Counts::publish(&broker);
+        Self { broker, stop, settings, counts, tasks: Mutex::new(Some(JoinSet::new())) }
+    }
+
+    /// Runs `task` until it returns, or until the front end ends.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(tasks) = &mut *self.tasks.lock() {
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(task);
+        }
+    }
+
+    /// Ties the tasks to the result. They may hold this state, so dropping the state cannot end them.
+    pub(crate) fn own_tasks(&self) -> Tasks<'_> {
+        Tasks(self)
+    }
+}
+
+impl Drop for Tasks<'_> {
+    fn drop(&mut self) {
+        let tasks = self.0.tasks.lock().take();
+        drop(tasks);
+    }
+}
+
+impl Connection {
+    pub(crate) fn new(peer: SocketAddr, local: SocketAddr) -> Self {
+        Self { peer, local, has_ended: watch::Sender::new(false), cleanups: Mutex::default() }
+    }
+
+    /// Waits until the connection takes no more requests: the client has left, or the shutdown has begun.
+    ///
+    /// A handler is never cancelled before the shutdown's deadline. So each long wait must also end at this.
+    pub(crate) async fn ended(&self) {
+        // This fails only without a sender, and `self` is one.
+        _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
+    }
+
+    /// Runs `cleanup` when the connection has ended and its last handler has returned. A shutdown waits for it.
+    pub(crate) fn at_end(&self, cleanup: impl Future<Output = ()> + Send + 'static) {
+        self.cleanups.lock().push(Box::pin(cleanup));
+    }
+
+    /// Wakes those that wait in [`ended`](Self::ended).
+    pub(crate) fn end(&self) {
+        self.has_ended.send_replace(true);
+    }
+
+    /// Removes and returns the futures of [`at_end`](Self::at_end).
+    pub(crate) fn take_cleanups(&self) -> Vec<BoxFuture<'static, ()>> {
+        mem::take(&mut *self.cleanups.lock())
+    }
+}
+
+impl Context {
+    /// Counts `bytes` against the memory budget of requests, until the result is dropped.
+    ///
+    /// Waits briefly for memory, but only once in a request: it can have thousands of partitions.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Held, NoMemory> {
+        let memory = self.shared.broker.memory();
+        let identity = self.session.identity();
+        // A caller has half of the budget, and the request itself needs a part of that.
+        let most = usize::try_from(memory.bytes() / 4).unwrap_or(usize::MAX);
+        let counted = bytes.min(most).saturating_add(Memory::FREE);
+        let at_once = memory.hold(counted, &identity);
+        if at_once.is_ok() || self.is_starved.load(Ordering::Relaxed) {
+            return at_once;
+        }
+        let mut held = Held::default();
+        let grown = memory.grow(&mut held, counted, &identity).await;
+        self.is_starved.store(grown.is_err(), Ordering::Relaxed);
+        grown.map(|()| held)
+    }
+}

@@ -1,0 +1,30 @@
+//! A front end that lets programs written for Apache Kafka use a Narad broker. A Kafka topic is a topic of `/v1`.
+//!
+//! [`Settings`] is its section of the configuration, and makes the front end. The crate uses only what narad-broker and
+//! narad-http offer to every front end.
+//!
+//! | module | what it does |
+//! | --- | --- |
+//! | `connection` | reads the requests of one client, runs them, and answers them in their order |
+//! | `login` | SASL PLAIN |
+//! | `table` | names each request with its versions and its handler |
+//! | `admin` | Metadata, and the requests that manage topics |
+//! | `batch` | reads and writes record batches |
+//! | `context` | what a handler gets |
+//! | `metrics` | counts requests |
+//! | `wire` | reads and writes requests and answers, within limits |
+//! | `fault`, `ids` | Kafka's errors; the ids of topics and nodes |
+
+mod admin;
+mod batch;
+mod connection;
+mod context;
+mod fault;
+mod front_end;
+mod ids;
+mod login;
+mod metrics;
+mod table;
+mod wire;
+
+pub use front_end::{Kafka, Settings};

@@ -1,0 +1,115 @@
+//! Names each request with its versions and its handler. ApiVersions lists exactly these.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kafka_protocol::{
+    ResponseError,
+    messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, api_versions_response::ApiVersion},
+};
+
+use crate::{
+    context::Context,
+    wire::{Answer, Closed, Head, decode},
+};
+
+/// A request that has taken its place.
+pub(crate) type Running = BoxFuture<'static, Answer>;
+
+/// One kind of request.
+pub(crate) struct Api {
+    pub(crate) key: ApiKey,
+    pub(crate) name: &'static str,
+    pub(crate) versions: RangeInclusive<i16>,
+    pub(crate) handler: Handler,
+}
+
+/// Decodes the body of a request and runs it.
+#[derive(Clone, Copy)]
+pub(crate) enum Handler {
+    /// Runs alone: after the connection's earlier requests are answered, and before later ones begin.
+    InTurn(fn(Context, Head, Bytes) -> Result<Running, Closed>),
+    /// Runs beside other requests of this kind. The next one begins when the outer future has ended.
+    Pipelined(fn(Context, Head, Bytes) -> BoxFuture<'static, Result<Running, Closed>>),
+    /// Changes the connection's login.
+    Login,
+}
+
+/// A row for `async fn(&Context, XRequest) -> XResponse`.
+macro_rules! in_turn {
+    ($key:ident, $versions:expr, $handler:path) => {
+        row!(
+            $key,
+            $versions,
+            Handler::InTurn(|context, head, mut body| {
+                let request = decode(&mut body, head.version)?;
+                Ok(Box::pin(async move { Answer::encode(&$handler(&context, request).await, head) }))
+            })
+        )
+    };
+}
+
+/// A row for `async fn(&Context, XRequest) -> Later<XResponse>`. The function takes the request's place.
+macro_rules! pipelined {
+    ($key:ident, $versions:expr, $handler:path) => {
+        row!(
+            $key,
+            $versions,
+            Handler::Pipelined(|context, head, mut body| {
+                Box::pin(async move {
+                    let request = decode(&mut body, head.version)?;
+                    let later: crate::wire::Later<_> = $handler(&context, request).await;
+                    Ok(Box::pin(async move { Answer::of(&later.await, head) }) as Running)
+                })
+            })
+        )
+    };
+}
+
+macro_rules! row {
+    ($key:ident, $versions:expr, $handler:expr) => {
+        Api { key: ApiKey::$key, name: stringify!($key), versions: $versions, handler: $handler }
+    };
+}
+
+static APIS: &[Api] = &[
+    // Connections.
+    in_turn!(ApiVersions, 0..=4, api_versions),
+    row!(SaslHandshake, 0..=1, Handler::Login),
+    row!(SaslAuthenticate, 0..=2, Handler::Login),
+    // Records.
+
+    // Topics and the cluster.
+
+    // Consumer groups.
+
+    // Share groups.
+];
+
+/// Returns the request with this key.
+pub(crate) fn find(key: i16) -> Option<&'static Api> {
+    APIS.iter().find(|api| api.key as i16 == key)
+}
+
+async fn api_versions(_: &Context, _: ApiVersionsRequest) -> ApiVersionsResponse {
+    list()
+}
+
+/// Answers an ApiVersions of an unknown version. Every client can read version 0, and asks again.
+pub(crate) fn unsupported_version(correlation_id: i32) -> Answer {
+    let response = list().with_error_code(ResponseError::UnsupportedVersion.code());
+    Answer::encode(&response, Head { correlation_id, version: 0 })
+}
+
+fn list() -> ApiVersionsResponse {
+    let listed = |api: &Api| {
+        // Unless it finds Produce 0, librdkafka 2.0 silently sends gzip, snappy and lz4 uncompressed.
+        let first = if api.key == ApiKey::Produce { 0 } else { *api.versions.start() };
+        ApiVersion::default()
+            .with_api_key(api.key as i16)
+            .with_min_version(first)
+            .with_max_version(*api.versions.end())
+    };
+    ApiVersionsResponse::default().with_api_keys(APIS.iter().map(listed).collect())
+}

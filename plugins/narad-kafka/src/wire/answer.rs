@@ -1,0 +1,73 @@
+//! Encodes answers.
+
+use futures_util::future::BoxFuture;
+use kafka_protocol::{
+    messages::ResponseHeader,
+    protocol::{Encodable, HeaderVersion},
+};
+
+use super::FirstError;
+
+/// The rest of a request that has taken its place. The connection reads on while it runs.
+pub(crate) type Later<R> = BoxFuture<'static, Reply<R>>;
+
+/// What the client gets for a request. In each case, the metrics count the response's first error.
+#[derive(Debug)]
+pub(crate) enum Reply<R> {
+    /// The response.
+    Send(R),
+    /// Nothing, as for `acks=0`. If the response has an error, the connection closes instead.
+    Withhold(R),
+}
+
+/// What an answer takes from the header of its request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Head {
+    pub(crate) correlation_id: i32,
+    pub(crate) version: i16,
+}
+
+/// An encoded answer.
+#[derive(Debug, Default)]
+pub(crate) struct Answer {
+    /// With the length in front. Empty if the client gets nothing.
+    pub(crate) bytes: Vec<u8>,
+    /// The first error, or 0.
+    pub(crate) code: i16,
+    /// True if the connection closes after this answer.
+    pub(crate) is_last: bool,
+}
+
+impl Answer {
+    pub(crate) fn of<R: Encodable + HeaderVersion + FirstError>(reply: &Reply<R>, head: Head) -> Self {
+        match reply {
+            Reply::Send(response) => Self::encode(response, head),
+            Reply::Withhold(response) => {
+                let code = response.first_error();
+                Self { bytes: Vec::new(), code, is_last: code != 0 }
+            }
+        }
+    }
+
+    pub(crate) fn encode<R: Encodable + HeaderVersion + FirstError>(response: &R, head: Head) -> Self {
+        let header = ResponseHeader::default().with_correlation_id(head.correlation_id);
+        let header_version = R::header_version(head.version);
+        let encode = || -> Result<Vec<u8>, Box<dyn std::error::Error>> {
+            let size = header.compute_size(header_version)? + response.compute_size(head.version)?;
+            let mut bytes = Vec::with_capacity(size + size_of::<i32>());
+            bytes.extend_from_slice(&i32::try_from(size)?.to_be_bytes());
+            header.encode(&mut bytes, header_version)?;
+            response.encode(&mut bytes, head.version)?;
+            Ok(bytes)
+        };
+        match encode() {
+            Ok(bytes) => Self { bytes, code: response.first_error(), is_last: false },
+            Err(error) => {
+                let response = std::any::type_name::<R>();
+                tracing::error!(%error, response, version = head.version, "an answer cannot be encoded");
+                let code = kafka_protocol::ResponseError::UnknownServerError.code();
+                Self { bytes: Vec::new(), code, is_last: true }
+            }
+        }
+    }
+}

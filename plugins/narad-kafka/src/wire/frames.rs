@@ -1,0 +1,103 @@
+//! Reads the frames of a connection: a length, and as many bytes.
+
+use std::{future::pending, time::Duration};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use narad_broker::{
+    Identity,
+    front_end::{Held, Memory},
+};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader, copy_buf, sink},
+    time::{Instant, timeout},
+};
+
+use super::Closed;
+
+/// How long a request that has begun may wait for its next bytes, or for memory.
+const STALL: Duration = Duration::from_secs(60);
+/// How long a closing connection discards requests.
+const LINGER: Duration = Duration::from_secs(1);
+/// A frame's buffer is at most so many times as large as the bytes that have arrived, or 64 KiB.
+const GROWTH: usize = 4;
+
+/// The reading half of a connection.
+pub(crate) struct Frames<R>(BufReader<R>);
+
+/// A request without its length.
+pub(crate) struct Frame {
+    pub(crate) bytes: Bytes,
+    pub(crate) held: Held,
+}
+
+impl<R: AsyncRead + Unpin> Frames<R> {
+    pub(crate) fn new(reader: R) -> Self {
+        Self(BufReader::new(reader))
+    }
+
+    /// Waits for the first byte of a frame. Dropping the future loses nothing.
+    pub(crate) async fn begun(&mut self) -> Result<(), Closed> {
+        if self.0.fill_buf().await?.is_empty() { Err(Closed::Quietly) } else { Ok(()) }
+    }
+
+    /// Waits until the client has closed the connection. If it has sent another request before, this waits for ever.
+    pub(crate) async fn closed(&mut self) {
+        if self.begun().await.is_ok() {
+            pending().await
+        }
+    }
+
+    /// Reads a frame of at most `limit` bytes. Stops reading while `caller` finds no memory for it.
+    ///
+    /// The budget does not count the first 64 KiB of a request. A connection can have many requests in progress, so
+    /// only one that `is_alone` gets those for free.
+    pub(crate) async fn read(
+        &mut self,
+        limit: usize,
+        memory: &Memory,
+        caller: &Identity,
+        is_alone: impl Fn() -> bool,
+    ) -> Result<Frame, Closed> {
+        let claimed = unless_stalled(self.0.read_u32()).await?;
+        let limit = limit.min(usize::try_from(memory.bytes() / 2).unwrap_or(usize::MAX));
+        let Some(size) = usize::try_from(claimed).ok().filter(|size| *size <= limit) else {
+            let hint = if claimed >> 16 == 0x1603 { "; the client seems to use TLS" } else { "" };
+            return Err(Closed::Because(format!(
+                "a request has {claimed} bytes, and the limit is {limit}{hint}"
+            )));
+        };
+        let mut held = Held::default();
+        let mut bytes = Vec::new();
+        while bytes.len() < size {
+            let room = bytes.len().saturating_mul(GROWTH).max(Memory::FREE).min(size);
+            let counted = || if is_alone() { room } else { room.saturating_add(Memory::FREE) };
+            let mut waits_since = None;
+            while let Err(error) = memory.grow(&mut held, counted(), caller).await {
+                if waits_since.get_or_insert_with(Instant::now).elapsed() >= STALL {
+                    return Err(Closed::Because(error.to_string()));
+                }
+            }
+            bytes.reserve_exact(room - bytes.len());
+            while bytes.len() < room {
+                let mut missing = (&mut self.0).take((room - bytes.len()) as u64);
+                if unless_stalled(missing.read_buf(&mut bytes)).await? == 0 {
+                    return Err(Closed::Quietly);
+                }
+            }
+        }
+        Ok(Frame { bytes: bytes.into(), held })
+    }
+
+    /// Discards unread requests. Closing a socket with unread bytes resets it, which can destroy the last answers.
+    pub(crate) async fn discard(&mut self) {
+        if matches!(self.begun().now_or_never(), Some(Ok(()))) {
+            _ = timeout(LINGER, copy_buf(&mut self.0, &mut sink())).await;
+        }
+    }
+}
+
+async fn unless_stalled<T>(read: impl Future<Output = std::io::Result<T>>) -> Result<T, Closed> {
+    let stalled = |_| Closed::Because(format!("the rest of a request did not come within {STALL:?}"));
+    Ok(timeout(STALL, read).await.map_err(stalled)??)
+}

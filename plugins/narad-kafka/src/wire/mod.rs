@@ -1,0 +1,28 @@
+//! Reads and writes requests and answers. Memory grows with the bytes that arrive, never with a size that they claim.
+
+mod answer;
+mod first_error;
+mod frames;
+mod guard;
+
+pub(crate) use self::{
+    answer::{Answer, Head, Later, Reply},
+    first_error::FirstError,
+    frames::{Frame, Frames},
+    guard::decode,
+};
+
+/// Why the broker closes a connection.
+#[derive(Debug)]
+pub(crate) enum Closed {
+    /// The client has left or is idle, or the shutdown has begun.
+    Quietly,
+    /// The log gets this reason, because the protocol cannot tell it to the client.
+    Because(String),
+}
+
+impl From<std::io::Error> for Closed {
+    fn from(_: std::io::Error) -> Self {
+        Self::Quietly
+    }
+}

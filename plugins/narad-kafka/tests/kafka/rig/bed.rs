@@ -1,0 +1,173 @@
+//! A single broker with the front end.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use narad_broker::{
+    Action, Broker, GivenUserLimits, Grant, NewTopic, NewUser, Readiness, Session,
+    front_end::{Address, FrontEnd, Section, Socket, Stopper},
+    security::{Access, Caller},
+    series::{Families, text},
+    settings::BrokerSettings,
+};
+use narad_core::{
+    origin,
+    plugin::{BatchedSync, NoConfig, Registry, SilentWake},
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{ManualClock, SimDisk, seed},
+};
+use narad_kafka::Settings;
+use serde_json::json;
+use tokio::{task::JoinHandle, time::Instant};
+
+use super::Client;
+
+/// How long a test waits for something that must happen.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The front end of a broker, on a free port of loopback.
+pub(crate) struct Listening {
+    pub(crate) addr: SocketAddr,
+    stopper: Stopper,
+    serving: JoinHandle<()>,
+}
+
+pub(crate) struct Bed {
+    pub(crate) kafka: Listening,
+    pub(crate) broker: Broker,
+    /// May do everything.
+    pub(crate) session: Session,
+    pub(crate) clock: ManualClock,
+    pub(crate) disk: SimDisk,
+    adjust: fn(&mut BrokerSettings, &mut Settings),
+}
+
+impl Listening {
+    pub(crate) async fn on(broker: &Broker, mut settings: Settings) -> Self {
+        settings.addr = Some(Address::loopback(0));
+        let kafka = settings.front_end().unwrap().unwrap();
+        let socket = Socket::bind(kafka.addr(), true).await.unwrap();
+        let addr = socket.addr();
+        let listener = socket.listen(broker, kafka.max_connections()).unwrap();
+        let stopper = Stopper::default();
+        let serving = tokio::spawn(kafka.serve(listener, broker.clone(), stopper.stop()));
+        Self { addr, stopper, serving }
+    }
+
+    /// Begins the shutdown, and waits for its end. The deadline is too far away to help.
+    pub(crate) async fn stop(self) {
+        self.stopper.begin(Instant::now() + 2 * PATIENCE);
+        tokio::time::timeout(PATIENCE, self.serving).await.unwrap().unwrap();
+    }
+}
+
+impl Bed {
+    /// Starts with security off.
+    pub(crate) async fn start() -> Self {
+        Self::start_with(|_, _| ()).await
+    }
+
+    /// Starts with security on.
+    pub(crate) async fn start_secure() -> Self {
+        Self::start_with(|broker, _| broker.access = Access::Users).await
+    }
+
+    pub(crate) async fn start_with(adjust: fn(&mut BrokerSettings, &mut Settings)) -> Self {
+        let clock = ManualClock::new();
+        Self::open(SimDisk::with_clock(seed(), Arc::new(clock.clone())), clock, adjust).await
+    }
+
+    async fn open(disk: SimDisk, clock: ManualClock, adjust: fn(&mut BrokerSettings, &mut Settings)) -> Self {
+        let mut settings = BrokerSettings::default();
+        let mut kafka = Settings::default();
+        settings.access = Access::Loopback;
+        adjust(&mut settings, &mut kafka);
+        let broker = open_broker(&disk, &clock, settings).await;
+        let kafka = Listening::on(&broker, kafka).await;
+        Self { kafka, session: broker.session(Caller::anybody()), broker, clock, disk, adjust }
+    }
+
+    /// Connects without a login.
+    pub(crate) async fn client(&self) -> Client {
+        Client::connect(self.kafka.addr).await
+    }
+
+    /// Creates a user with one grant for each pair, and connects as that user. Its password is `password-of-NAME`.
+    pub(crate) async fn user(&self, name: &str, grants: &[(Action, &str)]) -> Client {
+        let password = format!("password-of-{name}");
+        let grant =
+            |&(action, pattern): &(Action, &str)| Grant { action, patterns: vec![pattern.to_owned()] };
+        let user = NewUser {
+            name: name.to_owned(),
+            password: password.as_str().into(),
+            grants: grants.iter().map(grant).collect(),
+            limits: GivenUserLimits::default(),
+        };
+        self.session.create_user(user).await.unwrap();
+        let mut client = self.client().await;
+        assert_eq!(client.log_in(name, &password).await.error_code, 0);
+        client
+    }
+
+    pub(crate) async fn create_topic(&self, name: &str, partitions: u32) {
+        self.create_topic_with(name, json!({ "partitions": partitions })).await;
+    }
+
+    /// Creates a topic with the settings of `/v1`.
+    pub(crate) async fn create_topic_with(&self, name: &str, settings: serde_json::Value) {
+        let settings = serde_json::from_value(settings).unwrap();
+        self.session
+            .create_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() })
+            .await
+            .unwrap();
+    }
+
+    /// Returns the text of `/metrics`.
+    pub(crate) async fn metrics(&self) -> String {
+        let mut families = Families::default();
+        self.broker.add_all_series(&mut families).await;
+        text::text(&families)
+    }
+
+    /// Shuts down in order, and starts again at another port.
+    pub(crate) async fn restart(self) -> Self {
+        self.kafka.stop().await;
+        self.broker.close(PATIENCE).await.unwrap();
+        Self::open(self.disk, self.clock, self.adjust).await
+    }
+
+    /// Cuts the power, and starts another broker on the same disk, at another port.
+    pub(crate) async fn crash(self) -> Self {
+        self.disk.power_loss();
+        self.kafka.serving.abort();
+        let killed = self.broker.clone();
+        tokio::spawn(async move { killed.close(Duration::ZERO).await });
+        Self::open(self.disk, self.clock, self.adjust).await
+    }
+}
+
+/// Opens a broker with the plugins that Kafka's settings need, and waits until it is ready.
+pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, mut settings: BrokerSettings) -> Broker {
+    let mut registry = Registry::new();
+    narad_codecs::register(&mut registry).unwrap();
+    narad_compaction::register(&mut registry).unwrap();
+    narad_retention::register(&mut registry).unwrap();
+    narad_retention_size::register(&mut registry).unwrap();
+    registry.sync(origin!(), "batched", |NoConfig {}, _| Ok(Arc::new(BatchedSync::default()))).unwrap();
+    registry.wake(origin!(), "silent", |NoConfig {}, _| Ok(Arc::new(SilentWake))).unwrap();
+    let mut options = RuntimeOptions::default();
+    options.disk = Arc::new(disk.process());
+    options.clock = Arc::new(clock.clone());
+    settings.storage.data_dir = "/data".into();
+    let broker = Broker::open(Runtime::new(options), registry, settings).await.unwrap();
+    until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
+    broker
+}
+
+/// Waits until `holds` returns true.
+pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    let begun = Instant::now();
+    while !holds().await {
+        assert!(begun.elapsed() < PATIENCE, "it did not happen");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}

@@ -1,0 +1,11 @@
+//! A broker on a simulated disk, a small client, and record batches that are written without the crate's own code.
+
+mod batches;
+mod bed;
+mod client;
+
+pub(crate) use self::{
+    batches::{Batch, Fetched, Rec, fetched},
+    bed::{Bed, Listening, PATIENCE, open_broker, until},
+    client::{Client, name, text},
+};
