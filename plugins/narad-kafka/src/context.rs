@@ -18,7 +18,7 @@ use narad_broker::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Settings, metrics::Counts};
+use crate::{Settings, groups::Registry, metrics::Counts};
 
 /// The state that all connections share.
 pub(crate) struct Shared {
@@ -26,6 +26,8 @@ pub(crate) struct Shared {
     pub(crate) stop: Stop,
     pub(crate) settings: Settings,
     pub(crate) counts: Counts,
+    /// Which kind of group has members under each name.
+    pub(crate) registry: Registry,
     /// `None` once the front end has ended.
     tasks: Mutex<Option<JoinSet<()>>>,
 }
@@ -61,7 +63,7 @@ pub(crate) struct Context {
 impl Shared {
     pub(crate) fn new(broker: Broker, stop: Stop, settings: Settings) -> Self {
         let counts = Counts::publish(&broker);
-        Self { broker, stop, settings, counts, tasks: Mutex::new(Some(JoinSet::new())) }
+        Self { broker, stop, settings, counts, registry: Registry::default(), tasks: Mutex::new(Some(JoinSet::new())) }
     }
 
     /// Runs `task` until it returns, or until the front end ends.

@@ -9,6 +9,7 @@
 //! | `login` | SASL PLAIN |
 //! | `table` | names each request with its versions and its handler |
 //! | `admin` | Metadata, and the requests that manage topics |
+//! | `groups` | consumer groups: their coordinators and their offsets |
 //! | `batch` | reads and writes record batches |
 //! | `context` | what a handler gets |
 //! | `metrics` | counts requests |
@@ -21,6 +22,7 @@ mod connection;
 mod context;
 mod fault;
 mod front_end;
+mod groups;
 mod ids;
 mod login;
 mod metrics;

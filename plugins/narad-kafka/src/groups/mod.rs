@@ -1,0 +1,5 @@
+//! Consumer groups.
+
+mod registry;
+
+pub(crate) use self::registry::{Claim, Kind, Registry};
