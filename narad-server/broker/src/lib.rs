@@ -57,7 +57,7 @@ pub use narad_security::quotas::{Exceeded, Identity, Scope};
 // Re-exports the argument and return types of broker calls, so that a front end needs no other crate.
 pub use narad_core::{
     format::{Headers, Offset, Record},
-    identity::PartitionId,
+    identity::{Incarnation, PartitionId},
     log::{Compacted, OffsetAt},
     metrics::series,
     store::TopicDirectory,

@@ -346,6 +346,14 @@ impl MetaStore for RedbMetaStore {
         self.writing(move |transaction, _| coordinators::pick(transaction, slot, shard)).await
     }
 
+    async fn id(&self) -> Result<Option<u64>, MetaError> {
+        self.reading(crate::id::find).await
+    }
+
+    async fn pick_id(&self, id: u64) -> Result<u64, MetaError> {
+        self.making_room(move |transaction, _| crate::id::pick(transaction, id)).await
+    }
+
     async fn create_user(&self, user: User) -> Result<User, MetaError> {
         self.writing(move |transaction, version| users::create(transaction, &user, version)).await
     }

@@ -20,6 +20,7 @@ mod failure;
 mod file;
 mod group;
 mod history;
+mod id;
 #[doc(hidden)]
 pub mod internal;
 mod journal;

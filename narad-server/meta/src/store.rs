@@ -221,6 +221,18 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         Ok(0)
     }
 
+    /// Returns the id of the metadata, if one is picked.
+    #[doc(hidden)]
+    async fn id(&self) -> Result<Option<u64>, MetaError> {
+        Ok(None)
+    }
+
+    /// Stores `id` as that of the metadata, unless they have one. Returns the stored id. By default nothing is stored.
+    #[doc(hidden)]
+    async fn pick_id(&self, id: u64) -> Result<u64, MetaError> {
+        Ok(id)
+    }
+
     /// Adds a user and returns it with its version.
     ///
     /// # Errors

@@ -12,7 +12,7 @@ use crate::{
     failure::Failure,
     journal::{Journal, Key},
     record,
-    tables::{COORDINATORS, DELETED, FOLDED, GROUPS, LINKS, SCHEMAS, TOPICS, USERS},
+    tables::{COORDINATORS, DELETED, FOLDED, GROUPS, LINKS, NUMBERS, SCHEMAS, TOPICS, USERS},
 };
 
 type Text = &'static str;
@@ -65,6 +65,11 @@ impl<'a> Writing<'a> {
 
     pub(super) fn coordinators(&self) -> Result<Table<'a, u32, u32>, Failure> {
         self.noting(Key::Coordinators, COORDINATORS)
+    }
+
+    /// Opens the store's own numbers. Each image has them.
+    pub(super) fn numbers(&self) -> Result<Table<'a, Text, u64>, Failure> {
+        Ok(self.transaction.open_table(NUMBERS)?)
     }
 
     /// Opens the index of names. It only repeats what the topics' records say.

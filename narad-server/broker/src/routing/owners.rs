@@ -43,6 +43,21 @@ impl Shards {
         self.link.as_ref().map_or_else(|| self.view_alone.subscribe(), |link| link.view.clone())
     }
 
+    /// Returns the id of the metadata, and picks it at its first use.
+    pub(crate) async fn broker_id(self: &Arc<Self>) -> Result<u64, BrokerError> {
+        if let Some(&id) = self.id.get() {
+            return Ok(id);
+        }
+        let id = match self.meta.id().await? {
+            Some(id) => id,
+            None => {
+                let meta = self.meta.clone();
+                self.note(async move { Ok(meta.pick_id(rand::random()).await?) }).await?
+            }
+        };
+        Ok(*self.id.get_or_init(|| id))
+    }
+
     /// Tells all members where clients reach a front end of this one.
     pub(crate) fn advertise(&self, front_end: &str, addr: &str) {
         match &self.link {

@@ -54,6 +54,8 @@ pub(crate) struct Shards {
     pub(super) view_alone: watch::Sender<Arc<View>>,
     /// The shards that coordinate the names of each slot, as far as this process has looked them up.
     pub(super) coordinators: DashMap<u32, u32>,
+    /// The id of the metadata, once this process has looked it up.
+    pub(super) id: OnceLock<u64>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
 }
 
@@ -97,6 +99,7 @@ impl Shards {
             restorer: OnceLock::new(),
             endings: DashMap::new(),
             holds: DashSet::new(),
+            id: OnceLock::new(),
             dead_letters: OnceLock::new(),
         });
         shards.common.others.set(Arc::<Self>::downgrade(&shards));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use narad_core::identity::PartitionId;
+use narad_core::identity::{Incarnation, PartitionId};
 use narad_meta::{LocalPlace, MetaError, Topic};
 
 use super::{Shards, planned_places};
@@ -19,6 +19,7 @@ pub(crate) struct Summary {
     seen: Seen,
     /// The records as they were counted, by their name in lower case.
     topics: HashMap<String, Arc<Topic>>,
+    names: HashMap<Incarnation, Arc<str>>,
     partitions: Tally<u32>,
     planned: Tally<u32>,
     owners: Tally<Arc<str>>,
@@ -70,6 +71,11 @@ impl Summary {
         self.topics.get(&name.to_ascii_lowercase()).map(|topic| Arc::clone(&topic.name))
     }
 
+    /// Returns the name of the topic with this id.
+    pub(crate) fn name_of(&self, id: Incarnation) -> Option<Arc<str>> {
+        self.names.get(&id).cloned()
+    }
+
     /// Returns the names of the topics whose dead-letter topic is `target`, in order.
     pub(crate) fn dead_letter_senders(&self, target: &str) -> impl Iterator<Item = Arc<str>> {
         self.senders.get(target).into_iter().flatten().cloned()
@@ -112,6 +118,7 @@ impl Summary {
         self.remove(&topic.name);
         let topic = Arc::new(topic);
         self.count(&topic, 1);
+        self.names.insert(topic.id, Arc::clone(&topic.name));
         if let Some(target) = &topic.settings.dead_letter {
             self.senders.entry(Arc::clone(target)).or_default().insert(Arc::clone(&topic.name));
         }
@@ -124,6 +131,10 @@ impl Summary {
     fn remove(&mut self, name: &str) {
         let Some(topic) = self.topics.remove(&name.to_ascii_lowercase()) else { return };
         self.count(&topic, -1);
+        // An adopted directory can have taken the id to another name.
+        if self.names.get(&topic.id) == Some(&topic.name) {
+            self.names.remove(&topic.id);
+        }
         if let Some(target) = &topic.settings.dead_letter
             && let Some(senders) = self.senders.get_mut(target)
             && senders.remove(&topic.name)

@@ -16,7 +16,7 @@ use crate::{
     deleted::is_deleted,
     embedded::find_topic,
     failure::Failure,
-    group,
+    group, id,
     journal::{Changed, Key},
     record, schemas,
     tables::{DELETED, TOPICS, open_if_there},
@@ -38,6 +38,9 @@ pub(super) struct Image {
     /// `None` in the result of [`RedbMetaStore::image`]. Only that has the ids of all deleted topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) opening: Option<u64>,
+    /// The id of the metadata. Each image has it once it is picked, so the journal needs no key that old nodes lack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<u64>,
     /// `None` if the image is whole.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) only: Option<Parts>,
@@ -64,6 +67,7 @@ impl Image {
     fn whole(transaction: &ReadTransaction) -> Result<Self, Failure> {
         let mut image = Self {
             version: stored_version(transaction)?,
+            id: id::find(transaction)?,
             groups: group::all(transaction)?,
             coordinators: coordinators::all(transaction)?,
             ..Self::default()
@@ -81,7 +85,8 @@ impl Image {
     }
 
     fn of_parts(transaction: &ReadTransaction, parts: Parts) -> Result<Self, Failure> {
-        let mut image = Self { version: stored_version(transaction)?, ..Self::default() };
+        let mut image =
+            Self { version: stored_version(transaction)?, id: id::find(transaction)?, ..Self::default() };
         for key in parts.changed.keys() {
             match key {
                 Key::Topic(name) => {

@@ -17,6 +17,7 @@ use crate::{Group, SchemaVersion, Topic, User, journal::Key};
 pub(super) struct Records {
     version: u64,
     opening: Option<u64>,
+    pub(super) id: Option<u64>,
     pub(super) topics: BTreeMap<Arc<str>, Topic>,
     pub(super) users: BTreeMap<Arc<str>, User>,
     pub(super) groups: BTreeMap<Incarnation, Vec<Group>>,
@@ -49,6 +50,7 @@ impl Records {
         }
         self.version = image.version;
         self.opening = image.opening;
+        self.id = image.id;
         for (name, Recorded(topic)) in image.topics {
             self.living.insert(topic.id);
             self.topics.insert(name, topic);

@@ -259,6 +259,14 @@ impl MetaStore for MetaCopy {
         self.change(Change::PickCoordinator(slot, shard)).await
     }
 
+    async fn id(&self) -> Result<Option<u64>, MetaError> {
+        Ok(self.records()?.id)
+    }
+
+    async fn pick_id(&self, id: u64) -> Result<u64, MetaError> {
+        self.change(Change::PickId(id)).await
+    }
+
     async fn create_user(&self, user: User) -> Result<User, MetaError> {
         self.change(Change::CreateUser(Recorded(user))).await.map(|Recorded(user)| user)
     }
