@@ -11,10 +11,23 @@ pub const DELIVER_AT: &str = "narad-deliver-at";
 pub const DUE: &str = "narad-due";
 /// The only consumer group that gets the message; empty for the default group.
 pub const GROUP: &str = "narad-group";
+/// The sequence of a batch, in its last record. It is true only in that partition, so neither clients nor copies get it.
+#[doc(hidden)]
+pub const PRODUCER: &str = "narad-producer";
 /// The prefix of the headers in which a front end keeps its own data. They stay with each copy of a message.
 pub const OF_FRONT_END: &str = "narad-x-";
 
 /// Returns the value of one of the broker's headers.
 pub fn own<'h>(headers: &'h Headers, name: &str) -> Option<&'h [u8]> {
     headers.get(name)
+}
+
+/// Removes one of the broker's headers, if it is there.
+#[doc(hidden)]
+#[inline]
+pub fn remove(headers: &mut Headers, name: &str) {
+    if !headers.is_empty() && own(headers, name).is_some() {
+        // This fails only for empty names, and these headers have none.
+        *headers = Headers::new(headers.iter().filter(|(found, _)| *found != name)).unwrap_or_default();
+    }
 }

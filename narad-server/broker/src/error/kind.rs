@@ -69,6 +69,8 @@ impl BrokerError {
             | Self::RedriveToCompacted(_)
             | Self::BackupRuns(_)
             | Self::WrongOffset { .. }
+            | Self::OutOfSequence { .. }
+            | Self::OldEpoch { .. }
             | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,

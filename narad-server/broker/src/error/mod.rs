@@ -1,6 +1,7 @@
 //! The broker's errors.
 
 mod kind;
+mod shared;
 
 use std::sync::Arc;
 
@@ -219,6 +220,20 @@ pub enum BrokerError {
         /// The offset that the first message would have got.
         next: Offset,
     },
+    /// The batch does not follow the last one of its producer. Nothing was kept. Send the missing batches first.
+    #[error("the batch begins at sequence {found}, but {}", continues(*expected))]
+    OutOfSequence {
+        /// The number at which the producer's next batch must begin. `None` if none of its batches is stored.
+        expected: Option<u32>,
+        /// The number at which this batch begins.
+        found: u32,
+    },
+    /// The producer has sent a batch of a higher epoch. Nothing was kept.
+    #[error("the epoch of the batch is too old: its producer has reached epoch {current}")]
+    OldEpoch {
+        /// The highest epoch of the producer.
+        current: u16,
+    },
     /// Retention or a trim has deleted the record.
     #[error("offset {offset} is no longer kept; the oldest is {oldest}")]
     Expired {
@@ -364,6 +379,13 @@ fn without_path(error: &narad_core::Error) -> String {
     match error {
         narad_core::Error::Corrupt { reason, .. } => format!("it is corrupt: {reason}"),
         other => other.to_string(),
+    }
+}
+
+fn continues(expected: Option<u32>) -> String {
+    match expected {
+        Some(expected) => format!("its producer continues at {expected}"),
+        None => "an earlier batch of its producer is not stored".to_owned(),
     }
 }
 

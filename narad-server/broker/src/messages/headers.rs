@@ -1,7 +1,7 @@
 //! Checks the headers of messages, and adds the trace context of their request.
 
 use narad_core::format::{Header, Headers, Record};
-use narad_queue::headers::{DELIVER_AT, DUE, PREFIX, own};
+use narad_queue::headers::{DELIVER_AT, DUE, PREFIX, PRODUCER, remove};
 
 use crate::BrokerError;
 
@@ -69,12 +69,11 @@ pub(super) fn with_delivery(headers: &Headers, at_ms: i64, due: Option<String>) 
     Headers::new(headers.iter().chain([(DELIVER_AT, Some(at_ms.as_bytes()))]).chain(due)).unwrap_or_default()
 }
 
-/// Removes the header that only the broker reads, before a client gets the record.
+/// Removes the headers that only the broker reads, before a client gets the record.
 pub(super) fn hide_own(record: &mut Record) {
-    if !record.headers.is_empty() && own(&record.headers, DUE).is_some() {
-        // This fails only for empty names, and these headers have none.
-        record.headers =
-            Headers::new(record.headers.iter().filter(|(name, _)| *name != DUE)).unwrap_or_default();
+    if !record.headers.is_empty() {
+        remove(&mut record.headers, DUE);
+        remove(&mut record.headers, PRODUCER);
     }
 }
 

@@ -2,16 +2,20 @@
 //!
 //! A message is checked and gets its partition in `staging.rs`, is counted against quotas in `quotas.rs`, and goes to
 //! the shard in `produce.rs`. It comes back in `consume.rs` with a lease, or in `replay.rs` without one.
+//!
+//! `records.rs` and `follow.rs` do the same for protocols that append batches of records and read many partitions.
 
 mod check;
 mod consume;
 mod dead_letters;
+mod follow;
 mod headers;
 mod late_ack;
 mod produce;
 mod publish;
 mod queues;
 mod quotas;
+mod records;
 mod redrive;
 mod replay;
 mod settle;
@@ -22,8 +26,13 @@ mod traced;
 
 pub use self::{
     consume::{LONGEST_LEASE, SHORTEST_LEASE},
+    follow::{ReadFrom, ReadLimits},
     headers::{MAX_HEADER_BYTES, MAX_HEADERS, check_headers},
     publish::Envelope,
+    records::{MAX_BATCH_RECORD_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_HEADERS, NewRecord, RecordBatch},
     staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
 };
-pub(crate) use self::{dead_letters::Copies, quotas::Payer, staging::MessageList, state::Messages};
+pub(crate) use self::{
+    dead_letters::Copies, quotas::Payer, records::Answer, staging::MessageList, state::Messages,
+    traced::request_scope,
+};

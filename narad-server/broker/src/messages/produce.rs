@@ -229,7 +229,7 @@ pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
 }
 
 /// Returns the metric label for a write that the shard has refused.
-fn reason(error: &BrokerError) -> Option<&'static str> {
+pub(super) fn reason(error: &BrokerError) -> Option<&'static str> {
     match error {
         BrokerError::Overloaded => Some("queue_full"),
         BrokerError::DiskFull => Some("disk_full"),

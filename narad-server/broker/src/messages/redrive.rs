@@ -204,8 +204,10 @@ impl Messages {
         let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
         // This fails if the topic is not served now.
         let mut staged = restage(&topic, record, first.iter().chain(group)).ok()?;
+        // Only the origin is known to take a null payload. The schema of another topic sees an empty one.
+        let checked = Staged { null_payload: staged.null_payload && redrive.to.is_none(), ..staged.clone() };
         // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
-        if let Ok(Some((_, refusal))) = self.topics.schemas.refusal(&topic, slice::from_ref(&staged)).await {
+        if let Ok(Some((_, refusal))) = self.topics.schemas.refusal(&topic, &[checked]).await {
             redrive.refusal.get_or_insert(refusal);
             return None;
         }

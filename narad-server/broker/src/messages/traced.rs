@@ -1,11 +1,50 @@
 //! The spans of consumers' calls, and the errors of all calls with messages.
 
-use narad_core::internal::trace::int;
-use narad_produce_log::spans::{self, Operation};
+use narad_core::{
+    format::Headers,
+    internal::trace::{Scope, int, is_traced, is_untraced},
+};
+use narad_produce_log::{
+    internal::incoming,
+    spans::{self, Operation},
+};
 use narad_queue::leases::{Amend, Receipt, Settle};
 use tracing::Span;
 
+use super::headers::trace_context;
 use crate::{BrokerError, ErrorKind, topics::TopicEntry};
+
+/// The most links of a span for a batch of records.
+const MAX_LINKS: usize = 128;
+
+/// Returns the scope of a request whose protocol has no trace context but that in the `headers` of a record. Without
+/// one, the request stays in the trace of its front end, or begins its own.
+pub(crate) fn request_scope(name: &str, headers: Option<&Headers>) -> Scope {
+    let parent = headers.and_then(trace_context).and_then(|(parent, state)| spans::remote(parent, state));
+    if parent.is_none() && (is_traced() || is_untraced()) {
+        return Scope::current();
+    }
+    Scope::of_request(incoming(parent, |origin| {
+        tracing::debug_span!(
+            parent: None,
+            "request",
+            otel.name = name,
+            otel.kind = "server",
+            otel.trace_id = origin.trace_id,
+            otel.parent_id = origin.parent_id,
+            otel.trace_state = origin.trace_state,
+        )
+    }))
+}
+
+/// Links a span to the traces that the `headers` of its records name.
+pub(super) fn link_senders<'h>(span: &Span, headers: impl Iterator<Item = &'h Headers>) {
+    if !span.is_disabled() {
+        let senders =
+            headers.filter_map(trace_context).filter_map(|(parent, state)| spans::remote(parent, state));
+        senders.take(MAX_LINKS).for_each(|sender| spans::link(span, sender));
+    }
+}
 
 /// Creates the span of a call that settles leases. `name` tells its kinds apart.
 pub(super) fn settling(name: &str, entry: &TopicEntry, group: Option<&str>) -> Span {

@@ -9,7 +9,10 @@ use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{Served, Shards};
-use crate::{BrokerError, shard::Hosted};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard},
+};
 
 /// Lookups. The home shard knows all topics.
 impl Shards {
@@ -26,6 +29,15 @@ impl Shards {
     /// Returns true if [`topic`](Self::topic) would find `hosted` again.
     pub(crate) fn is_current(&self, hosted: &Hosted) -> bool {
         self.home.is_current(hosted)
+    }
+
+    pub(crate) fn is_home(&self, shard: &Arc<Shard>) -> bool {
+        Arc::ptr_eq(shard, &self.home)
+    }
+
+    /// Waits until this process serves no more consumes.
+    pub(crate) async fn consumes_stopped(&self) {
+        self.home.consumes_stopped().await;
     }
 
     pub(crate) fn topics(&self) -> Vec<Arc<Hosted>> {

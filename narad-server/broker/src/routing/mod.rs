@@ -12,6 +12,7 @@ mod compaction;
 mod coordinators;
 mod default_group;
 mod gather;
+mod here;
 mod holds;
 mod home;
 mod keys;
@@ -42,6 +43,7 @@ pub use self::restores::{NewRestore, RestoreReport};
 pub(crate) use self::{
     answer::{answer_named, calls},
     call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
+    here::Here,
     holds::{Held, Lock},
     leader::Sessions,
     metadata::Following,

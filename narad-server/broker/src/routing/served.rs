@@ -10,7 +10,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Mutex, RwLock, RwLockReadGuard, watch},
+    sync::{Mutex, OwnedRwLockReadGuard, RwLock, RwLockReadGuard, watch},
     time::timeout,
 };
 
@@ -31,7 +31,7 @@ pub(crate) struct Served {
     pub(super) locks: Arc<Locks>,
     pub(crate) tenure: Arc<Tenure>,
     /// Each running call that needs the partitions holds the read lock.
-    calls: RwLock<()>,
+    calls: Arc<RwLock<()>>,
     is_paused: AtomicBool,
 }
 
@@ -60,7 +60,7 @@ impl Served {
             shard,
             locks: Arc::default(),
             tenure,
-            calls: RwLock::default(),
+            calls: Arc::default(),
             is_paused: false.into(),
         })
     }
@@ -68,16 +68,22 @@ impl Served {
     /// Returns the next opening of this shard.
     pub(crate) fn reopened(&self, shard: Arc<Shard>) -> Arc<Self> {
         let (locks, tenure) = (Arc::clone(&self.locks), Arc::clone(&self.tenure));
-        Arc::new(Self { shard, locks, tenure, calls: RwLock::default(), is_paused: false.into() })
+        Arc::new(Self { shard, locks, tenure, calls: Arc::default(), is_paused: false.into() })
     }
 
     /// Begins a call, unless the shard is leaving, or is paused and the call `needs_partitions`.
     pub(super) fn begin_call(&self, needs_partitions: bool) -> Option<RwLockReadGuard<'_, ()>> {
-        let calls = if needs_partitions { &self.calls } else { &self.tenure.calls };
+        let calls = if needs_partitions { &*self.calls } else { &self.tenure.calls };
         let running = calls.try_read().ok()?;
         self.tenure.call_count.fetch_add(1, Ordering::Relaxed);
         let is_refused = *self.tenure.is_leaving.borrow() || (needs_partitions && self.is_paused());
         (!is_refused).then_some(running)
+    }
+
+    /// Like [`begin_call`](Self::begin_call) for a call that needs the partitions, and that another task may end.
+    pub(super) fn begin_long_call(&self) -> Option<OwnedRwLockReadGuard<()>> {
+        let _begun = self.begin_call(true)?;
+        Arc::clone(&self.calls).try_read_owned().ok()
     }
 
     /// Fails while a backup needs the shard to stay open.

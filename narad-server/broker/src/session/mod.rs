@@ -15,6 +15,7 @@ mod local_partitions;
 mod owners;
 mod producer;
 mod queues;
+mod records;
 mod rehearsal;
 mod requests;
 mod seek;
@@ -33,5 +34,6 @@ pub use self::{
     owners::OwnerWatch,
     producer::Producer,
     queues::{Received, ack_dead_letter},
+    records::{Appender, Appending},
     seek::{purge_topic, seek},
 };

@@ -9,8 +9,11 @@
 //!
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
 
+mod anchor;
+mod appends;
 mod bucket;
 mod compaction;
+mod create_times;
 mod demand;
 mod files;
 mod leases;
@@ -30,11 +33,14 @@ mod startup;
 mod state;
 mod table_file;
 mod tables;
+mod tails;
 mod topics;
 mod trim;
 mod writes;
 
 pub use self::{
+    appends::{Appended, Sequence},
+    create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
@@ -44,8 +50,10 @@ pub use self::{
         stats::{Gauges, PartitionReport, PartitionStatus},
     },
     seek::{Seek, SeekTo},
+    tails::{PartitionRun, RECORD_OVERHEAD_BYTES},
 };
 pub(crate) use self::{
+    appends::{Offered, Placed},
     files::{
         staging::{BackedUp, Prepared},
         transfer::{Listed, ShardFiles},
@@ -68,5 +76,6 @@ pub(crate) use self::{
     running_calls::RunningCalls,
     state::Shard,
     tables::{Scope, Tables},
+    tails::{News, counted_bytes},
     topics::hosted::Hosted,
 };

@@ -265,6 +265,7 @@ impl Shard {
         directories::tidy_periodically(self);
         unreported::report_periodically(self);
         idempotency::sweep_periodically(self);
+        super::appends::sum_up_periodically(self);
     }
 
     /// Answers waiting consumes at once, without messages, and refuses new ones. The open leases go on when the shard is

@@ -203,7 +203,7 @@ impl Shard {
 }
 
 /// Opens the log of a partition and reads from it.
-async fn with_log<T, F: Future<Output = Result<T, Error>>>(
+pub(super) async fn with_log<T, F: Future<Output = Result<T, Error>>>(
     shard: &Shard,
     spec: &TopicSpec,
     partition: PartitionId,

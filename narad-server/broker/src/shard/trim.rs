@@ -117,7 +117,10 @@ impl Shard {
         before: Offset,
     ) -> Result<Offset, BrokerError> {
         let spec = hosted.spec()?;
-        let trim = |log: Log| async move { log.trim_async(before).await.map(|_| log.oldest_offset()) };
+        let trim = |log: Log| async move {
+            self.sum_up_before_trim(hosted, &log, before).await;
+            log.trim_async(before).await.map(|_| log.oldest_offset())
+        };
         let trimmed = with_open_log(|_| self.store.log_async(spec, partition), trim);
         let trimmed =
             within(self.patience().filter(|_| !hosted.topic.is_beside_bucket()), trimmed).await?.flatten();

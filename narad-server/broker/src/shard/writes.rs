@@ -79,6 +79,40 @@ impl Shard {
         write.end(appended).await
     }
 
+    /// Like [`append`](Self::append), but never gives up on a commit that has begun. Returns the offset of the first
+    /// message if the partition has them, which it can although the bucket has not confirmed that.
+    pub(super) async fn append_to_the_end(
+        &self,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+    ) -> (Option<Offset>, Result<(), BrokerError>) {
+        let write = match Write::begin(self, hosted, &staged).await {
+            Ok(write) => write,
+            Err(error) => return (None, Err(error)),
+        };
+        let appended = {
+            let work = pin!(append_at(write.log, staged, None));
+            match write.patience() {
+                Some(patience) => self.bucket.hurry(patience / 2, work).await,
+                None => work.await,
+            }
+        };
+        let first = appended.as_ref().ok().copied();
+        if first.is_none()
+            && let Err(deleted @ BrokerError::NoTopic(_)) = self.catalog.same(&hosted.topic).await
+        {
+            return (None, Err(deleted));
+        }
+        let outcome = write.end(appended).await.map(drop).map_err(|error| match error {
+            // After a crash, the log may have what a failed fsync has left.
+            BrokerError::ProduceLog(narad_core::Error::Poisoned { .. }) => {
+                BrokerError::InDoubt(error.to_string())
+            }
+            error => error,
+        });
+        (first, outcome)
+    }
+
     /// Waits until the writes that have begun have their outcome.
     pub(crate) async fn writes_ended(&self) {
         for hosted in self.catalog.entries() {

@@ -49,6 +49,11 @@ impl PartitionCounters {
         self.consumed.count(1, bytes);
     }
 
+    /// Like [`consumed`](Self::consumed), for several messages with `bytes` in all.
+    pub(crate) fn consumed_many(&self, messages: u64, bytes: u64) {
+        self.consumed.count(messages, bytes);
+    }
+
     /// Returns messages and bytes, first those produced, then those consumed; `None` if there were none.
     pub(crate) fn read(&self) -> Option<[(u64, u64); 2]> {
         let read = [self.produced.read(), self.consumed.read()];

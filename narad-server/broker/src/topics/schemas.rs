@@ -153,14 +153,13 @@ impl Schemas {
         }
         let _step = step("schema");
         let Some(checker) = self.checker(entry).await? else { return Ok(None) };
-        let payloads = staged.iter().map(|message| &message.payload);
-        let takes_tombstones = entry.hosted.is_compacted;
-        let refused = if checker.are_quick(staged.len(), payloads.clone().map(Bytes::len).sum()) {
-            first_refused(&checker, payloads, takes_tombstones)
+        let payloads = staged.iter().map(|message| (!message.null_payload).then_some(&message.payload));
+        let refused = if checker.are_quick(staged.len(), payloads.clone().flatten().map(Bytes::len).sum()) {
+            first_refused(&checker, payloads)
         } else {
-            let payloads: Vec<Bytes> = payloads.cloned().collect();
+            let payloads: Vec<Option<Bytes>> = payloads.map(Option::<&Bytes>::cloned).collect();
             self.runtime
-                .run_blocking(GROUP, move || first_refused(&checker, &payloads, takes_tombstones))
+                .run_blocking(GROUP, move || first_refused(&checker, payloads.iter().map(Option::as_ref)))
                 .await
         };
         Ok(refused.map(|(index, reason)| {
@@ -197,17 +196,14 @@ impl Schemas {
     }
 }
 
+/// No schema applies to a null payload, which is `None`.
 fn first_refused<'a>(
     checker: &Checker,
-    payloads: impl IntoIterator<Item = &'a Bytes>,
-    takes_tombstones: bool,
+    payloads: impl IntoIterator<Item = Option<&'a Bytes>>,
 ) -> Option<(usize, String)> {
-    payloads
-        .into_iter()
-        .enumerate()
-        // Only a tombstone has no payload.
-        .filter(|(_, payload)| !(takes_tombstones && payload.is_empty()))
-        .find_map(|(index, payload)| checker.check(payload).err().map(|refusal| (index, refusal.to_string())))
+    payloads.into_iter().enumerate().find_map(|(index, payload)| {
+        checker.check(payload?).err().map(|refusal| (index, refusal.to_string()))
+    })
 }
 
 #[cfg(test)]

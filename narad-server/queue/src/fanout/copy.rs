@@ -130,7 +130,8 @@ impl Copy<'_> {
         let is_for_child = |record: &Record| {
             record.offset < reached && headers::own(&record.headers, headers::GROUP).is_none()
         };
-        let records: Vec<Record> = records.into_iter().filter(is_for_child).collect();
+        let mut records: Vec<Record> = records.into_iter().filter(is_for_child).collect();
+        records.iter_mut().for_each(|record| headers::remove(&mut record.headers, headers::PRODUCER));
         progress.head_due_ms = records.first().map(|record| self.due_ms(record, now));
         // The commit may hang, and `progress` shows only after the pass.
         progress.head_due_ms.into_iter().for_each(|at_ms| self.cursor.expect_due(at_ms));

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64},
     },
     time::Duration,
@@ -24,7 +24,14 @@ use parking_lot::Mutex;
 use super::{room::Wish, waiting::Delayed};
 use crate::{
     BrokerError,
-    shard::{Role, demand::Demand, repeats::reach::CachedName, running_calls::RunningCalls},
+    shard::{
+        Role,
+        appends::{Line, Sequences},
+        create_times::CreateTimes,
+        demand::Demand,
+        repeats::reach::CachedName,
+        running_calls::RunningCalls,
+    },
 };
 
 /// How long the shard waits before it retries building a topic's plugins. The failure may be temporary.
@@ -95,6 +102,10 @@ pub(in crate::shard) struct PartitionState {
     pub(in crate::shard) delayed: Mutex<Delayed>,
     /// Set once no group and no child is beyond the end of the log.
     pub(super) readers_cut: tokio::sync::OnceCell<()>,
+    pub(in crate::shard) line: Mutex<Line>,
+    /// Held across file I/O, so a task of tokio only tries it.
+    pub(in crate::shard) sequences: Mutex<Sequences>,
+    pub(in crate::shard) create_times: OnceLock<Arc<tokio::sync::Mutex<CreateTimes>>>,
 }
 
 impl Hosted {
@@ -247,6 +258,18 @@ impl Hosted {
 
     pub(in crate::shard) fn partition(&self, partition: PartitionId) -> Option<&PartitionState> {
         self.partitions.get(partition.0 as usize).map(|state| &**state)
+    }
+
+    /// Like [`partition`](Self::partition), for work that outlasts the call.
+    ///
+    /// # Errors
+    /// As [`check_here`](Self::check_here).
+    pub(in crate::shard) fn state_of(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Arc<PartitionState>, BrokerError> {
+        let state = self.partitions.get(self.check_here(partition)?.0 as usize);
+        state.cloned().ok_or_else(|| BrokerError::invalid("partition", format!("{partition} is not there")))
     }
 
     /// Returns true if it is time to try again to build the topic's plugins.

@@ -12,7 +12,7 @@ use narad_meta::{Topic, internal::expects_default_group};
 use narad_queue::{fanout::Linking, leases::KEPT_AFTER_DUE};
 
 use super::{catalog::Catalog, groups::KnownGroup};
-use crate::shard::{Hosted, Shard};
+use crate::shard::{Hosted, Shard, appends};
 
 /// Answers the store's questions before a sweep.
 #[derive(Debug)]
@@ -84,6 +84,11 @@ fn first_not_due(
 impl Followers for Needs {
     fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
         let Some(catalog) = self.catalog.upgrade() else { return Followed::Unknown };
+        // A pass asks this after it has fixed its range and before it removes a record, and makes no other call then.
+        // So this one case writes a file, in the store's background thread.
+        if let Some(entry) = catalog.cached(topic, incarnation).filter(|entry| entry.is_compacted) {
+            appends::before_compaction(catalog.runtime(), catalog.store(), &entry, partition);
+        }
         let mut followed = self.children.followed(topic, incarnation, partition);
         for group in catalog.readers.groups.of(incarnation) {
             let known = catalog.readers.queues.frontier(incarnation, group.queue(), partition);
@@ -115,7 +120,12 @@ impl Followers for Needs {
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
-        [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min()
+        let held = [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min();
+        let deleted = expired.segments.iter().rfind(|one| held.is_none_or(|held| one.end <= held));
+        if let Some((log, last)) = expired.log.zip(deleted) {
+            appends::before_deleting(catalog.runtime(), &entry, log, last.end);
+        }
+        held
     }
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {

@@ -1,0 +1,241 @@
+//! Reads many partitions of this process by offset, with one wait for all of them.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, select_all},
+    stream,
+};
+use narad_core::{format::Offset, identity::PartitionId};
+use narad_produce_log::spans::{self, Operation};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Messages, headers::hide_own, traced};
+use crate::{
+    BrokerError,
+    shard::{Created, CreatedAt, News, PartitionRun, counted_bytes},
+    topics::TopicEntry,
+};
+
+/// How many partitions are looked at together. Opening one can wait for an fsync.
+const AT_ONCE: usize = 8;
+
+/// Where to read one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadFrom<'a> {
+    /// The topic.
+    pub topic: &'a str,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The first offset to read.
+    pub from: Offset,
+    /// The most bytes to return of this partition.
+    pub max_bytes: usize,
+}
+
+impl<'a> ReadFrom<'a> {
+    /// Reads as much from `from` on as the [`ReadLimits`] allow.
+    pub fn new(topic: &'a str, partition: PartitionId, from: Offset) -> Self {
+        Self { topic, partition, from, max_bytes: usize::MAX }
+    }
+}
+
+/// The limits of a read of many partitions. A record counts with its key, payload and headers, and
+/// [32 bytes](crate::RECORD_OVERHEAD_BYTES).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadLimits {
+    /// The most bytes to return in all. The first partition that has records returns one, whatever the limits say.
+    pub max_bytes: usize,
+    /// The wait ends once so many bytes are read.
+    pub min_bytes: usize,
+    /// The longest wait.
+    pub wait: Duration,
+}
+
+impl ReadLimits {
+    /// Returns limits that wait for the first record.
+    pub fn new(max_bytes: usize, wait: Duration) -> Self {
+        Self { max_bytes, min_bytes: 1, wait }
+    }
+}
+
+/// A partition during a read.
+struct Followed<'a> {
+    /// What is still to be read.
+    rest: ReadFrom<'a>,
+    /// Its topic and what was found so far, or why the partition is not read.
+    found: Result<(Arc<TopicEntry>, PartitionRun), BrokerError>,
+}
+
+impl Messages {
+    /// See [`Session::read_here`](crate::Session::read_here). A request that is an error stays one.
+    pub(crate) async fn read_here(
+        &self,
+        requests: Vec<(ReadFrom<'_>, Result<(), BrokerError>)>,
+        limits: ReadLimits,
+    ) -> Vec<Result<PartitionRun, BrokerError>> {
+        let now = Instant::now();
+        let until = now.checked_add(limits.wait).unwrap_or(now);
+        let mut all = Vec::with_capacity(requests.len());
+        for (rest, allowed) in requests {
+            let entry = match allowed {
+                Ok(()) => self.topics.get(rest.topic).await,
+                Err(refusal) => Err(refusal),
+            };
+            let found =
+                entry.map(|entry| (entry, PartitionRun { next: rest.from, ..PartitionRun::default() }));
+            all.push(Followed { rest, found });
+        }
+        let mut bytes = 0;
+        let mut is_last = false;
+        loop {
+            let looks: Vec<_> = all.iter_mut().map(|one| self.look(one)).collect();
+            let news: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
+            let news: Vec<_> = news.into_iter().flatten().collect();
+            let mut is_full = false;
+            for one in &mut all {
+                is_full |= self.read_more(one, &mut bytes, limits.max_bytes).await;
+            }
+            let has_trouble =
+                all.iter().any(|one| !one.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range));
+            if is_last
+                || is_full
+                || has_trouble
+                || bytes >= limits.min_bytes
+                || news.is_empty()
+                || Instant::now() >= until
+            {
+                break;
+            }
+            tokio::select! {
+                biased;
+                () = self.shards.consumes_stopped() => break,
+                (news, ..) = select_all(news) => is_last = news == News::Stopped,
+                () = sleep_until(until) => break,
+            }
+        }
+        all.into_iter().map(Followed::finish).collect()
+    }
+
+    /// Notes the bounds of a partition, and returns the wait for later commits.
+    async fn look(&self, one: &mut Followed<'_>) -> Option<BoxFuture<'static, News>> {
+        let (entry, run) = one.found.as_mut().ok()?;
+        match self.watch(entry, one.rest.partition, run.next).await {
+            Ok((kept, news)) => {
+                run.oldest = kept.start;
+                run.high_watermark = kept.end;
+                run.is_out_of_range = run.records.is_empty() && !(kept.start..=kept.end).contains(&run.next);
+                Some(news)
+            }
+            Err(error) => {
+                one.found = Err(error);
+                None
+            }
+        }
+    }
+
+    async fn watch(
+        &self,
+        entry: &TopicEntry,
+        partition: PartitionId,
+        reach: Offset,
+    ) -> Result<(Range<Offset>, BoxFuture<'static, News>), BrokerError> {
+        let here = self.shards.partition_here(&entry.hosted, partition).await?;
+        here.shard.watch(&here.hosted, partition, reach).await
+    }
+
+    /// Reads what a partition has, and adds its size to `bytes`. Returns true if it has more than the limits allow.
+    async fn read_more(&self, one: &mut Followed<'_>, bytes: &mut usize, max_bytes: usize) -> bool {
+        let Ok((entry, run)) = &mut one.found else { return false };
+        if run.is_out_of_range || run.next >= run.high_watermark {
+            return false;
+        }
+        let room = one.rest.max_bytes.min(max_bytes.saturating_sub(*bytes));
+        if room == 0 && *bytes > 0 {
+            return true;
+        }
+        let read = async {
+            let here = self.shards.partition_here(&entry.hosted, one.rest.partition).await?;
+            here.shard.read_now(&here.hosted, one.rest.partition, run.next, room).await
+        };
+        let mut more = match read.await {
+            Ok(more) => more,
+            Err(error) => {
+                one.found = Err(error);
+                return false;
+            }
+        };
+        let size: usize = more.records.iter().map(counted_bytes).sum();
+        let is_too_large = size > room && *bytes > 0;
+        let is_full = is_too_large || (size > 0 && more.next < run.high_watermark);
+        // Each later partition would be read for a record that does not fit.
+        *bytes = if is_full && room < one.rest.max_bytes {
+            max_bytes.max(1)
+        } else if is_too_large {
+            *bytes
+        } else {
+            *bytes + size
+        };
+        if is_too_large || (more.is_out_of_range && !run.records.is_empty()) {
+            return true;
+        }
+        one.rest.max_bytes = one.rest.max_bytes.saturating_sub(size);
+        if !run.records.is_empty() {
+            run.records.append(&mut more.records);
+            more.records = std::mem::take(&mut run.records);
+        }
+        *run = more;
+        is_full
+    }
+
+    /// Returns the offsets that a partition keeps, with the messages that were accepted before.
+    pub(crate) async fn bounds_here(
+        &self,
+        entry: &TopicEntry,
+        partition: PartitionId,
+    ) -> Result<Range<Offset>, BrokerError> {
+        Ok(self.watch(entry, partition, Offset::MAX).await?.0)
+    }
+
+    /// Finds a record of a partition by its create time.
+    pub(crate) async fn find_created_here(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        wanted: Created,
+    ) -> Result<Option<CreatedAt>, BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        let here = self.shards.partition_here(&entry.hosted, partition).await?;
+        here.shard.arrived(&here.hosted).await;
+        // The first search can take long. A hand-over ends it by closing the log.
+        drop(here.running);
+        let found = here.shard.find_created(&here.hosted, partition, wanted).await;
+        self.shards.partition_here(&entry.hosted, partition).await?;
+        found
+    }
+}
+
+impl Followed<'_> {
+    /// Counts and traces the records, and prepares them for a client.
+    fn finish(self) -> Result<PartitionRun, BrokerError> {
+        let (entry, mut run) = self.found?;
+        let partition = self.rest.partition;
+        let Some(first) = run.records.first() else { return Ok(run) };
+        let span = spans::of_group(Operation::Receive, "read", &entry.topic.name, None);
+        spans::offset(&span, first.offset);
+        spans::messages(&span, run.records.iter().map(|record| (partition.0, record.payload.len())));
+        traced::link_senders(&span, run.records.iter().map(|record| &record.headers));
+        let mut payload_bytes = 0;
+        for record in &mut run.records {
+            hide_own(record);
+            payload_bytes += record.payload.len() as u64;
+        }
+        if let Some(counters) = entry.counters(partition) {
+            counters.consumed_many(run.records.len() as u64, payload_bytes);
+        }
+        Ok(run)
+    }
+}

@@ -1,0 +1,242 @@
+//! Checks batches of records, and gives each its place in the line of its partition.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use narad_core::{
+    format::Headers,
+    identity::PartitionId,
+    internal::trace::{Scope, step},
+};
+use narad_produce_log::{
+    Staged,
+    spans::{self, Operation},
+};
+use narad_security::quotas::Exceeded;
+use tokio::time::sleep;
+use tracing::{Instrument, Span};
+
+use super::{
+    MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Messages, Payer, headers::check_name, produce::reason,
+    staging::check_takes_produce, traced,
+};
+use crate::{
+    BrokerError,
+    routing::Here,
+    shard::{Appended, Offered, Placed, Sequence},
+    topics::TopicEntry,
+};
+
+/// The maximum number of records in a [`RecordBatch`].
+pub const MAX_BATCH_RECORDS: usize = 200_000;
+/// The most bytes of keys, payloads and headers in a [`RecordBatch`].
+pub const MAX_BATCH_RECORD_BYTES: usize = 16 << 20;
+/// The maximum number of headers of a [`NewRecord`].
+pub const MAX_RECORD_HEADERS: usize = 1024;
+
+/// A record to append. Unlike a [`Message`](super::Message), it keeps null apart from empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewRecord {
+    /// At most 64 KiB. `None` is null, which a topic with the compaction policy `latest` refuses.
+    pub key: Option<Bytes>,
+    /// At most 1 MiB, together with the names and values of the headers. `None` is null, and passes each schema.
+    pub payload: Option<Bytes>,
+    /// At most 1,024. Names that begin with `narad-` belong to the broker.
+    pub headers: Headers,
+    /// When the producer created it, in Unix milliseconds.
+    pub created_at_ms: Option<i64>,
+}
+
+impl NewRecord {
+    /// Creates a record without headers and without a create time.
+    pub fn new(key: Option<Bytes>, payload: Option<Bytes>) -> Self {
+        Self { key, payload, ..Self::default() }
+    }
+}
+
+/// Records for one partition, which are stored all or none.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordBatch {
+    /// The partition.
+    pub partition: PartitionId,
+    /// 1 to 200,000 records, with at most 16 MiB.
+    pub records: Vec<NewRecord>,
+    /// With a sequence, a repeat of the batch stores nothing, and a batch that is out of order is refused.
+    pub sequence: Option<Sequence>,
+    /// How long to wait for a rate limit before the batch is refused.
+    pub max_throttle: Duration,
+}
+
+impl RecordBatch {
+    /// Creates a batch without a sequence, which does not wait for a rate limit.
+    pub fn new(partition: PartitionId, records: Vec<NewRecord>) -> Self {
+        Self { partition, records, sequence: None, max_throttle: Duration::ZERO }
+    }
+}
+
+/// The answer that a batch will get.
+pub(crate) type Answer = BoxFuture<'static, Result<Appended, BrokerError>>;
+
+impl Messages {
+    /// Checks a batch and gives it its place. Returns its later answer, and how long a rate limit has delayed it.
+    pub(crate) async fn begin_append(
+        &self,
+        topic: &str,
+        batch: RecordBatch,
+        payer: &Payer,
+    ) -> Result<(Answer, Duration), BrokerError> {
+        let entry = self.topics.get(topic).await?;
+        let request = traced::request_scope("append", batch.records.first().map(|first| &first.headers));
+        let span = request.call(|| spans::messaging(Operation::Send, &entry.topic.name));
+        traced::link_senders(&span, batch.records.iter().skip(1).map(|record| &record.headers));
+        let placed = Box::pin(self.place(&entry, batch, payer, &span)).instrument(span.clone());
+        let (placed, flow, throttled) =
+            request.clone().run(placed).await.inspect_err(|error| traced::failed(&span, error))?;
+        let answer = async move {
+            let _request = request;
+            let outcome = placed.await.unwrap_or(Err(BrokerError::Stopped));
+            match &outcome {
+                Ok(appended) if appended.is_repeat => {}
+                Ok(_) => {
+                    entry.counters(flow.partition).iter().for_each(|one| one.produced(flow.count, flow.bytes))
+                }
+                Err(error) => {
+                    traced::failed(&span, error);
+                    reason(error).into_iter().for_each(|reason| entry.life.reject(reason, flow.count));
+                }
+            }
+            outcome
+        };
+        Ok((Box::pin(answer), throttled))
+    }
+
+    async fn place(
+        &self,
+        entry: &TopicEntry,
+        batch: RecordBatch,
+        payer: &Payer,
+        span: &Span,
+    ) -> Result<(Placed, Flow, Duration), BrokerError> {
+        let RecordBatch { partition, records, sequence, max_throttle } = batch;
+        let count = u32::try_from(records.len())
+            .ok()
+            .filter(|&count| (1..=MAX_BATCH_RECORDS).contains(&(count as usize)));
+        let Some(count) = count else {
+            let reason = format!("1 to {MAX_BATCH_RECORDS}, not {}", records.len());
+            return Err(BrokerError::invalid("records", reason));
+        };
+        // Refuse early, before the batch counts against a quota.
+        let mut here = self.shards.partition_here(&entry.hosted, partition).await?;
+        let mut staged = stage(entry, partition, records)?;
+        spans::messages(span, staged.iter().map(|one| (partition.0, one.payload.len())));
+        let bytes = staged.iter().map(|one| one.payload.len() as u64).sum();
+
+        let mut admitted = self.admit_here(entry, &here, &mut staged, payer).await;
+        let mut throttled = Duration::ZERO;
+        while let Err(BrokerError::Quota(Exceeded::Rate { wait, .. })) = admitted
+            && throttled.saturating_add(wait) <= max_throttle
+        {
+            let Here { shard, running, .. } = here;
+            drop(running);
+            tokio::select! {
+                () = sleep(wait).instrument(step("quota")) => throttled += wait,
+                () = shard.consumes_stopped() => throttled = max_throttle,
+            }
+            here = self.shards.partition_here(&entry.hosted, partition).await?;
+            admitted = self.count_against_quotas(entry, &staged, payer).await;
+        }
+        let records = match admitted.inspect_err(|refusal| self.note_refusal(entry, &staged, refusal)) {
+            Ok(()) => Ok(staged),
+            // A repeat gets its first answer, whatever the topic's settings, schema and quotas say by now.
+            Err(refusal) if sequence.is_some() => Err(refusal),
+            Err(refusal) => return Err(refusal),
+        };
+        let Here { shard, hosted, running } = here;
+        if !self.shards.is_home(&shard) {
+            // The quotas have told only the home shard that these records use its room.
+            hosted.use_room(records.as_deref().unwrap_or_default());
+        }
+        let scope = Scope::current();
+        let placed = shard.offer(&hosted, Offered { partition, records, count, sequence, scope }, running)?;
+        Ok((placed, Flow { partition, count: count.into(), bytes }, throttled))
+    }
+
+    async fn admit_here(
+        &self,
+        entry: &TopicEntry,
+        here: &Here,
+        staged: &mut [Staged],
+        payer: &Payer,
+    ) -> Result<(), BrokerError> {
+        check_takes_produce(entry, staged.len())?;
+        if entry.hosted.keeps_latest
+            && let Some(index) = staged.iter().position(|one| one.null_key)
+        {
+            let reason =
+                format!("topic {} keeps the latest message of each key, so it needs one", entry.topic.name);
+            return Err(BrokerError::invalid("key", reason).at(index));
+        }
+        here.shard.check_room_to_wait(&here.hosted, staged)?;
+        self.try_admit(entry, staged, payer, Some(|one| check_limits(&one.key, &one.payload, &one.headers)))
+            .await
+    }
+}
+
+/// What a batch adds to the counters of its partition.
+struct Flow {
+    partition: PartitionId,
+    count: u64,
+    /// The size of its payloads.
+    bytes: u64,
+}
+
+/// Checks the limits that hold for every topic.
+fn stage(
+    entry: &TopicEntry,
+    partition: PartitionId,
+    records: Vec<NewRecord>,
+) -> Result<Vec<Staged>, BrokerError> {
+    let stager =
+        entry.hosted.stager().inspect_err(|_| entry.life.reject("unserved", records.len() as u64))?;
+    let mut staged = Vec::with_capacity(records.len());
+    let mut bytes = 0;
+    for (index, NewRecord { key, payload, headers, created_at_ms }) in records.into_iter().enumerate() {
+        let null_key = key.is_none();
+        let null_payload = payload.is_none();
+        let one = stager(partition, key.unwrap_or_default(), payload.unwrap_or_default(), headers);
+        check_limits(&one.key, &one.payload, &one.headers).map_err(|refusal| refusal.at(index))?;
+        bytes += one.size();
+        staged.push(Staged { pinned: true, created_at_ms, null_key, null_payload, ..one });
+    }
+    if bytes > MAX_BATCH_RECORD_BYTES {
+        return Err(BrokerError::MessageTooLarge { bytes, limit: MAX_BATCH_RECORD_BYTES });
+    }
+    Ok(staged)
+}
+
+fn check_limits(key: &[u8], payload: &[u8], headers: &Headers) -> Result<(), BrokerError> {
+    if key.len() > MAX_KEY_BYTES {
+        return Err(BrokerError::invalid(
+            "key",
+            format!("{} bytes; at most {MAX_KEY_BYTES} are taken", key.len()),
+        ));
+    }
+    let mut bytes = payload.len();
+    for (index, (name, value)) in headers.iter().enumerate() {
+        if index == MAX_RECORD_HEADERS {
+            return Err(BrokerError::invalid(
+                "headers",
+                format!("a record has at most {MAX_RECORD_HEADERS}"),
+            ));
+        }
+        check_name(name)?;
+        bytes += name.len() + value.map_or(0, <[u8]>::len);
+    }
+    if bytes > MAX_PAYLOAD_BYTES {
+        return Err(BrokerError::MessageTooLarge { bytes, limit: MAX_PAYLOAD_BYTES });
+    }
+    Ok(())
+}

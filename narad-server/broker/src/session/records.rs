@@ -1,0 +1,157 @@
+//! The calls for protocols that append batches of records and read by offset, at the owner of each partition.
+//!
+//! None of them is passed on to another node, and none waits for a shard that is away.
+
+use std::{fmt, ops::Range, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use narad_core::{
+    format::{Offset, Record},
+    identity::PartitionId,
+};
+use narad_meta::Action;
+use narad_security::quotas::{Amount, Slot};
+
+use super::Session;
+use crate::{
+    BrokerError,
+    messages::{Answer, ReadFrom, ReadLimits, RecordBatch, request_scope},
+    shard::{Appended, Created, CreatedAt, PartitionRun},
+};
+
+/// Appends the batches of one request. Counts as one produce in flight until it and all its [`Appending`]s are dropped.
+#[derive(Debug)]
+pub struct Appender<'a> {
+    session: &'a Session,
+    slot: Arc<Slot>,
+}
+
+/// A batch that has its place in its partition. It is committed even if this is dropped.
+pub struct Appending {
+    answer: Answer,
+    throttled: Duration,
+    slot: Arc<Slot>,
+}
+
+impl fmt::Debug for Appending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Appending").field("throttled", &self.throttled).finish_non_exhaustive()
+    }
+}
+
+impl Appender<'_> {
+    /// Checks a batch and gives it its place in its partition, without waiting for the commit.
+    ///
+    /// The batch comes behind each batch whose `begin` has returned, and behind each message whose produce has. Batches
+    /// of a partition share fsyncs, and partitions commit at the same time. So begin all batches, and then await them.
+    ///
+    /// # Errors
+    /// `Forbidden`; `NoTopic`; `Invalid` for a partition that the topic does not have; `NotOwner`, `Away` or `Moved`
+    /// unless this node serves the partition; `Message` names the first refused record; `MessageTooLarge`;
+    /// `DelayedChild`; `Quota`; `Overloaded`. Nothing is stored then. With a sequence, the refusals that depend on the
+    /// topic come from [`Appending::stored`] instead, because a repeat is not refused.
+    pub fn begin<'b>(
+        &'b self,
+        topic: &'b str,
+        batch: RecordBatch,
+    ) -> BoxFuture<'b, Result<Appending, BrokerError>> {
+        Box::pin(async move {
+            let session = self.session;
+            session.check(Action::Produce, topic)?;
+            let (answer, throttled) =
+                session.parts.messages.begin_append(topic, batch, &session.payer()).await?;
+            Ok(Appending { answer, throttled, slot: Arc::clone(&self.slot) })
+        })
+    }
+}
+
+impl Appending {
+    /// Returns how long a rate limit has delayed the batch.
+    pub fn throttled(&self) -> Duration {
+        self.throttled
+    }
+
+    /// Waits until the batch is synced to disk, and until the bucket has it unless the topic is local. It then survives
+    /// a power loss, a takeover and a move, and so does its sequence. This waits for as long as the disk hangs.
+    ///
+    /// # Errors
+    /// `OutOfSequence`; `OldEpoch`; the refusals of [`Appender::begin`]; a failure of the disk or the bucket. After
+    /// `Unconfirmed` and `InDoubt` the batch may be stored. With a sequence, a repeat is always safe.
+    pub async fn stored(self) -> Result<Appended, BrokerError> {
+        let _slot = self.slot;
+        self.answer.await
+    }
+}
+
+impl Session {
+    /// Begins a request that appends batches to any topics.
+    ///
+    /// # Errors
+    /// `TooManyInFlight`.
+    pub fn appender(&self) -> Result<Appender<'_>, BrokerError> {
+        Ok(Appender { session: self, slot: Arc::new(self.parts.users.produces.take(self.identity())?) })
+    }
+
+    /// Reads partitions of any topics by offset, without leases. Returns an outcome for each, in their order. It counts
+    /// as one consume in flight, and shows every message: also one that is acked or not due.
+    ///
+    /// It waits until it has `min_bytes`, a partition has more than fits, a partition fails or is out of range, the time
+    /// is over, or consumes are stopped.
+    ///
+    /// # Errors
+    /// `TooManyInFlight`; `Quota`. For a partition: `Forbidden`; `NoTopic`; `Invalid` if the topic does not have it;
+    /// `NotOwner`, `Away` or `Moved` unless this node serves it; `Unserved`; `Missing`; a failure of the disk.
+    pub fn read_here<'a>(
+        &'a self,
+        partitions: &'a [ReadFrom<'a>],
+        limits: ReadLimits,
+    ) -> BoxFuture<'a, Result<Vec<Result<PartitionRun, BrokerError>>, BrokerError>> {
+        Box::pin(async move {
+            let requests =
+                partitions.iter().map(|one| (*one, self.check(Action::Consume, one.topic))).collect();
+            let read = Box::pin(async { Ok(self.parts.messages.read_here(requests, limits).await) });
+            let read = request_scope("read", None).run(read);
+            let Some(consumer) = partitions.iter().find_map(|one| self.consumer(one.topic).ok()) else {
+                return read.await;
+            };
+            consumer.take_slot()?;
+            let amount = |runs: &Vec<Result<PartitionRun, BrokerError>>| {
+                Amount::of(runs.iter().flatten().flat_map(|run| &run.records).map(Record::size))
+            };
+            consumer.metered(read, amount).await
+        })
+    }
+
+    /// Returns the offsets that a partition keeps: from the oldest one to the high watermark. They include the messages
+    /// that were accepted before, unless these take more than a second to arrive.
+    ///
+    /// # Errors
+    /// As a partition in [`read_here`](Self::read_here), but each caller that may see the topic may ask.
+    pub fn bounds_here<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+    ) -> BoxFuture<'a, Result<Range<Offset>, BrokerError>> {
+        Box::pin(
+            async move { self.parts.messages.bounds_here(&*self.visible(topic).await?, partition).await },
+        )
+    }
+
+    /// Finds a record by its create time. `None` if the partition has no such record.
+    ///
+    /// The first search after a start reads the whole partition. A later one reads what is new, and a small part.
+    ///
+    /// # Errors
+    /// As a partition in [`read_here`](Self::read_here).
+    pub fn find_created_here<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+        wanted: Created,
+    ) -> BoxFuture<'a, Result<Option<CreatedAt>, BrokerError>> {
+        Box::pin(async move {
+            self.check(Action::Consume, topic)?;
+            self.parts.messages.find_created_here(topic, partition, wanted).await
+        })
+    }
+}

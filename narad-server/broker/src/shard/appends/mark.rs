@@ -1,0 +1,75 @@
+//! The sequence of a batch, and the header that stores it with the batch's last record.
+
+use narad_core::format::Headers;
+use narad_queue::headers::{PRODUCER, own};
+
+/// Sequence numbers wrap here.
+const WRAP: u32 = 1 << 31;
+
+/// The place of a batch among those that one producer sends to one partition.
+///
+/// The producer numbers its records from 0 on. The numbers wrap at 2^31. A partition remembers the last five batches of
+/// a producer for a day, and at most 10,000 producers. A producer that it does not know may begin anywhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sequence {
+    /// The id of the producer. Draw it at random.
+    pub producer: u64,
+    /// A higher epoch begins at the number 0, and fences the lower ones.
+    pub epoch: u16,
+    /// The number of the batch's first record.
+    pub first: u32,
+    /// Set this while an earlier batch of the producer for this partition has failed or has no answer yet. The batch is
+    /// then refused unless it follows a stored one. Otherwise it could overtake the producer's first batch.
+    pub must_follow: bool,
+}
+
+impl Sequence {
+    /// Creates the sequence of a batch whose first record has the number `first`.
+    pub fn new(producer: u64, epoch: u16, first: u32) -> Self {
+        Self { producer, epoch, first: first % WRAP, must_follow: false }
+    }
+
+    /// Returns true if this batch comes after the one of its epoch that begins at `first`.
+    pub fn is_after(&self, first: u32) -> bool {
+        (1..WRAP / 2).contains(&(self.first.wrapping_sub(first) % WRAP))
+    }
+}
+
+/// What the log says about a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Mark {
+    pub(super) sequence: Sequence,
+    /// The number of records, at least 1.
+    pub(super) count: u32,
+}
+
+impl Mark {
+    /// Returns the number at which the producer's next batch begins.
+    pub(super) fn next(&self) -> u32 {
+        after(self.sequence.first, self.count)
+    }
+
+    /// Returns `headers` with the mark: id, epoch, first number and count, as decimal numbers with spaces between them.
+    pub(super) fn added_to(&self, headers: &Headers) -> Headers {
+        let Sequence { producer, epoch, first, .. } = self.sequence;
+        let value = format!("{producer} {epoch} {first} {}", self.count);
+        // This fails only for empty names, and these headers have none.
+        Headers::new(headers.iter().chain([(PRODUCER, Some(value.as_bytes()))])).unwrap_or_default()
+    }
+
+    /// Returns the mark among `headers`, if there is one.
+    pub(super) fn find(headers: &Headers) -> Option<Self> {
+        let mut numbers = str::from_utf8(own(headers, PRODUCER)?).ok()?.split(' ');
+        let producer = numbers.next()?.parse().ok()?;
+        let epoch = numbers.next()?.parse().ok()?;
+        let first = numbers.next()?.parse().ok()?;
+        let count = numbers.next()?.parse().ok().filter(|&count| count > 0)?;
+        Some(Self { sequence: Sequence::new(producer, epoch, first), count })
+    }
+}
+
+/// Returns the number that follows `count` records from `first` on.
+pub(super) fn after(first: u32, count: u32) -> u32 {
+    first.wrapping_add(count) % WRAP
+}

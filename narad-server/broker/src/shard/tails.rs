@@ -1,0 +1,135 @@
+//! The steps of a read that follows many partitions: look at an end, wait for it to move, and read without waiting.
+
+use std::{ops::Range, sync::Arc};
+
+use futures_util::future::BoxFuture;
+use narad_core::{
+    Error,
+    format::{Offset, Record},
+    identity::PartitionId,
+    log::Log,
+};
+
+use super::{
+    Hosted, Shard,
+    demand::reading,
+    reads::{failed, with_log},
+};
+use crate::BrokerError;
+
+/// What a record counts against limits of bytes, in addition to its key, payload and headers.
+pub const RECORD_OVERHEAD_BYTES: usize = 32;
+
+/// What a read has found in one partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionRun {
+    /// The records by offset, without those that are compacted or damaged.
+    pub records: Vec<Record>,
+    /// Where the next read begins.
+    pub next: Offset,
+    /// The oldest offset that the partition keeps.
+    pub oldest: Offset,
+    /// The offset after its newest record.
+    pub high_watermark: Offset,
+    /// True if the read was to begin below `oldest` or above `high_watermark`. It has no records then.
+    pub is_out_of_range: bool,
+}
+
+/// Why the wait for a partition has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum News {
+    /// The partition may have new records.
+    Changed,
+    /// The shard serves no more consumes.
+    Stopped,
+}
+
+fn bounds(log: &Log) -> Range<Offset> {
+    log.oldest_offset()..log.high_watermark()
+}
+
+pub(crate) fn counted_bytes(record: &Record) -> usize {
+    record.size() + RECORD_OVERHEAD_BYTES
+}
+
+impl Shard {
+    /// Returns the offsets that a partition keeps, and a wait for what is committed after that. If they end before
+    /// `reach`, first waits for the accepted messages that are on their way.
+    pub(crate) async fn watch(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        partition: PartitionId,
+        reach: Offset,
+    ) -> Result<(Range<Offset>, BoxFuture<'static, News>), BrokerError> {
+        let spec = hosted.spec()?;
+        let _reading = reading(self, hosted).await;
+        let look = |log: &Log| {
+            // Subscribe before looking at the end, so that no commit is missed in between.
+            let seen = (log.subscribe(), bounds(log));
+            std::future::ready(if log.is_closed() { Err(Error::Closed) } else { Ok(seen) })
+        };
+        let mut seen = with_log(self, spec, partition, look).await;
+        if seen.as_ref().is_ok_and(|(_, kept)| kept.end < reach) {
+            self.arrived(hosted).await;
+            seen = with_log(self, spec, partition, look).await;
+        }
+        let (subscription, kept) = match seen {
+            Ok(seen) => seen,
+            Err(error) => return Err(failed(self, hosted, error).await),
+        };
+        let shard = Arc::clone(self);
+        let hosted = Arc::clone(hosted);
+        let news = async move {
+            let _reading = reading(&shard, &hosted).await;
+            tokio::select! {
+                biased;
+                () = shard.consumes_stopped() => News::Stopped,
+                () = subscription.changed() => News::Changed,
+            }
+        };
+        Ok((kept, Box::pin(news)))
+    }
+
+    /// Reads the records from `from` on that fit into `max_bytes`, but at least one if there is any. Does not wait.
+    pub(crate) async fn read_now(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        from: Offset,
+        max_bytes: usize,
+    ) -> Result<PartitionRun, BrokerError> {
+        let read = |log: &Log| read_past_gaps(log.clone(), from, max_bytes);
+        match with_log(self, hosted.spec()?, partition, read).await {
+            Ok(run) => Ok(run),
+            Err(error) => Err(failed(self, hosted, error).await),
+        }
+    }
+}
+
+async fn read_past_gaps(log: Log, from: Offset, max_bytes: usize) -> Result<PartitionRun, Error> {
+    let max_records = (max_bytes / RECORD_OVERHEAD_BYTES).max(1);
+    let mut run = PartitionRun { next: from, ..PartitionRun::default() };
+    while run.records.is_empty() && run.next < log.high_watermark() {
+        match log.read_batch_async(run.next, max_records, max_bytes).await {
+            Ok(batch) if batch.next > run.next => (run.records, run.next) = (batch.records, batch.next),
+            Ok(_) => break,
+            Err(Error::Expired { .. }) => {
+                run = PartitionRun { next: from, is_out_of_range: true, ..run };
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    // The log has not counted the overhead.
+    let mut bytes = 0;
+    let fits = |record: &&Record| {
+        bytes += counted_bytes(record);
+        bytes <= max_bytes
+    };
+    let count = run.records.iter().take_while(fits).count().max(1);
+    run.next = run.records.get(count).map_or(run.next, |first_left| first_left.offset);
+    run.records.truncate(count);
+    Range { start: run.oldest, end: run.high_watermark } = bounds(&log);
+    Ok(run)
+}
