@@ -6,10 +6,11 @@ use narad_broker::{
     Action, Broker, GivenUserLimits, Grant, NewTopic, NewUser, Readiness, Session,
     front_end::{Address, FrontEnd, Section, Socket, Stopper},
     security::{Access, Caller},
-    series::{Families, text},
+    series::Families,
     settings::BrokerSettings,
 };
 use narad_core::{
+    metrics::text,
     origin,
     plugin::{BatchedSync, NoConfig, Registry, SilentWake},
     runtime::{Runtime, RuntimeOptions},
