@@ -44,5 +44,7 @@ pub(crate) fn stock_sections() -> Vec<AnySection> {
     vec![
         #[cfg(feature = "sqs")]
         AnySection::of::<narad_sqs::Settings>(),
+        #[cfg(feature = "kafka")]
+        AnySection::of::<narad_kafka::Settings>(),
     ]
 }

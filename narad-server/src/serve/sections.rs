@@ -18,6 +18,8 @@ impl Sections {
         let sections = Self(Vec::new());
         #[cfg(feature = "sqs")]
         let sections = sections.with::<narad_sqs::Settings>();
+        #[cfg(feature = "kafka")]
+        let sections = sections.with::<narad_kafka::Settings>();
         sections
     }
 
