@@ -63,7 +63,14 @@ pub(crate) struct Context {
 impl Shared {
     pub(crate) fn new(broker: Broker, stop: Stop, settings: Settings) -> Self {
         let counts = Counts::publish(&broker);
-        Self { broker, stop, settings, counts, registry: Registry::default(), tasks: Mutex::new(Some(JoinSet::new())) }
+        Self {
+            broker,
+            stop,
+            settings,
+            counts,
+            registry: Registry::default(),
+            tasks: Mutex::new(Some(JoinSet::new())),
+        }
     }
 
     /// Runs `task` until it returns, or until the front end ends.

@@ -10,6 +10,7 @@ use kafka_protocol::{
 };
 
 use crate::{
+    admin,
     context::Context,
     wire::{Answer, Closed, Head, decode},
 };
@@ -81,7 +82,17 @@ static APIS: &[Api] = &[
     // Records.
 
     // Topics and the cluster.
-
+    in_turn!(Metadata, 0..=12, admin::metadata),
+    in_turn!(DescribeCluster, 0..=1, admin::describe_cluster),
+    in_turn!(CreateTopics, 2..=7, admin::create_topics),
+    in_turn!(CreatePartitions, 0..=3, admin::create_partitions),
+    in_turn!(DeleteTopics, 1..=6, admin::delete_topics),
+    in_turn!(DescribeConfigs, 1..=4, admin::describe_configs),
+    in_turn!(AlterConfigs, 0..=2, admin::alter_configs),
+    in_turn!(IncrementalAlterConfigs, 0..=1, admin::incremental_alter_configs),
+    in_turn!(DeleteRecords, 0..=2, admin::delete_records),
+    in_turn!(DescribeLogDirs, 1..=4, admin::describe_log_dirs),
+    in_turn!(ListPartitionReassignments, 0..=0, admin::list_partition_reassignments),
     // Consumer groups.
 
     // Share groups.

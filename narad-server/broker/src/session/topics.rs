@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
-use narad_meta::{Action, SchemaVersion, TableChange, Topic};
+use narad_meta::{Action, SchemaVersion, TableChange, Topic, TopicSettings};
 use narad_security::audit::Change;
 
 use super::{Session, requests::Request};
@@ -80,6 +80,11 @@ impl Session {
     pub async fn children(&self, parent: &str) -> Result<(Topic, Vec<Child>), BrokerError> {
         let parent = self.visible(parent).await?;
         Ok((parent.record(), self.parts.topics.children(&parent).await))
+    }
+
+    /// Returns the settings that a new topic gets unless its creator gives others. Every caller may ask.
+    pub fn topic_defaults(&self) -> TopicSettings {
+        self.parts.shards.common.settings.topic.settings()
     }
 
     /// Checks the grant to create a topic called `name`. [`create_topic`](Self::create_topic) checks it too.

@@ -3,11 +3,9 @@
 use bytes::{Buf, BufMut};
 use kafka_protocol::ResponseError;
 
-use super::{compression::Compression, records::Refusal};
+use super::{MAX_BATCH_BYTES, compression::Compression, records::Refusal};
 
 pub(super) const SIZE: usize = 61;
-/// The largest batch as it is sent, in bytes: Kafka's default of `max.message.bytes`.
-pub(crate) const MAX_BATCH_BYTES: usize = 1_048_588;
 const MAX_RECORDS: usize = 200_000;
 /// The length of a batch counts the bytes from here on.
 const LENGTH_END: usize = 12;

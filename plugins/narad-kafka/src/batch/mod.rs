@@ -18,3 +18,6 @@ pub(crate) use self::{
     records::{NewRecord, Refusal},
     write::Writer,
 };
+
+/// The largest batch as it is sent, in bytes: Kafka's default of `max.message.bytes`.
+pub(crate) const MAX_BATCH_BYTES: usize = 1_048_588;

@@ -43,7 +43,7 @@ pub(crate) async fn read(context: &Context, batch: Bytes) -> Result<Batch, Refus
     };
     let held =
         reserve(context, new_bytes + records::at_most(header.count, &bytes) * size_of::<NewRecord>()).await?;
-    let is_quick = new_bytes <= header::MAX_BATCH_BYTES;
+    let is_quick = new_bytes <= super::MAX_BATCH_BYTES;
     let records = run(is_quick, move || records::read(&header, &bytes)).await??;
     Ok(Batch { sequence: header.sequence, records, held })
 }

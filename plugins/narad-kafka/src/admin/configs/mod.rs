@@ -1,0 +1,14 @@
+//! Kafka's settings of topics and brokers, and the requests that read and change them.
+
+mod broker;
+mod entry;
+mod keys;
+mod policies;
+mod requests;
+mod topic;
+
+pub(crate) use self::{
+    entry::{Change, Changes},
+    requests::{alter_configs, describe_configs, incremental_alter_configs},
+    topic::TopicConfigs,
+};

@@ -1,0 +1,103 @@
+//! Narad's policies of retention and compaction, as far as Kafka's settings can express them.
+
+use narad_broker::{GivenSettings, Topic, UpTo};
+use narad_core::units::{duration, size};
+use serde_json::{Value, json};
+
+use super::{
+    entry::invalid,
+    keys::{MAX_LAG, MIN_LAG, RETENTION_BYTES, RETENTION_MS, TOMBSTONE_LIFE},
+};
+use crate::fault::Result;
+
+/// The compaction policy that `compact` stands for.
+pub(super) const LATEST: &str = "latest";
+/// The policy that removes a key only after its tombstone. To Kafka's clients, that is no compaction.
+pub(super) const TOMBSTONES: &str = "tombstones";
+/// Kafka's setting for each key of these two policies.
+pub(super) const DELAYS: [(&str, &str); 3] =
+    [(TOMBSTONE_LIFE, "tombstone_life"), (MIN_LAG, "min_delay"), (MAX_LAG, "max_delay")];
+
+const HOUR_MS: u64 = 3_600_000;
+/// The longest time of a policy. Clients write the largest number for "never".
+pub(super) const LONGEST_MS: u64 = 10 * 365 * 24 * HOUR_MS;
+
+/// When a partition's oldest records are deleted. `None` is no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Retention {
+    pub(super) ms: Option<u64>,
+    pub(super) bytes: Option<u64>,
+}
+
+impl Retention {
+    /// Returns `None` if the topic has a policy that Kafka's settings cannot express.
+    pub(super) fn of(topic: &Topic) -> Option<Self> {
+        match &topic.settings.retention {
+            Some(policy) => Self::of_policy(policy, topic.settings.partitions),
+            None => Some(Self::by_age(topic.settings.retention_ms)),
+        }
+    }
+
+    pub(super) fn by_age(retention_ms: u64) -> Self {
+        Self { ms: Some(retention_ms).filter(|ms| *ms > 0), bytes: None }
+    }
+
+    fn of_policy(policy: &Value, partitions: u32) -> Option<Self> {
+        let bytes = |key| policy.get(key).and_then(|value| number(value, |text| size::parse(text).ok()));
+        match name(policy)? {
+            "forever" => Some(Self::default()),
+            "age" => Some(Self::by_age(policy.get("retention_ms")?.as_u64()?)),
+            "size" => {
+                let share = bytes("topic_max").and_then(|all| all.checked_div(partitions.into()));
+                Some(Self { ms: None, bytes: least(bytes("max"), share) })
+            }
+            "any" => policy.get("of")?.as_array()?.iter().try_fold(Self::default(), |all, policy| {
+                let one = Self::of_policy(policy, partitions)?;
+                Some(Self { ms: least(all.ms, one.ms), bytes: least(all.bytes, one.bytes) })
+            }),
+            _ => None,
+        }
+    }
+
+    /// Returns the settings that give a topic this retention.
+    pub(super) fn settings(self) -> Result<GivenSettings> {
+        let too_short =
+            || invalid(RETENTION_MS, format!("Narad keeps records for at least an hour, which is {HOUR_MS}"));
+        if self.ms.is_some_and(|ms| ms < HOUR_MS) {
+            return Err(too_short());
+        }
+        let mut settings = GivenSettings::default();
+        let size = json!({ "name": "size", "max": self.bytes });
+        match (self.ms, self.bytes) {
+            (_, Some(0)) => return Err(invalid(RETENTION_BYTES, "Narad takes -1 or a size, not 0")),
+            (ms, None) => {
+                let ms = UpTo::new(ms.unwrap_or(0)).map_err(|error| invalid(RETENTION_MS, error))?;
+                settings.retention_ms = Some(ms);
+            }
+            (None, Some(_)) => settings.retention = Some(size),
+            (Some(ms), Some(_)) => {
+                settings.retention =
+                    Some(json!({ "name": "any", "of": [{ "name": "age", "retention_ms": ms }, size] }));
+            }
+        }
+        Ok(settings)
+    }
+}
+
+/// Returns the name of a policy, which is a text or an object.
+pub(super) fn name(policy: &Value) -> Option<&str> {
+    policy.get("name").unwrap_or(policy).as_str()
+}
+
+/// Returns a key of a compaction policy in milliseconds, if the policy sets it.
+pub(super) fn delay_ms(policy: &Value, key: &str) -> Option<u64> {
+    number(policy.get(key)?, |text| duration::parse(text).ok()?.as_millis().try_into().ok())
+}
+
+fn number(value: &Value, parse: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+    value.as_u64().or_else(|| parse(value.as_str()?))
+}
+
+fn least(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    one.into_iter().chain(other).min()
+}

@@ -1,0 +1,236 @@
+//! Translates between Kafka's settings of a topic and Narad's.
+//!
+//! The topic's table has each value as a client has set it. `/v1` can change the policies without the table, so a value
+//! from the table is shown only while it agrees with them. A change touches only the policies whose settings it changes.
+
+use std::collections::BTreeMap;
+
+use narad_broker::{GivenSettings, Session, Table, TableChange, Topic};
+use serde_json::{Value, json};
+
+use super::{
+    entry::{Change, Changes, Entry, Kind, Operation, Source, invalid},
+    keys::{self, CLEANUP_POLICY, KEYS, MAX_LAG, MIN_LAG, RETENTION_BYTES, RETENTION_MS, elements},
+    policies::{self, DELAYS, LATEST, LONGEST_MS, Retention, TOMBSTONES},
+};
+use crate::fault::Result;
+
+/// Kafka's settings of one topic.
+#[derive(Debug, Clone)]
+pub(crate) struct TopicConfigs {
+    /// The values that are not defaults.
+    set: BTreeMap<&'static str, String>,
+    /// The default of `retention.ms`.
+    default_ms: Option<u64>,
+    /// The name of the topic's compaction policy.
+    compaction: Option<String>,
+    /// True if Kafka's settings cannot express the topic's retention.
+    has_foreign_retention: bool,
+    /// `None` if the topic does not exist yet.
+    table: Option<Table>,
+}
+
+/// What `cleanup.policy` has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Cleanup {
+    pub(crate) compacts: bool,
+    pub(crate) deletes: bool,
+}
+
+impl TopicConfigs {
+    /// Returns the defaults, for a topic that does not exist yet.
+    pub(crate) fn of_new(session: &Session) -> Self {
+        let default_ms = Retention::by_age(session.topic_defaults().retention_ms).ms;
+        Self { set: BTreeMap::new(), default_ms, compaction: None, has_foreign_retention: false, table: None }
+    }
+
+    pub(crate) fn of(topic: &Topic, session: &Session) -> Self {
+        let mut configs = Self::of_new(session);
+        for key in KEYS {
+            if let Some(value) = topic.table.get(&key.in_table()).filter(|value| key.check(value).is_ok()) {
+                configs.set.insert(key.name, value.clone());
+            }
+        }
+        configs.table = Some(topic.table.clone());
+        let retention = Retention::of(topic);
+        if retention.is_none() {
+            configs.has_foreign_retention = true;
+            configs.default_ms = None;
+        }
+        let policy = topic.compaction();
+        configs.compaction = policy.as_ref().and_then(policies::name).map(str::to_owned);
+        configs.follow_cleanup(retention != Some(Retention::default()));
+        configs.follow_retention(retention.unwrap_or_default());
+        if let Some(policy) = policy.filter(|_| configs.has_delays()) {
+            configs.follow_delays(&policy);
+        }
+        configs
+    }
+
+    fn follow_cleanup(&mut self, has_retention: bool) {
+        let shown = self.cleanup();
+        let (agrees, real) = match self.compaction.as_deref() {
+            None | Some(TOMBSTONES) => (!shown.compacts, "delete"),
+            Some(LATEST) if has_retention => (shown.compacts && shown.deletes, "compact,delete"),
+            Some(LATEST) => {
+                (shown.compacts && (!shown.deletes || self.retention() == Retention::default()), "compact")
+            }
+            Some(_) => (shown.compacts, "compact"),
+        };
+        if !agrees {
+            self.show(CLEANUP_POLICY, real.to_owned());
+        }
+    }
+
+    fn follow_retention(&mut self, real: Retention) {
+        let shown = self.retention();
+        let text = |limit: Option<u64>| limit.map_or_else(|| "-1".to_owned(), |limit| limit.to_string());
+        if shown.ms != real.ms {
+            self.show(RETENTION_MS, text(real.ms));
+        }
+        if shown.bytes != real.bytes {
+            self.show(RETENTION_BYTES, text(real.bytes));
+        }
+    }
+
+    fn follow_delays(&mut self, policy: &Value) {
+        for (name, key) in DELAYS {
+            match policies::delay_ms(policy, key) {
+                Some(real) if real == self.delay_ms(name) => {}
+                Some(real) => self.show(name, real.to_string()),
+                None => _ = self.set.remove(name),
+            }
+        }
+    }
+
+    /// Replaces a value that does not agree with the topic.
+    fn show(&mut self, name: &'static str, value: String) {
+        self.set.remove(name);
+        if self.value(name) != value {
+            self.set.insert(name, value);
+        }
+    }
+
+    /// Returns all settings.
+    pub(crate) fn entries(self) -> impl Iterator<Item = Entry> {
+        KEYS.iter().map(move |key| {
+            let source = if self.set.contains_key(key.name) { Source::Topic } else { Source::Default };
+            Entry { name: key.name, value: self.value(key.name), source, kind: key.kind }
+        })
+    }
+
+    pub(crate) fn cleanup(&self) -> Cleanup {
+        let list = self.value(CLEANUP_POLICY);
+        let has = |word| elements(&list).any(|element| element == word);
+        Cleanup { compacts: has("compact"), deletes: has("delete") }
+    }
+
+    /// Returns what the topic needs for `changes`. The change of the table fails if another one has come first.
+    pub(crate) fn change(&self, changes: &Changes<'_>) -> Result<(GivenSettings, TableChange)> {
+        let new = self.changed(changes)?;
+        let mut table = TableChange::default();
+        for key in KEYS {
+            let stored = self.table.as_ref().and_then(|table| table.get(&key.in_table()));
+            table.only_if(key.in_table(), stored.cloned());
+            if stored != new.set.get(key.name) {
+                table.set(key.in_table(), new.set.get(key.name).cloned());
+            }
+        }
+        let policy = new.policy();
+        if policy != self.policy() {
+            table.set_compaction(policy.as_ref());
+        }
+        // A new topic with `latest` would not get the default retention by itself.
+        if new.retention() == self.retention() && (self.table.is_some() || policy.is_none()) {
+            return Ok((GivenSettings::default(), table));
+        }
+        if self.has_foreign_retention {
+            let reason = "the topic has a retention policy of Narad's own; change it with `narad topic edit`";
+            return Err(invalid(RETENTION_MS, reason));
+        }
+        Ok((new.retention().settings()?, table))
+    }
+
+    fn changed(&self, changes: &Changes<'_>) -> Result<Self> {
+        let mut new = self.clone();
+        if changes.replaces_all {
+            new.set.clear();
+        }
+        for &Change { name, operation } in &changes.list {
+            let key = keys::find(name)?;
+            let old = new.value(key.name);
+            let value = match operation {
+                Operation::Delete => {
+                    new.set.remove(key.name);
+                    continue;
+                }
+                Operation::Set(value) => value.to_owned(),
+                _ if key.kind != Kind::List => return Err(invalid(name, "it is no list")),
+                Operation::Append(more) => {
+                    key.check(more)?;
+                    let added = elements(more).filter(|word| !elements(&old).any(|old| old == *word));
+                    elements(&old).chain(added).collect::<Vec<_>>().join(",")
+                }
+                Operation::Subtract(less) => {
+                    let kept = elements(&old).filter(|word| !elements(less).any(|less| less == *word));
+                    kept.collect::<Vec<_>>().join(",")
+                }
+            };
+            key.check(&value)?;
+            new.set.insert(key.name, value);
+        }
+        if new.cleanup().compacts != self.cleanup().compacts {
+            new.compaction = new.cleanup().compacts.then(|| LATEST.to_owned());
+        }
+        if new.set.contains_key(MAX_LAG) && new.delay_ms(MIN_LAG) > new.delay_ms(MAX_LAG) {
+            return Err(invalid(MIN_LAG, format!("it is longer than {MAX_LAG}")));
+        }
+        Ok(new)
+    }
+
+    fn value(&self, name: &str) -> String {
+        match (self.set.get(name), self.default_ms) {
+            (Some(value), _) => value.clone(),
+            (None, Some(ms)) if name == RETENTION_MS => ms.to_string(),
+            (None, _) => keys::find(name).map_or("", |key| key.default).to_owned(),
+        }
+    }
+
+    /// Returns `None` for -1.
+    fn number(&self, name: &str) -> Option<u64> {
+        self.value(name).parse().ok()
+    }
+
+    /// Returns the retention that the settings stand for.
+    fn retention(&self) -> Retention {
+        if self.compaction.as_deref() == Some(LATEST) && !self.cleanup().deletes {
+            return Retention::default();
+        }
+        Retention {
+            ms: self.number(RETENTION_MS).filter(|ms| *ms <= LONGEST_MS),
+            bytes: self.number(RETENTION_BYTES),
+        }
+    }
+
+    /// Returns the compaction policy that the settings stand for. Of a foreign one, that is only the name.
+    fn policy(&self) -> Option<Value> {
+        let mut policy = serde_json::Map::from_iter([("name".to_owned(), json!(self.compaction.as_ref()?))]);
+        for (name, key) in DELAYS.into_iter().filter(|_| self.has_delays()) {
+            let ms = self.delay_ms(name);
+            if self.set.contains_key(name) || Some(ms) != self.number(name) {
+                policy.insert(key.to_owned(), json!(format!("{ms}ms")));
+            }
+        }
+        Some(policy.into())
+    }
+
+    fn has_delays(&self) -> bool {
+        matches!(self.compaction.as_deref(), Some(LATEST | TOMBSTONES))
+    }
+
+    fn delay_ms(&self, name: &str) -> u64 {
+        let ms = self.number(name).unwrap_or(0).min(LONGEST_MS);
+        // Kafka's default is "never", so its clients may set any minimum without a maximum.
+        if name == MAX_LAG && !self.set.contains_key(name) { ms.max(self.delay_ms(MIN_LAG)) } else { ms }
+    }
+}

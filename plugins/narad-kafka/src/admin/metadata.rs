@@ -1,0 +1,130 @@
+//! Tells clients the nodes, the topics, and the leader of each partition. Creates missing topics.
+
+use std::collections::HashSet;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        BrokerId, MetadataRequest, MetadataResponse,
+        metadata_request::MetadataRequestTopic,
+        metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
+    },
+};
+use narad_broker::{Action, BrokerError, NewTopic, Topic};
+
+use super::{
+    cluster::{Nodes, cluster_id, cluster_operations, topic_operations},
+    topics::{all_topics, with_id},
+};
+use crate::{
+    context::Context,
+    fault::{Fault, Result},
+    ids::{Node, topic_id, topic_name},
+};
+
+/// Kafka's own topics. Tools ask for them, and an empty one would mislead those.
+const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+/// From this version on, a topic can be named by its id alone.
+const BY_ID: i16 = 12;
+
+pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> MetadataResponse {
+    let nodes = Nodes::of(context);
+    let describe = async |topic: &Topic| {
+        let mut described = describe(context, &nodes, topic).await?;
+        if request.include_topic_authorized_operations {
+            described.topic_authorized_operations = topic_operations(context.session.caller(), topic);
+        }
+        Ok::<_, Fault>(described)
+    };
+    let mut response = MetadataResponse::default().with_cluster_id(cluster_id(context).await.ok());
+    // Version 0 has no null, and asks for all topics with an empty list.
+    match request.topics.as_ref().filter(|topics| !topics.is_empty() || context.version > 0) {
+        Some(topics) => {
+            let mut seen = HashSet::new();
+            for asked in topics {
+                if !seen.insert((&asked.name, asked.topic_id)) {
+                    continue;
+                }
+                let described = match find(context, asked, request.allow_auto_topic_creation).await {
+                    Ok(topic) => describe(&topic).await,
+                    Err(fault) => Err(fault),
+                };
+                response
+                    .topics
+                    .push(described.unwrap_or_else(|fault| refuse(asked, &fault, context.version)));
+            }
+        }
+        None => {
+            // These versions have no error for the whole answer. Clients ignore one without brokers, and ask again.
+            let Ok(topics) = all_topics(&context.session).await else { return response };
+            for topic in &topics {
+                // A topic that was deleted meanwhile is left out.
+                response.topics.extend(describe(topic).await.ok());
+            }
+        }
+    }
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = cluster_operations(context.session.caller());
+    }
+    let broker = |node: Node| {
+        MetadataResponseBroker::default().with_node_id(node.id).with_host(node.host).with_port(node.port)
+    };
+    response.with_controller_id(nodes.controller).with_brokers(nodes.all.into_iter().map(broker).collect())
+}
+
+async fn find(context: &Context, asked: &MetadataRequestTopic, may_create: bool) -> Result<Topic> {
+    let session = &context.session;
+    let name = match &asked.name {
+        Some(name) if asked.topic_id.is_nil() || context.version < BY_ID => name.as_str(),
+        _ => return with_id(session, asked.topic_id).await,
+    };
+    let missing = match session.topic(name).await {
+        Err(missing @ BrokerError::NoTopic(_)) => missing,
+        found => return Ok(found?),
+    };
+    let caller = session.caller();
+    if !caller.may(Action::Create, name) {
+        // A client with a grant waits for the topic. One without would wait in vain.
+        let has_grant = caller.may(Action::Produce, name) || caller.may(Action::Consume, name);
+        let forbidden = || Fault::new(ResponseError::TopicAuthorizationFailed, "no grant for the topic");
+        return Err(if has_grant { missing.into() } else { forbidden() });
+    }
+    if !may_create || !context.shared.settings.auto_create_topics || INTERNAL.contains(&name) {
+        return Err(missing.into());
+    }
+    match session.create_topic(NewTopic { name: name.to_owned(), ..NewTopic::default() }).await {
+        Err(BrokerError::TopicExists { .. }) => Ok(session.topic(name).await?),
+        created => Ok(created?),
+    }
+}
+
+async fn describe(context: &Context, nodes: &Nodes, topic: &Topic) -> Result<MetadataResponseTopic> {
+    let owners = context.session.owners(&topic.name).await?;
+    let partitions = (0..).zip(owners).map(|(index, owner)| {
+        let partition = MetadataResponsePartition::default().with_partition_index(index);
+        match owner.and_then(|owner| nodes.id_of(owner.member.number)) {
+            Some(id) => partition.with_leader_id(id).with_replica_nodes(vec![id]).with_isr_nodes(vec![id]),
+            None => partition
+                .with_leader_id(BrokerId(-1))
+                .with_error_code(ResponseError::LeaderNotAvailable.code()),
+        }
+    });
+    Ok(MetadataResponseTopic::default()
+        .with_name(Some(topic_name(&topic.name)))
+        .with_topic_id(topic_id(topic))
+        .with_partitions(partitions.collect()))
+}
+
+fn refuse(asked: &MetadataRequestTopic, fault: &Fault, version: i16) -> MetadataResponseTopic {
+    use ResponseError::{KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower, RequestTimedOut};
+    // In Metadata, clients know only this error as one that passes.
+    let error = match fault.error {
+        KafkaStorageError | NotLeaderOrFollower | RequestTimedOut => LeaderNotAvailable,
+        other => other,
+    };
+    let name = asked.name.clone().or_else(|| (version < BY_ID).then(Default::default));
+    MetadataResponseTopic::default()
+        .with_name(name)
+        .with_topic_id(asked.topic_id)
+        .with_error_code(error.code())
+}

@@ -1,0 +1,138 @@
+//! The requests about the files of partitions: their sizes, their places, and deleting their oldest records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        DeleteRecordsRequest, DeleteRecordsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
+        ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+        delete_records_request::DeleteRecordsPartition,
+        delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
+        describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic},
+    },
+};
+use narad_broker::{Offset, PartitionId, Session, Topic};
+
+use super::{
+    configs::TopicConfigs,
+    topics::{all_topics, own_topic},
+};
+use crate::{
+    context::Context,
+    fault::{Fault, Result},
+    ids::{text, topic_name},
+};
+
+/// The name of the one directory. Clients do not learn the server's paths.
+const DIRECTORY: &str = "/narad";
+/// The offset that stands for the high watermark.
+const END: i64 = -1;
+
+pub(crate) async fn delete_records(
+    context: &Context,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
+    let session = &context.session;
+    let mut response = DeleteRecordsResponse::default();
+    for asked in request.topics {
+        let topic = own_topic(session, &asked.name).await;
+        let mut result = DeleteRecordsTopicResult::default().with_name(asked.name);
+        for partition in &asked.partitions {
+            let oldest = match &topic {
+                Ok(topic) => trim(session, topic, partition).await,
+                Err(fault) => Err(fault.clone()),
+            };
+            let trimmed =
+                DeleteRecordsPartitionResult::default().with_partition_index(partition.partition_index);
+            result.partitions.push(match oldest {
+                Ok(oldest) => trimmed.with_low_watermark(oldest.get().cast_signed()),
+                Err(fault) => trimmed.with_low_watermark(-1).with_error_code(fault.code()),
+            });
+        }
+        response.topics.push(result);
+    }
+    response
+}
+
+/// Returns the new oldest offset.
+async fn trim(session: &Session, topic: &Topic, asked: &DeleteRecordsPartition) -> Result<Offset> {
+    // A negative index becomes a number that no partition has.
+    let partition = PartitionId(asked.partition_index.cast_unsigned());
+    // This fails unless this node is the owner.
+    let end = session.bounds_here(&topic.name, partition).await?.end;
+    if !TopicConfigs::of(topic, session).cleanup().deletes {
+        return Err(Fault::new(ResponseError::PolicyViolation, "the topic's cleanup.policy lacks delete"));
+    }
+    let before = if asked.offset == END { Some(end) } else { Offset::from_i64(asked.offset) };
+    let out_of_range = || Fault::new(ResponseError::OffsetOutOfRange, format!("the partition ends at {end}"));
+    Ok(session
+        .trim(topic, partition, before.filter(|before| *before <= end).ok_or_else(out_of_range)?)
+        .await?)
+}
+
+pub(crate) async fn describe_log_dirs(
+    context: &Context,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    let mut directory = DescribeLogDirsResult::default().with_log_dir(text(DIRECTORY));
+    // `None` stands for all partitions.
+    let mut wanted: BTreeMap<String, Option<BTreeSet<i32>>> = BTreeMap::new();
+    match request.topics {
+        Some(topics) => {
+            for asked in topics {
+                wanted
+                    .entry(asked.topic.to_string())
+                    .or_default()
+                    .get_or_insert_default()
+                    .extend(asked.partitions);
+            }
+        }
+        None => match all_topics(&context.session).await {
+            Ok(topics) => wanted.extend(topics.iter().map(|topic| (topic.name.to_string(), None))),
+            Err(_) => directory.error_code = ResponseError::KafkaStorageError.code(),
+        },
+    }
+    for (name, only) in &wanted {
+        let partitions = sizes(context, name, only.as_ref()).await;
+        if !partitions.is_empty() {
+            directory.topics.push(
+                DescribeLogDirsTopic::default().with_name(topic_name(name)).with_partitions(partitions),
+            );
+        }
+    }
+    DescribeLogDirsResponse::default().with_results(vec![directory])
+}
+
+/// Returns the partitions that this node owns. As in Kafka, those that it cannot show are left out.
+async fn sizes(
+    context: &Context,
+    topic: &str,
+    only: Option<&BTreeSet<i32>>,
+) -> Vec<DescribeLogDirsPartition> {
+    let session = &context.session;
+    let mut sizes = Vec::new();
+    for (index, owner) in (0_i32..).zip(session.owners(topic).await.unwrap_or_default()) {
+        let is_here = owner.is_some_and(|owner| *owner.member.id == *context.shared.broker.node_id());
+        if is_here
+            && only.is_none_or(|only| only.contains(&index))
+            && let Ok(description) =
+                session.describe(topic, Some(PartitionId(index.cast_unsigned())), None).await
+            && let Some(stats) = description.partitions.first().and_then(|report| report.stats.as_ref())
+        {
+            let size = i64::try_from(stats.bytes).unwrap_or(i64::MAX);
+            sizes.push(
+                DescribeLogDirsPartition::default().with_partition_index(index).with_partition_size(size),
+            );
+        }
+    }
+    sizes
+}
+
+/// Lists nothing. A partition has one replica at each moment, also while it moves.
+pub(crate) async fn list_partition_reassignments(
+    _: &Context,
+    _: ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
+    ListPartitionReassignmentsResponse::default().with_error_message(None)
+}

@@ -1,0 +1,213 @@
+//! Creates topics, adds partitions to them, and deletes them. A change is done when it is answered.
+
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    hash::Hash,
+};
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+        DeleteTopicsRequest, DeleteTopicsResponse,
+        create_partitions_request::CreatePartitionsTopic,
+        create_partitions_response::CreatePartitionsTopicResult,
+        create_topics_request::CreatableTopic,
+        create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
+        delete_topics_request::DeleteTopicState,
+        delete_topics_response::DeletableTopicResult,
+    },
+};
+use narad_broker::{BrokerError, Incarnation, NewTopic, Session, TableChange, Topic, TopicEdit, UpTo};
+use uuid::Uuid;
+
+use super::configs::{Change, Changes, TopicConfigs};
+use crate::{
+    context::Context,
+    fault::{Fault, Result},
+    ids::{text, topic_id, topic_name, topic_number},
+};
+
+/// From this version on, the answer of CreateTopics lists the settings.
+const LISTS_CONFIGS: i16 = 5;
+
+pub(crate) async fn create_topics(context: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let mut response = CreateTopicsResponse::default();
+    for (asked, once) in distinct(&request.topics, |topic| topic.name.clone()) {
+        let created = async { create(context, once.map(|()| asked)?, request.validate_only).await }.await;
+        let mut result =
+            CreatableTopicResult::default().with_name(asked.name.clone()).with_error_message(None);
+        match created {
+            Ok(topic) if context.version >= LISTS_CONFIGS => {
+                let configs = TopicConfigs::of(&topic, &context.session).entries().map(|entry| {
+                    CreatableTopicConfigs::default()
+                        .with_name(text(entry.name))
+                        .with_config_source(entry.source as i8)
+                        .with_value(Some(entry.value.into()))
+                });
+                result.configs = Some(configs.collect());
+                result.topic_id = if request.validate_only { Uuid::nil() } else { topic_id(&topic) };
+                result.num_partitions = topic.settings.partitions.cast_signed();
+                result.replication_factor = 1;
+            }
+            Ok(_) => {}
+            Err(fault) => result = result.with_error_code(fault.code()).with_error_message(fault.message()),
+        }
+        response.topics.push(result);
+    }
+    response
+}
+
+async fn create(context: &Context, asked: &CreatableTopic, validate_only: bool) -> Result<Topic> {
+    let session = &context.session;
+    session.may_create(&asked.name).await?;
+    if !asked.assignments.is_empty() {
+        return Err(placed_by_hand());
+    }
+    let changes = asked.configs.iter().map(|config| Change::set(&config.name, config.value.as_ref()));
+    let changes = Changes { replaces_all: true, list: changes.collect::<Result<_>>()? };
+    let (mut settings, table) = TopicConfigs::of_new(session).change(&changes)?;
+    if asked.num_partitions != -1 {
+        settings.partitions = Some(partitions(asked.num_partitions)?);
+    }
+    let new = NewTopic { name: asked.name.to_string(), settings, ..NewTopic::default() };
+    let created = if validate_only {
+        session.check_create_topic(new, table).await
+    } else {
+        session.create_topic_with_table(new, table).await
+    };
+    created.map_err(refused_change)
+}
+
+pub(crate) async fn create_partitions(
+    context: &Context,
+    request: CreatePartitionsRequest,
+) -> CreatePartitionsResponse {
+    let mut response = CreatePartitionsResponse::default();
+    for (asked, once) in distinct(&request.topics, |topic| topic.name.clone()) {
+        let fault =
+            async { grow(&context.session, once.map(|()| asked)?, request.validate_only).await }.await.err();
+        let result = CreatePartitionsTopicResult::default()
+            .with_name(asked.name.clone())
+            .with_error_code(fault.as_ref().map_or(0, Fault::code))
+            .with_error_message(fault.as_ref().and_then(Fault::message));
+        response.results.push(result);
+    }
+    response
+}
+
+async fn grow(session: &Session, asked: &CreatePartitionsTopic, validate_only: bool) -> Result<()> {
+    let topic = own_topic(session, &asked.name).await?;
+    if asked.assignments.as_ref().is_some_and(|assignments| !assignments.is_empty()) {
+        return Err(placed_by_hand());
+    }
+    let mut edit = TopicEdit::default();
+    edit.settings.partitions = Some(partitions(asked.count)?);
+    let grown = if validate_only {
+        session.check_update_topic(&topic, TableChange::default(), edit).await
+    } else {
+        session.update_topic(&topic, edit).await
+    };
+    grown.map(drop).map_err(refused_change)
+}
+
+pub(crate) async fn delete_topics(context: &Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    let named = request.topic_names.into_iter().map(|name| DeleteTopicState::default().with_name(Some(name)));
+    let topics: Vec<_> = named.chain(request.topics).collect();
+    let mut response = DeleteTopicsResponse::default();
+    for (asked, once) in distinct(&topics, |topic| (topic.name.clone(), topic.topic_id)) {
+        let result =
+            DeletableTopicResult::default().with_name(asked.name.clone()).with_topic_id(asked.topic_id);
+        response.responses.push(
+            match async { delete(&context.session, once.map(|()| asked)?).await }.await {
+                Ok(topic) => result.with_name(Some(topic_name(&topic.name))).with_topic_id(topic_id(&topic)),
+                Err(fault) => result.with_error_code(fault.code()).with_error_message(fault.message()),
+            },
+        );
+    }
+    response
+}
+
+async fn delete(session: &Session, asked: &DeleteTopicState) -> Result<Topic> {
+    let topic = match (&asked.name, asked.topic_id.is_nil()) {
+        (Some(name), true) => own_topic(session, name).await?,
+        (None, false) => with_id(session, asked.topic_id).await?,
+        _ => return Err(Fault::new(ResponseError::InvalidRequest, "name a topic either by name or by id")),
+    };
+    session.delete_topic(&topic).await.map_err(refused_change)?;
+    Ok(topic)
+}
+
+/// Returns the topic that a change is for.
+pub(super) async fn own_topic(session: &Session, name: &str) -> Result<Topic> {
+    session.own_topic(name).await.map_err(|error| match error {
+        BrokerError::TopicName(name) => BrokerError::NoTopic(name).into(),
+        other => refused_change(other),
+    })
+}
+
+/// Returns the topic that clients know by `id`.
+pub(super) async fn with_id(session: &Session, id: Uuid) -> Result<Topic> {
+    let unknown = || Fault::new(ResponseError::UnknownTopicId, "no topic has this id");
+    let number = topic_number(id).ok_or_else(unknown)?;
+    session.topic_by_id(Incarnation::new(number)).await?.ok_or_else(unknown)
+}
+
+/// Returns all topics that the caller may see.
+pub(super) async fn all_topics(session: &Session) -> Result<Vec<Topic>> {
+    let mut topics: Vec<Topic> = Vec::new();
+    loop {
+        let page = session.topics(topics.last().map(|topic| &*topic.name), usize::MAX).await?;
+        topics.extend(page.topics);
+        if !page.more {
+            return Ok(topics);
+        }
+    }
+}
+
+/// Returns the error for a change of a topic that the broker has not made.
+pub(super) fn refused_change(error: BrokerError) -> Fault {
+    let code = match &error {
+        BrokerError::Invalid { name: "partitions", .. } => ResponseError::InvalidPartitions,
+        BrokerError::Invalid { name: "name", .. } => ResponseError::InvalidTopicException,
+        BrokerError::Invalid { .. } | BrokerError::Link(_) => ResponseError::InvalidConfig,
+        // After this error, clients ask for the controller and try again.
+        BrokerError::Away(_) => ResponseError::NotController,
+        _ => return error.into(),
+    };
+    Fault::new(code, error.to_string())
+}
+
+/// Returns the first of the items with each key, in order. One whose key is repeated comes with an error.
+pub(super) fn distinct<T, K: Hash + Eq>(items: &[T], key: impl Fn(&T) -> K) -> Vec<(&T, Result<()>)> {
+    let mut places = HashMap::new();
+    let mut distinct = Vec::new();
+    for item in items {
+        match places.entry(key(item)) {
+            Entry::Vacant(place) => {
+                place.insert(distinct.len());
+                distinct.push((item, Ok(())));
+            }
+            Entry::Occupied(place) => {
+                if let Some((_, once)) = distinct.get_mut(*place.get()) {
+                    *once = Err(Fault::new(ResponseError::InvalidRequest, "the request names it twice"));
+                }
+            }
+        }
+    }
+    distinct
+}
+
+fn partitions<const MOST: u64>(count: i32) -> Result<UpTo<MOST>> {
+    let valid = u64::try_from(count).ok().filter(|count| *count > 0).and_then(|count| UpTo::new(count).ok());
+    valid.ok_or_else(|| {
+        Fault::new(ResponseError::InvalidPartitions, format!("partitions: 1 to {MOST}, not {count}"))
+    })
+}
+
+fn placed_by_hand() -> Fault {
+    Fault::new(
+        ResponseError::InvalidReplicaAssignment,
+        "Narad places partitions itself: give only their number",
+    )
+}
