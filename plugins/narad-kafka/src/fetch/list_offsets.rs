@@ -1,0 +1,81 @@
+//! ListOffsets: the ends of partitions, and records by their timestamp.
+
+use std::collections::HashSet;
+
+use futures_util::future::join_all;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ListOffsetsRequest, ListOffsetsResponse,
+        list_offsets_request::ListOffsetsPartition,
+        list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
+    },
+};
+use narad_broker::{BrokerError, Created};
+
+use crate::{
+    context::Context,
+    partitions::{fault_of, is_node, partition_id},
+};
+
+/// The timestamps that stand for a question.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+/// The first version that has [`MAX_TIMESTAMP`].
+const KNOWS_MAX_TIMESTAMP: i16 = 7;
+/// How many partitions are asked together. Opening one can wait for an fsync.
+const AT_ONCE: usize = 8;
+
+pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let mut seen = HashSet::new();
+    let mut repeated = HashSet::new();
+    for topic in &request.topics {
+        let keys = topic.partitions.iter().map(|asked| (topic.name.as_str(), asked.partition_index));
+        repeated.extend(keys.filter(|key| !seen.insert(*key)));
+    }
+    let mut response = ListOffsetsResponse::default();
+    for topic in &request.topics {
+        let name = topic.name.as_str();
+        let mut answered = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
+        for some in topic.partitions.chunks(AT_ONCE) {
+            let answers = some.iter().map(|asked| answer(context, name, asked, repeated.contains(&(name, asked.partition_index))));
+            answered.partitions.extend(join_all(answers.collect::<Vec<_>>()).await);
+        }
+        response.topics.push(answered);
+    }
+    response
+}
+
+async fn answer(
+    context: &Context,
+    topic: &str,
+    asked: &ListOffsetsPartition,
+    is_repeated: bool,
+) -> ListOffsetsPartitionResponse {
+    let answer = ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
+    let partition = partition_id(asked.partition_index);
+    let failed = |error| fault_of(error, is_node(context)).code();
+    let wanted = match asked.timestamp {
+        _ if is_repeated => return answer.with_error_code(ResponseError::InvalidRequest.code()),
+        end @ (LATEST | EARLIEST) => {
+            return match context.session.bounds_here(topic, partition).await {
+                Ok(kept) => answer.with_offset(if end == LATEST { kept.end } else { kept.start }.to_i64()),
+                Err(error) => answer.with_error_code(failed(error)),
+            };
+        }
+        MAX_TIMESTAMP if context.version >= KNOWS_MAX_TIMESTAMP => Created::Last,
+        ..0 => return answer.with_error_code(ResponseError::UnsupportedVersion.code()),
+        unix_ms => Created::Since(unix_ms),
+    };
+    let found = tokio::select! {
+        biased;
+        found = context.session.find_created_here(topic, partition, wanted) => found,
+        _ = context.shared.stop.begun() => Err(BrokerError::ShuttingDown),
+    };
+    match found {
+        Ok(Some(found)) => answer.with_offset(found.offset.to_i64()).with_timestamp(found.unix_ms),
+        Ok(None) => answer,
+        Err(error) => answer.with_error_code(failed(error)),
+    }
+}

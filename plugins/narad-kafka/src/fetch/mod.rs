@@ -1,0 +1,6 @@
+//! Fetch and ListOffsets. They read by offset, so they move no lease and show every message of a partition.
+
+mod list_offsets;
+mod request;
+
+pub(crate) use self::{list_offsets::list_offsets, request::fetch};

@@ -1,0 +1,153 @@
+//! Fetch. There are no fetch sessions: each request names all its partitions.
+
+use std::time::Duration;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        FetchRequest, FetchResponse,
+        fetch_response::{FetchableTopicResponse, PartitionData},
+    },
+};
+use narad_broker::{BrokerError, Exceeded, Offset, PartitionRun, ReadFrom, ReadLimits};
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    batch::Writer,
+    context::Context,
+    partitions::{code_of, fault_of, is_node, millis, partition_id},
+};
+
+const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// What the fields of a topic or a partition take in an answer at most, without the name and the records.
+const FIELDS_BYTES: usize = 64;
+/// The first version whose clients know `KAFKA_STORAGE_ERROR`.
+const KNOWS_STORAGE_ERROR: i16 = 6;
+/// The session epochs of a request that is whole: it asks for a new session, or for none.
+const WHOLE: [i32; 2] = [0, -1];
+
+pub(crate) async fn fetch(context: &Context, request: FetchRequest) -> FetchResponse {
+    if !WHOLE.contains(&request.session_epoch) {
+        return FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code());
+    }
+    let wanted = wanted(&request);
+    let fields: usize =
+        request.topics.iter().map(|topic| topic.topic.len() + FIELDS_BYTES * (1 + topic.partitions.len())).sum();
+    let most = MAX_ANSWER_BYTES.saturating_sub(fields + FIELDS_BYTES).min(context.session.response_room());
+    let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
+    let mut limits = ReadLimits::new(size(request.max_bytes).min(most), wait);
+    limits.min_bytes = size(request.min_bytes);
+    let (runs, throttled) = read(context, &wanted, limits).await;
+    let mut response = FetchResponse::default().with_throttle_time_ms(millis(throttled));
+    // Kafka, too, names no partition in an answer that a quota has emptied.
+    let Some(runs) = runs else { return response };
+
+    let mut answer = Answer { context, max_bytes: limits.max_bytes, bytes: 0 };
+    let mut runs = wanted.iter().zip(runs);
+    for topic in &request.topics {
+        let partitions = topic.partitions.iter().zip(runs.by_ref());
+        let partitions =
+            partitions.map(|(asked, (wanted, run))| answer.add(wanted, run).with_partition_index(asked.partition));
+        let answered = FetchableTopicResponse::default().with_topic(topic.topic.clone());
+        response.responses.push(answered.with_partitions(partitions.collect()));
+    }
+    response
+}
+
+fn size(bytes: i32) -> usize {
+    bytes.try_into().unwrap_or(0)
+}
+
+fn wanted(request: &FetchRequest) -> Vec<ReadFrom<'_>> {
+    let mut wanted = Vec::new();
+    for topic in &request.topics {
+        for asked in &topic.partitions {
+            // A negative offset is out of range too.
+            let from = Offset::from_i64(asked.fetch_offset).unwrap_or(Offset::MAX);
+            let mut one = ReadFrom::new(&topic.topic, partition_id(asked.partition), from);
+            one.max_bytes = size(asked.partition_max_bytes);
+            wanted.push(one);
+        }
+    }
+    wanted
+}
+
+/// Reads, and waits for the caller's quotas as long as the limits allow. Returns no runs if that is too short, and the
+/// time for which the client should then pause.
+async fn read(
+    context: &Context,
+    wanted: &[ReadFrom<'_>],
+    mut limits: ReadLimits,
+) -> (Option<Vec<Result<PartitionRun, BrokerError>>>, Duration) {
+    let until = Instant::now() + limits.wait;
+    loop {
+        let read = tokio::select! {
+            biased;
+            read = context.session.read_here(wanted, limits) => read,
+            () = context.connection.ended(), if !limits.wait.is_zero() => {
+                limits.wait = Duration::ZERO;
+                continue;
+            }
+        };
+        let pause = match read {
+            Ok(runs) => return (Some(runs), Duration::ZERO),
+            Err(BrokerError::Quota(Exceeded::Rate { wait, .. })) => wait,
+            Err(error) => error.retry_after().unwrap_or_default(),
+        };
+        let now = Instant::now();
+        let allowed = now.checked_add(pause).filter(|allowed| *allowed < until && !pause.is_zero());
+        // Old clients ignore the throttle time, and would ask again at once.
+        tokio::select! {
+            () = sleep_until(allowed.unwrap_or(until)) => {}
+            () = context.connection.ended() => return (None, pause),
+        }
+        if allowed.is_none() {
+            return (None, pause.saturating_sub(now.elapsed()).max(Duration::from_millis(1)));
+        }
+        limits.wait = until.saturating_duration_since(Instant::now());
+    }
+}
+
+/// Writes the partitions of an answer. The broker has estimated their sizes, and this keeps the limits exactly.
+struct Answer<'a> {
+    context: &'a Context,
+    max_bytes: usize,
+    /// The size of the records so far.
+    bytes: usize,
+}
+
+impl Answer<'_> {
+    fn add(&mut self, wanted: &ReadFrom<'_>, run: Result<PartitionRun, BrokerError>) -> PartitionData {
+        let run = match run {
+            Ok(run) => run,
+            Err(error) => {
+                let fault = fault_of(error, is_node(self.context));
+                let code = code_of(&fault, self.context.version >= KNOWS_STORAGE_ERROR);
+                return PartitionData::default().with_error_code(code).with_high_watermark(-1);
+            }
+        };
+        let partition = PartitionData::default()
+            .with_high_watermark(run.high_watermark.to_i64())
+            .with_last_stable_offset(run.high_watermark.to_i64())
+            .with_log_start_offset(run.oldest.to_i64());
+        if run.is_out_of_range {
+            return partition.with_error_code(ResponseError::OffsetOutOfRange.code());
+        }
+        if run.next == wanted.from {
+            return partition;
+        }
+        let limit = wanted.max_bytes.min(self.max_bytes.saturating_sub(self.bytes));
+        let mut writer = Writer::for_records(&run.records, limit);
+        let has_all = run.records.iter().all(|record| {
+            let is_first = self.bytes == 0 && writer.size() == 0;
+            writer.push(record, if is_first { usize::MAX } else { limit })
+        });
+        if has_all {
+            writer.skip_to(wanted.from.get(), run.next.get());
+        }
+        if !run.records.is_empty() {
+            self.bytes += writer.size();
+        }
+        partition.with_records(Some(writer.finish()))
+    }
+}

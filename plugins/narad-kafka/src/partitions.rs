@@ -1,0 +1,50 @@
+//! What the requests for records share: the numbers of partitions, and the errors of a partition.
+
+use kafka_protocol::ResponseError;
+use narad_broker::{BrokerError, ErrorKind, Exceeded, PartitionId};
+
+use crate::{context::Context, fault::Fault};
+
+/// Returns the partition with this index. No topic has that of a negative one.
+pub(crate) fn partition_id(index: i32) -> PartitionId {
+    PartitionId(index.cast_unsigned())
+}
+
+/// Returns the error of a partition in Produce, Fetch or ListOffsets.
+pub(crate) fn fault_of(error: BrokerError, is_node: bool) -> Fault {
+    let code = match &error {
+        BrokerError::TopicName(_) => ResponseError::UnknownTopicOrPartition,
+        BrokerError::OutOfSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
+        BrokerError::OldEpoch { .. } => ResponseError::InvalidProducerEpoch,
+        BrokerError::Quota(Exceeded::Storage { .. }) => ResponseError::PolicyViolation,
+        // A shard of a cluster closes in order to open at another node.
+        BrokerError::ShuttingDown if is_node => ResponseError::NotLeaderOrFollower,
+        BrokerError::Storage(_) | BrokerError::ProduceLog(_) | BrokerError::Meta(_) | BrokerError::Remote { .. }
+            if error.kind() == ErrorKind::Failed =>
+        {
+            // Clients try again after this error. The cause may name files of the server.
+            tracing::warn!(%error, "a partition has failed in a request of a Kafka client");
+            return Fault::new(ResponseError::KafkaStorageError, "the partition fails; the broker's log says why");
+        }
+        _ => return error.into(),
+    };
+    Fault::new(code, error.to_string())
+}
+
+/// Returns the code of `fault` for a client that may not know `KAFKA_STORAGE_ERROR`, and would not try again after it.
+pub(crate) fn code_of(fault: &Fault, knows_storage_error: bool) -> i16 {
+    match fault.error {
+        ResponseError::KafkaStorageError if !knows_storage_error => ResponseError::NotLeaderOrFollower.code(),
+        other => other.code(),
+    }
+}
+
+/// Returns true if the broker is a node of a cluster.
+pub(crate) fn is_node(context: &Context) -> bool {
+    context.shared.broker.cluster().is_some()
+}
+
+/// Returns a number of milliseconds for an answer, rounded up.
+pub(crate) fn millis(time: std::time::Duration) -> i32 {
+    i32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)
+}

@@ -1,0 +1,167 @@
+//! Produce: gives each batch of a request its place, and answers when all have their outcome.
+
+use std::{sync::Arc, time::Duration};
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ProduceRequest, ProduceResponse,
+        produce_request::PartitionProduceData,
+        produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse},
+    },
+};
+use narad_broker::{
+    Appended, Appender, Appending, BrokerError, Exceeded, NewRecord, Offset, RecordBatch, Sequence,
+    front_end::Held,
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::unconfirmed::Key;
+use crate::{
+    batch::{self, Refusal},
+    context::{Context, Shared},
+    fault::Fault,
+    ids::topic_name,
+    partitions::{code_of, fault_of, is_node, millis, partition_id},
+    wire::{Later, Reply},
+};
+
+/// How long a request waits for its commits if it names no time.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Kafka's clients do not expect their timeout to cover an fsync.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The first version whose clients know `KAFKA_STORAGE_ERROR`.
+const KNOWS_STORAGE_ERROR: i16 = 4;
+
+/// What the batches of a request share.
+struct Request {
+    shared: Arc<Shared>,
+    version: i16,
+    is_node: bool,
+    timeout: Duration,
+    /// How long rate limits have delayed it, and how long the client should pause in addition.
+    throttled: Duration,
+}
+
+/// A batch that has its place.
+struct Placed {
+    appending: Appending,
+    producer: Option<Key>,
+    _held: Held,
+}
+
+pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<ProduceResponse> {
+    let given = u64::try_from(sent.timeout_ms).ok().filter(|&ms| ms > 0 && sent.acks != 0);
+    let mut request = Request {
+        shared: Arc::clone(&context.shared),
+        version: context.version,
+        is_node: is_node(context),
+        timeout: given.map_or(DEFAULT_TIMEOUT, Duration::from_millis).max(SHORTEST_TIMEOUT),
+        throttled: Duration::ZERO,
+    };
+    let appender = match sent.acks {
+        -1..=1 => context.session.appender().map_err(Fault::from),
+        acks => Err(Fault::new(ResponseError::InvalidRequiredAcks, format!("acks is 0, 1 or -1, not {acks}"))),
+    };
+    let mut topics = Vec::with_capacity(sent.topic_data.len());
+    for topic in sent.topic_data {
+        let mut partitions = Vec::with_capacity(topic.partition_data.len());
+        for partition in topic.partition_data {
+            partitions.push((partition.index, request.place(context, &appender, &topic.name, partition).await));
+        }
+        topics.push((topic_name(&topic.name), partitions));
+    }
+    let until = Instant::now() + request.timeout;
+    let is_answered = sent.acks != 0;
+    Box::pin(async move {
+        let mut response = ProduceResponse::default();
+        for (name, partitions) in topics {
+            let mut topic = TopicProduceResponse::default().with_name(name);
+            for (index, placed) in partitions {
+                let outcome = request.outcome(placed, until).await;
+                topic.partition_responses.push(request.answer(outcome).with_index(index));
+            }
+            response.responses.push(topic);
+        }
+        response.throttle_time_ms = millis(request.throttled);
+        if is_answered { Reply::Send(response) } else { Reply::Withhold(response) }
+    })
+}
+
+impl Request {
+    async fn place(
+        &mut self,
+        context: &Context,
+        appender: &Result<Appender<'_>, Fault>,
+        topic: &str,
+        sent: PartitionProduceData,
+    ) -> Result<Placed, Refusal> {
+        let partition = partition_id(sent.index);
+        let bytes = sent.records.unwrap_or_default();
+        // Before any refusal, so that the producer's next batch cannot overtake this one.
+        let mut sequence = batch::claimed_sequence(&bytes).map(sequence_of);
+        let producer = sequence.as_mut().map(|sequence| self.shared.unconfirmed.arrive(topic, partition, sequence));
+        let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
+        let read = batch::read(context, bytes).await?;
+        let mut batch = RecordBatch::new(partition, read.records.into_iter().map(record_of).collect());
+        batch.sequence = sequence;
+        batch.max_throttle = self.timeout.saturating_sub(self.throttled);
+        let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
+        self.throttled += appending.throttled();
+        Ok(Placed { appending, producer, _held: read.held })
+    }
+
+    async fn outcome(&mut self, placed: Result<Placed, Refusal>, until: Instant) -> Result<Appended, Refusal> {
+        let Placed { appending, producer, _held } = placed?;
+        let Ok(stored) = timeout_at(until, appending.stored()).await else {
+            let reason = format!("the batch was not stored within {:?}, and may be stored later", self.timeout);
+            return Err(Refusal { fault: Fault::new(ResponseError::RequestTimedOut, reason), record: None });
+        };
+        let appended = stored.map_err(|error| self.refusal(error))?;
+        producer.into_iter().for_each(|producer| self.shared.unconfirmed.confirm(producer));
+        Ok(appended)
+    }
+
+    fn refusal(&mut self, error: BrokerError) -> Refusal {
+        let record = match &error {
+            BrokerError::Message { index, .. } => Some(*index),
+            _ => None,
+        };
+        if let BrokerError::Quota(Exceeded::Rate { wait, .. }) = &error {
+            self.throttled = self.throttled.max(*wait);
+        }
+        Refusal { fault: fault_of(error, self.is_node), record }
+    }
+
+    fn answer(&self, outcome: Result<Appended, Refusal>) -> PartitionProduceResponse {
+        let answer = PartitionProduceResponse::default();
+        match outcome {
+            Ok(Appended { offsets, oldest, .. }) => answer
+                .with_base_offset(offsets.start.to_i64())
+                .with_log_start_offset(oldest.map_or(-1, Offset::to_i64)),
+            Err(Refusal { fault, record }) => {
+                let named = record.map(|index| {
+                    BatchIndexAndErrorMessage::default()
+                        .with_batch_index(i32::try_from(index).unwrap_or(i32::MAX))
+                        .with_batch_index_error_message(fault.message())
+                });
+                answer
+                    .with_error_code(code_of(&fault, self.version >= KNOWS_STORAGE_ERROR))
+                    .with_base_offset(-1)
+                    .with_record_errors(named.into_iter().collect())
+                    .with_error_message(fault.message())
+            }
+        }
+    }
+}
+
+fn sequence_of(sent: batch::Sequence) -> Sequence {
+    Sequence::new(sent.producer_id.cast_unsigned(), sent.epoch.cast_unsigned(), sent.first.cast_unsigned())
+}
+
+fn record_of(sent: batch::NewRecord) -> NewRecord {
+    let mut record = NewRecord::new(sent.key, sent.value);
+    record.headers = sent.headers;
+    record.created_at_ms = sent.created_at_ms;
+    record
+}

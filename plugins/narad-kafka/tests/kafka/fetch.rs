@@ -1,0 +1,285 @@
+//! Fetch and ListOffsets.
+
+use std::time::Duration;
+
+use kafka_protocol::{
+    ResponseError::*,
+    messages::{
+        FetchRequest, ListOffsetsRequest,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+    },
+};
+use narad_broker::{Action, Consume, DeliverTime, Message, Offset, PartitionId, Settle};
+use narad_core::testkit::CallKind;
+use serde_json::json;
+
+use crate::{
+    produce::{create_compacted, keyed},
+    rig::{Batch, Bed, Client, Rec, fetch_request, fetched, name, produce_request, until},
+    sequences::large,
+};
+
+const AN_HOUR_MS: i32 = 3_600_000;
+
+async fn with_topics(names: &[&str]) -> (Bed, Client) {
+    let bed = Bed::start().await;
+    for name in names {
+        bed.create_topic(name, 1).await;
+    }
+    let client = bed.client().await;
+    (bed, client)
+}
+
+/// Returns the error code, the offset and the timestamp that ListOffsets answers for partition 0.
+async fn list(client: &mut Client, version: i16, topic: &str, timestamp: i64) -> (i16, i64, i64) {
+    let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    let answer = client.call(version, ListOffsetsRequest::default().with_topics(vec![topic])).await;
+    let found = &answer.topics[0].partitions[0];
+    (found.error_code, found.offset, found.timestamp)
+}
+
+fn at_times(times: &[i64]) -> Batch {
+    Batch::of(&Vec::from_iter(times.iter().map(|&timestamp| Rec { timestamp, ..Rec::of("x") })))
+}
+
+#[tokio::test]
+async fn ka_11_a_late_reader_gets_messages_that_are_acked_or_not_due() {
+    let (bed, mut client) = with_topics(&["t", "swept"]).await;
+    let deliver = Some(DeliverTime::After(Duration::from_secs(3 * 3600)));
+    let messages = [("acked", None), ("later", deliver)]
+        .map(|(payload, deliver)| Message { payload: payload.into(), deliver, ..Message::default() });
+    bed.session.producer("t").unwrap().produce_batch(messages.into()).await.unwrap();
+    let committed_at_ms = bed.broker.unix_ms();
+    let consumer = bed.session.consumer("t").unwrap();
+    let leased = consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
+    consumer.settle(leased[0].receipt, Settle::Ack).await.unwrap();
+    // This topic shows that retention has run since the ack.
+    let edit = narad_broker::TopicEdit {
+        settings: serde_json::from_value(json!({"retention_ms": AN_HOUR_MS})).unwrap(),
+        ..Default::default()
+    };
+    bed.session.update_topic(&bed.session.topic("swept").await.unwrap(), edit).await.unwrap();
+    client.put("swept", Batch::of_values(&["x"])).await.unwrap();
+    bed.clock.advance(Duration::from_secs(2 * 3600 + 600));
+    until(async || {
+        bed.clock.advance(Duration::from_secs(1));
+        list(&mut client, 7, "swept", -2).await.1 == 1
+    })
+    .await;
+
+    let found = client.get("t", 0).await;
+
+    assert_eq!(found.values(), ["acked", "later"]);
+    assert_eq!((&found.records[0].key, found.records[0].timestamp), (&None, committed_at_ms));
+    let names: Vec<_> = found.records[1].headers.iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["narad-deliver-at"]);
+}
+
+#[tokio::test]
+async fn ka_30_each_version_fetches_from_the_middle_of_a_batch_with_the_bounds() {
+    let (_bed, mut client) = with_topics(&["t"]).await;
+    client.put("t", Batch::of_values(&["a", "b", "c"])).await.unwrap();
+
+    for version in 4..=12 {
+        let answer = client.call(version, fetch_request(&[("t", 0, 1), ("t", 1, 0), ("no", 0, 0)])).await;
+
+        let [found, no_partition, no_topic] = [0, 1, 2].map(|index| &answer.responses[index].partitions[0]);
+        assert_eq!(fetched(&found.records).values(), ["b", "c"]);
+        assert_eq!((found.high_watermark, found.last_stable_offset, answer.session_id), (3, 3, 0));
+        assert_eq!(found.log_start_offset, if version >= 5 { 0 } else { -1 });
+        assert_eq!([no_partition.error_code, no_topic.error_code], [UnknownTopicOrPartition.code(); 2]);
+    }
+}
+
+#[tokio::test]
+async fn ka_30_only_the_first_partition_with_records_exceeds_the_limits() {
+    let (_bed, mut client) = with_topics(&["empty", "a", "b"]).await;
+    let value = "x".repeat(1000);
+    for topic in ["a", "b"] {
+        client.put(topic, Batch::of_values(&[&*value; 3])).await.unwrap();
+    }
+    let mut counts = async |max_bytes, partition_max_bytes| {
+        let mut request = fetch_request(&[("empty", 0, 0), ("a", 0, 0), ("b", 0, 0)]).with_max_bytes(max_bytes);
+        request.topics.iter_mut().for_each(|topic| topic.partitions[0].partition_max_bytes = partition_max_bytes);
+        Vec::from_iter(client.fetch_all(request).await.iter().map(|one| fetched(&one.records).records.len()))
+    };
+
+    assert_eq!(counts(0, i32::MAX).await, [0, 1, 0]);
+    assert_eq!(counts(i32::MAX, 1).await, [0, 1, 0]);
+    assert_eq!(counts(i32::MAX, 2500).await, [0, 2, 2]);
+    assert_eq!(counts(4500, i32::MAX).await, [0, 3, 1]);
+}
+
+#[tokio::test]
+async fn ka_30_an_answer_has_at_most_16_mib() {
+    let bed = Bed::start().await;
+    bed.create_topic_with("t", json!({"partitions": 1, "codec": "none"})).await;
+    let mut client = bed.client().await;
+    let request = produce_request("t", &[(0, Batch::of_values(&[&"x".repeat(1_000_000)]))]);
+    for _ in 0..18 {
+        client.call(9, request.clone()).await;
+    }
+
+    assert_eq!(client.get("t", 0).await.records.len(), 16);
+}
+
+#[tokio::test]
+async fn ka_30_compacted_and_damaged_offsets_are_skipped() {
+    let bed = Bed::start().await;
+    create_compacted(&bed, "compacted").await;
+    bed.create_topic_with("damaged", json!({"partitions": 1, "codec": "none"})).await;
+    let mut client = bed.client().await;
+    for (key, value) in [("a", "first"), ("b", "broken"), ("b", "last")] {
+        for topic in ["compacted", "damaged"] {
+            client.put(topic, Batch::of(&[keyed(key, value)])).await.unwrap();
+        }
+    }
+    bed.session.compact(&bed.session.topic("compacted").await.unwrap()).await.unwrap();
+    let is_segment = |path: &std::path::PathBuf| path.to_str().is_some_and(|path| path.contains("damaged/p") && path.ends_with(".log"));
+    bed.disk.alter(bed.disk.paths().into_iter().find(is_segment).unwrap(), |bytes| {
+        let at = bytes.windows(6).position(|part| part == b"broken").unwrap();
+        bytes[at] ^= 1;
+    });
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
+
+    for topic in ["compacted", "damaged"] {
+        assert_eq!(client.get(topic, 0).await.offsets, [0, 2]);
+        let one = client.fetch_all(fetch_request(&[(topic, 0, 1)]).with_max_bytes(1)).await;
+        assert_eq!(fetched(&one[0].records).values(), ["last"]);
+    }
+}
+
+#[tokio::test]
+async fn ka_31_an_offset_outside_the_log_is_out_of_range_at_once() {
+    let (bed, mut client) = with_topics(&["t"]).await;
+    client.put("t", Batch::of_values(&["a", "b", "c"])).await.unwrap();
+    bed.session.trim(&bed.session.topic("t").await.unwrap(), PartitionId(0), Offset::from(1)).await.unwrap();
+
+    for offset in [-1, 0, 4] {
+        let answer = client.fetch_all(fetch_request(&[("t", 0, offset)]).with_max_wait_ms(AN_HOUR_MS)).await;
+        assert_eq!(answer[0].error_code, OffsetOutOfRange.code(), "{offset}");
+    }
+    assert_eq!(client.get("t", 3).await.records, []);
+}
+
+#[tokio::test]
+async fn ka_31_a_partition_whose_files_are_missing_is_never_out_of_range() {
+    let (bed, mut client) = with_topics(&["t"]).await;
+    client.put("t", Batch::of_values(&["a", "b"])).await.unwrap();
+    bed.broker.close(Duration::ZERO).await.unwrap();
+    let disk: &dyn narad_core::disk::Disk = &bed.disk;
+    disk.rename("/data/topics/t/p00000".as_ref(), "/elsewhere".as_ref()).unwrap();
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
+
+    assert_eq!(client.fetch_all(fetch_request(&[("t", 0, 2)])).await[0].error_code, KafkaStorageError.code());
+    assert_eq!(list(&mut client, 7, "t", -1).await.0, KafkaStorageError.code());
+    assert_eq!(client.put("t", Batch::of_values(&["c"])).await, Err(KafkaStorageError.code()));
+}
+
+#[tokio::test]
+async fn ka_32_a_fetch_waits_for_min_bytes_of_several_topics_and_counts_as_one_consume() {
+    let bed = Bed::start_with(|broker, _| broker.max_consumes_in_flight = 1).await;
+    bed.create_topic("a", 1).await;
+    bed.create_topic("b", 1).await;
+    let mut reader = bed.client().await;
+    let mut writer = bed.client().await;
+    let value = "x".repeat(600);
+
+    let request = fetch_request(&[("a", 0, 0), ("b", 0, 0)]).with_min_bytes(1500).with_max_wait_ms(AN_HOUR_MS);
+    reader.send(12, request).await;
+    for topic in ["a", "b", "a"] {
+        writer.put(topic, Batch::of_values(&[&value])).await.unwrap();
+    }
+
+    let answer = reader.receive::<FetchRequest>().await.unwrap();
+    let offsets = answer.responses.iter().map(|topic| fetched(&topic.partitions[0].records).offsets);
+    assert_eq!(Vec::from_iter(offsets), [vec![0, 1], vec![0]]);
+}
+
+#[tokio::test]
+async fn ka_32_the_time_a_delete_and_a_shutdown_end_the_wait() {
+    let (bed, mut client) = with_topics(&["t", "deleted"]).await;
+    let waiting = |topic, wait_ms| fetch_request(&[(topic, 0, 0)]).with_max_wait_ms(wait_ms);
+
+    assert_eq!(client.fetch_all(waiting("t", 5)).await[0].high_watermark, 0);
+    client.send(12, waiting("deleted", AN_HOUR_MS)).await;
+    bed.session.delete_topic(&bed.session.topic("deleted").await.unwrap()).await.unwrap();
+    let answer = client.receive::<FetchRequest>().await.unwrap();
+    assert_eq!(answer.responses[0].partitions[0].error_code, UnknownTopicOrPartition.code());
+
+    client.send(12, waiting("t", AN_HOUR_MS)).await;
+    bed.client().await.get("t", 0).await;
+    bed.kafka.stop().await;
+}
+
+#[tokio::test]
+async fn ka_32_a_fetch_session_is_not_found() {
+    let (_bed, mut client) = with_topics(&["t"]).await;
+
+    let new = client.call(12, fetch_request(&[("t", 0, 0)]).with_session_epoch(0)).await;
+    let old = client.call(12, fetch_request(&[]).with_session_id(5).with_session_epoch(1)).await;
+
+    assert_eq!((new.error_code, new.session_id), (0, 0));
+    assert_eq!(old.error_code, FetchSessionIdNotFound.code());
+}
+
+#[tokio::test]
+async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_time() {
+    let (bed, mut client) = with_topics(&["t"]).await;
+    assert_eq!(list(&mut client, 7, "t", -3).await, (0, -1, -1));
+    client.put("t", at_times(&[900, 20, 50, 30, 70, 70])).await.unwrap();
+    assert_eq!(list(&mut client, 7, "t", -3).await, (0, 0, 900));
+    bed.session.trim(&bed.session.topic("t").await.unwrap(), PartitionId(0), Offset::from(1)).await.unwrap();
+
+    for version in 1..=7 {
+        assert_eq!(list(&mut client, version, "t", -2).await, (0, 1, -1));
+        assert_eq!(list(&mut client, version, "t", -1).await, (0, 6, -1));
+        assert_eq!(list(&mut client, version, "t", 0).await, (0, 1, 20));
+        assert_eq!(list(&mut client, version, "t", 30).await, (0, 2, 50));
+        assert_eq!(list(&mut client, version, "t", 71).await, (0, -1, -1));
+    }
+    assert_eq!(list(&mut client, 7, "t", -3).await, (0, 4, 70));
+    assert_eq!(list(&mut client, 6, "t", -3).await.0, UnsupportedVersion.code());
+    let message = Message { payload: "v1".into(), ..Message::default() };
+    bed.session.producer("t").unwrap().produce(message).await.unwrap();
+    assert_eq!(list(&mut client, 7, "t", 71).await, (0, 6, bed.broker.unix_ms()));
+}
+
+#[tokio::test]
+async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
+    let bed = Bed::start().await;
+    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "bytes": 2 << 20}})).await;
+    let mut client = bed.client().await;
+    for base_timestamp in [30, 10, 50, 20] {
+        client.put("t", Batch { base_timestamp, ..large() }).await.unwrap();
+    }
+    client.put("t", at_times(&[5])).await.unwrap();
+    assert_eq!(list(&mut client, 7, "t", 0).await, (0, 0, 30));
+    bed.disk.take_calls();
+
+    assert_eq!(list(&mut client, 7, "t", 40).await, (0, 2, 50));
+
+    let reads = |offset: u64| bed.disk.count_on(CallKind::Read, &format!("p00000/*0{offset}.log"));
+    assert_eq!([0, 1, 3].map(reads), [0; 3]);
+    assert!(reads(2) > 0);
+}
+
+#[tokio::test]
+async fn ka_71_a_fetch_needs_the_grant_to_consume_and_the_ends_need_any_grant() {
+    let bed = Bed::start_secure().await;
+    for topic in ["read", "written", "hidden"] {
+        bed.create_topic(topic, 1).await;
+    }
+    let mut client = bed.user("ada", &[(Action::Consume, "read"), (Action::Produce, "written")]).await;
+    let forbidden = TopicAuthorizationFailed.code();
+
+    let answer = client.fetch_all(fetch_request(&[("written", 0, 0), ("read", 0, 0)])).await;
+
+    assert_eq!([answer[0].error_code, answer[1].error_code], [forbidden, 0]);
+    assert_eq!(list(&mut client, 7, "written", -1).await.0, 0);
+    assert_eq!(list(&mut client, 7, "written", 0).await.0, forbidden);
+    assert_eq!(list(&mut client, 7, "hidden", -1).await.0, forbidden);
+}
