@@ -49,6 +49,7 @@ mod real_etcd;
 mod restores;
 mod retention;
 mod seek;
+mod sequences;
 mod shared_calls;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;

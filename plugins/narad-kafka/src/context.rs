@@ -18,7 +18,7 @@ use narad_broker::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Settings, groups::Registry, metrics::Counts};
+use crate::{Settings, groups::Registry, metrics::Counts, produce::Unconfirmed};
 
 /// The state that all connections share.
 pub(crate) struct Shared {
@@ -28,6 +28,7 @@ pub(crate) struct Shared {
     pub(crate) counts: Counts,
     /// Which kind of group has members under each name.
     pub(crate) registry: Registry,
+    pub(crate) unconfirmed: Unconfirmed,
     /// `None` once the front end has ended.
     tasks: Mutex<Option<JoinSet<()>>>,
 }
@@ -63,14 +64,7 @@ pub(crate) struct Context {
 impl Shared {
     pub(crate) fn new(broker: Broker, stop: Stop, settings: Settings) -> Self {
         let counts = Counts::publish(&broker);
-        Self {
-            broker,
-            stop,
-            settings,
-            counts,
-            registry: Registry::default(),
-            tasks: Mutex::new(Some(JoinSet::new())),
-        }
+        Self { broker, stop, settings, counts, registry: Registry::default(), unconfirmed: Unconfirmed::default(), tasks: Mutex::new(Some(JoinSet::new())) }
     }
 
     /// Runs `task` until it returns, or until the front end ends.

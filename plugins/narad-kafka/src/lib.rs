@@ -10,6 +10,7 @@
 //! | `table` | names each request with its versions and its handler |
 //! | `admin` | Metadata, and the requests that manage topics |
 //! | `groups` | consumer groups: their coordinators and their offsets |
+//! | `produce`, `fetch` | append batches and read by offset; `partitions` has what they share |
 //! | `batch` | reads and writes record batches |
 //! | `context` | what a handler gets |
 //! | `metrics` | counts requests |
@@ -21,11 +22,14 @@ mod batch;
 mod connection;
 mod context;
 mod fault;
+mod fetch;
 mod front_end;
 mod groups;
 mod ids;
 mod login;
 mod metrics;
+mod partitions;
+mod produce;
 mod table;
 mod wire;
 

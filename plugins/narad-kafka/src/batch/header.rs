@@ -15,6 +15,9 @@ const MAGIC: u8 = 2;
 /// The checksum covers the bytes from here on.
 const CHECKSUM_END: usize = 21;
 
+/// Where the producer id, the epoch and the sequence begin.
+const SEQUENCE_AT: usize = 43;
+
 const COMPRESSION: u16 = 0b111;
 const LOG_APPEND_TIME: u16 = 1 << 3;
 const TRANSACTIONAL: u16 = 1 << 4;
@@ -138,6 +141,13 @@ impl Sent {
             field.copy_from_slice(&checksum);
         }
     }
+}
+
+/// Returns the sequence that the header of `batch` names, even if the batch is refused.
+pub(crate) fn claimed_sequence(batch: &[u8]) -> Option<Sequence> {
+    let mut fields = batch.get(SEQUENCE_AT..SIZE).filter(|_| batch.get(MAGIC_AT) == Some(&MAGIC))?;
+    let sequence = Sequence { producer_id: fields.get_i64(), epoch: fields.get_i16(), first: fields.get_i32() };
+    (sequence.producer_id >= 0 && sequence.epoch >= 0 && sequence.first >= 0).then_some(sequence)
 }
 
 fn checksum(batch: &[u8]) -> u32 {

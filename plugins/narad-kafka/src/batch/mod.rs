@@ -13,7 +13,7 @@ mod varint;
 mod write;
 
 pub(crate) use self::{
-    header::Sequence,
+    header::{Sequence, claimed_sequence},
     read::{Batch, read},
     records::{NewRecord, Refusal},
     write::Writer,

@@ -251,7 +251,7 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
 #[tokio::test]
 async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
     let bed = Bed::start().await;
-    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "bytes": 2 << 20}})).await;
+    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "max": "1GiB"}, "max_bytes": 2 << 20})).await;
     let mut client = bed.client().await;
     for base_timestamp in [30, 10, 50, 20] {
         client.put("t", Batch { base_timestamp, ..large() }).await.unwrap();

@@ -2,4 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod fetch;
+mod produce;
 mod rig;
+mod sequence_histories;
+mod sequences;

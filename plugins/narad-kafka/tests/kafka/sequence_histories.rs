@@ -57,7 +57,7 @@ impl History {
         match deleter {
             Deleter::Trim => {}
             Deleter::Compaction => _ = table.set_compaction(Some(&json!("latest"))),
-            Deleter::Retention => settings["retention"] = json!({"name": "size", "bytes": 1 << 20}),
+            Deleter::Retention => settings["retention"] = json!({"name": "size", "max": "1MiB"}),
         }
         let settings = serde_json::from_value(settings).unwrap();
         let new = NewTopic { name: "t".into(), settings, ..NewTopic::default() };

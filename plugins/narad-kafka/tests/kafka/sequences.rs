@@ -113,7 +113,7 @@ async fn ka_24_sequences_survive_a_restart_a_power_loss_and_the_loss_of_their_su
 #[tokio::test]
 async fn ka_24_a_start_does_not_read_the_sealed_segments() {
     let bed = Bed::start().await;
-    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "bytes": 2 << 20}})).await;
+    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "max": "1GiB"}, "max_bytes": 2 << 20})).await;
     let mut client = bed.client().await;
     client.put("t", pair(7, 0)).await.unwrap();
     for first in 0..3 {

@@ -3,9 +3,11 @@
 mod batches;
 mod bed;
 mod client;
+mod records;
 
 pub(crate) use self::{
     batches::{Batch, Fetched, Rec, fetched},
     bed::{Bed, Listening, PATIENCE, open_broker, until},
     client::{Client, name, text},
+    records::{fetch_request, produce_request},
 };
