@@ -91,6 +91,9 @@ impl History {
             _ if is_published => {
                 producer.publish(messages.iter().cloned().map(Into::into).collect()).await.map(drop)
             }
+            _ if !is_idempotent && self.is_turn_of_records(&messages) => {
+                self.append_records(ids[0], &messages).await
+            }
             [one] => producer.produce(one.clone()).await,
             _ => producer.produce_batch(messages.clone()).await.map(drop),
         };

@@ -14,6 +14,7 @@ use crate::{
     machine::{Machine, Shape},
     model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS, REDRIVEN, is_redriven},
     nodes::NODES,
+    records::StoredBatch,
 };
 
 /// Longer than anything takes unless it is stuck.
@@ -63,6 +64,7 @@ pub(crate) struct History {
     /// The URL of the newest backup, and the model at its instant.
     pub(crate) backup: Option<(String, Model)>,
     pub(crate) key_count: u8,
+    pub(crate) last_batch: Option<StoredBatch>,
     seed: u64,
     /// What has happened, for the report of a finding.
     pub(crate) trace: Vec<String>,
@@ -85,6 +87,7 @@ impl History {
             sent: Vec::new(),
             backup: None,
             key_count: 1,
+            last_batch: None,
             seed,
             trace: Vec::new(),
         };
@@ -134,6 +137,10 @@ impl History {
             97..98 => self.lose_partition().await,
             98..99 => self.lose_end_of_log().await,
             _ => self.delete_and_create().await,
+        }
+        self.age_batch(choice >= 95);
+        if choice >= 88 || choice % 4 == 0 {
+            self.repeat_batch().await;
         }
         // Figures cost more than most steps. They are checked after each recovery, and now and then.
         if choice >= 88 || self.rng.random_bool(0.1) {
@@ -225,6 +232,9 @@ impl History {
     }
 
     pub(crate) async fn read(&self, topic: &str, request: ReadRun) -> Vec<Record> {
+        if self.sent.len() % 3 == 1 {
+            return self.read_at_owner(topic, request).await;
+        }
         let session = self.machine.session();
         until_answered(async || session.consumer(topic).unwrap().read_run(request).await)
             .await

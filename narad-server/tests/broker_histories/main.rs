@@ -1,7 +1,7 @@
 //! Seeded histories of a whole broker on the simulated disk and the manual clock, with and without a bucket, with
 //! three shards, and on three nodes.
 //!
-//! A history mixes what clients do (`clients.rs`, `late_readers.rs`, `dead_letters.rs`) with what operators do
+//! A history mixes what clients do (`clients.rs`, `records.rs`, `late_readers.rs`, `dead_letters.rs`) with what operators do
 //! (`operators.rs`, `seeks.rs`, `recoveries.rs`), at times beside a partition that stays broken (`broken.rs`). After each step,
 //! `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`, `retention.rs`).
 //! `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks that retention
@@ -26,6 +26,7 @@ mod machine;
 mod model;
 mod nodes;
 mod operators;
+mod records;
 mod recoveries;
 mod retention;
 mod scripts;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use narad_server::broker::{
-    Appended, BrokerError, Created, NewRecord, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch, Sequence,
-    Session, cluster::Order,
+    Appended, BrokerError, Created, NewRecord, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch,
+    Sequence, Session, cluster::Order,
 };
 use serde_json::json;
 

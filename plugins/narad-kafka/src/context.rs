@@ -64,7 +64,15 @@ pub(crate) struct Context {
 impl Shared {
     pub(crate) fn new(broker: Broker, stop: Stop, settings: Settings) -> Self {
         let counts = Counts::publish(&broker);
-        Self { broker, stop, settings, counts, registry: Registry::default(), unconfirmed: Unconfirmed::default(), tasks: Mutex::new(Some(JoinSet::new())) }
+        Self {
+            broker,
+            stop,
+            settings,
+            counts,
+            registry: Registry::default(),
+            unconfirmed: Unconfirmed::default(),
+            tasks: Mutex::new(Some(JoinSet::new())),
+        }
     }
 
     /// Runs `task` until it returns, or until the front end ends.

@@ -19,12 +19,18 @@ pub(crate) fn fault_of(error: BrokerError, is_node: bool) -> Fault {
         BrokerError::Quota(Exceeded::Storage { .. }) => ResponseError::PolicyViolation,
         // A shard of a cluster closes in order to open at another node.
         BrokerError::ShuttingDown if is_node => ResponseError::NotLeaderOrFollower,
-        BrokerError::Storage(_) | BrokerError::ProduceLog(_) | BrokerError::Meta(_) | BrokerError::Remote { .. }
+        BrokerError::Storage(_)
+        | BrokerError::ProduceLog(_)
+        | BrokerError::Meta(_)
+        | BrokerError::Remote { .. }
             if error.kind() == ErrorKind::Failed =>
         {
             // Clients try again after this error. The cause may name files of the server.
             tracing::warn!(%error, "a partition has failed in a request of a Kafka client");
-            return Fault::new(ResponseError::KafkaStorageError, "the partition fails; the broker's log says why");
+            return Fault::new(
+                ResponseError::KafkaStorageError,
+                "the partition fails; the broker's log says why",
+            );
         }
         _ => return error.into(),
     };

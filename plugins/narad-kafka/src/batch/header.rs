@@ -146,7 +146,8 @@ impl Sent {
 /// Returns the sequence that the header of `batch` names, even if the batch is refused.
 pub(crate) fn claimed_sequence(batch: &[u8]) -> Option<Sequence> {
     let mut fields = batch.get(SEQUENCE_AT..SIZE).filter(|_| batch.get(MAGIC_AT) == Some(&MAGIC))?;
-    let sequence = Sequence { producer_id: fields.get_i64(), epoch: fields.get_i16(), first: fields.get_i32() };
+    let sequence =
+        Sequence { producer_id: fields.get_i64(), epoch: fields.get_i16(), first: fields.get_i32() };
     (sequence.producer_id >= 0 && sequence.epoch >= 0 && sequence.first >= 0).then_some(sequence)
 }
 

@@ -39,7 +39,9 @@ pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest)
         let name = topic.name.as_str();
         let mut answered = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
         for some in topic.partitions.chunks(AT_ONCE) {
-            let answers = some.iter().map(|asked| answer(context, name, asked, repeated.contains(&(name, asked.partition_index))));
+            let answers = some
+                .iter()
+                .map(|asked| answer(context, name, asked, repeated.contains(&(name, asked.partition_index))));
             answered.partitions.extend(join_all(answers.collect::<Vec<_>>()).await);
         }
         response.topics.push(answered);

@@ -31,8 +31,11 @@ pub(crate) async fn fetch(context: &Context, request: FetchRequest) -> FetchResp
         return FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code());
     }
     let wanted = wanted(&request);
-    let fields: usize =
-        request.topics.iter().map(|topic| topic.topic.len() + FIELDS_BYTES * (1 + topic.partitions.len())).sum();
+    let fields: usize = request
+        .topics
+        .iter()
+        .map(|topic| topic.topic.len() + FIELDS_BYTES * (1 + topic.partitions.len()))
+        .sum();
     let most = MAX_ANSWER_BYTES.saturating_sub(fields + FIELDS_BYTES).min(context.session.response_room());
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
     let mut limits = ReadLimits::new(size(request.max_bytes).min(most), wait);
@@ -46,8 +49,8 @@ pub(crate) async fn fetch(context: &Context, request: FetchRequest) -> FetchResp
     let mut runs = wanted.iter().zip(runs);
     for topic in &request.topics {
         let partitions = topic.partitions.iter().zip(runs.by_ref());
-        let partitions =
-            partitions.map(|(asked, (wanted, run))| answer.add(wanted, run).with_partition_index(asked.partition));
+        let partitions = partitions
+            .map(|(asked, (wanted, run))| answer.add(wanted, run).with_partition_index(asked.partition));
         let answered = FetchableTopicResponse::default().with_topic(topic.topic.clone());
         response.responses.push(answered.with_partitions(partitions.collect()));
     }

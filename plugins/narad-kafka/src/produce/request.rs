@@ -61,13 +61,16 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
     };
     let appender = match sent.acks {
         -1..=1 => context.session.appender().map_err(Fault::from),
-        acks => Err(Fault::new(ResponseError::InvalidRequiredAcks, format!("acks is 0, 1 or -1, not {acks}"))),
+        acks => {
+            Err(Fault::new(ResponseError::InvalidRequiredAcks, format!("acks is 0, 1 or -1, not {acks}")))
+        }
     };
     let mut topics = Vec::with_capacity(sent.topic_data.len());
     for topic in sent.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
-            partitions.push((partition.index, request.place(context, &appender, &topic.name, partition).await));
+            partitions
+                .push((partition.index, request.place(context, &appender, &topic.name, partition).await));
         }
         topics.push((topic_name(&topic.name), partitions));
     }
@@ -100,7 +103,8 @@ impl Request {
         let bytes = sent.records.unwrap_or_default();
         // Before any refusal, so that the producer's next batch cannot overtake this one.
         let mut sequence = batch::claimed_sequence(&bytes).map(sequence_of);
-        let producer = sequence.as_mut().map(|sequence| self.shared.unconfirmed.arrive(topic, partition, sequence));
+        let producer =
+            sequence.as_mut().map(|sequence| self.shared.unconfirmed.arrive(topic, partition, sequence));
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
         let read = batch::read(context, bytes).await?;
         let mut batch = RecordBatch::new(partition, read.records.into_iter().map(record_of).collect());
@@ -111,10 +115,15 @@ impl Request {
         Ok(Placed { appending, producer, _held: read.held })
     }
 
-    async fn outcome(&mut self, placed: Result<Placed, Refusal>, until: Instant) -> Result<Appended, Refusal> {
+    async fn outcome(
+        &mut self,
+        placed: Result<Placed, Refusal>,
+        until: Instant,
+    ) -> Result<Appended, Refusal> {
         let Placed { appending, producer, _held } = placed?;
         let Ok(stored) = timeout_at(until, appending.stored()).await else {
-            let reason = format!("the batch was not stored within {:?}, and may be stored later", self.timeout);
+            let reason =
+                format!("the batch was not stored within {:?}, and may be stored later", self.timeout);
             return Err(Refusal { fault: Fault::new(ResponseError::RequestTimedOut, reason), record: None });
         };
         let appended = stored.map_err(|error| self.refusal(error))?;

@@ -39,7 +39,9 @@ impl Unconfirmed {
         }
         match all.entry(key) {
             Entry::Occupied(oldest) if oldest.get().epoch > sequence.epoch => {}
-            Entry::Occupied(oldest) if oldest.get().epoch == sequence.epoch && sequence.is_after(oldest.get().first) => {
+            Entry::Occupied(oldest)
+                if oldest.get().epoch == sequence.epoch && sequence.is_after(oldest.get().first) =>
+            {
                 sequence.must_follow = true;
             }
             entry => _ = entry.insert_entry(*sequence),

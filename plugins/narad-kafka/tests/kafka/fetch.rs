@@ -47,12 +47,16 @@ fn at_times(times: &[i64]) -> Batch {
 async fn ka_11_a_late_reader_gets_messages_that_are_acked_or_not_due() {
     let (bed, mut client) = with_topics(&["t", "swept"]).await;
     let deliver = Some(DeliverTime::After(Duration::from_secs(3 * 3600)));
-    let messages = [("acked", None), ("later", deliver)]
-        .map(|(payload, deliver)| Message { payload: payload.into(), deliver, ..Message::default() });
+    let messages = [("acked", None), ("later", deliver)].map(|(payload, deliver)| Message {
+        payload: payload.into(),
+        deliver,
+        ..Message::default()
+    });
     bed.session.producer("t").unwrap().produce_batch(messages.into()).await.unwrap();
     let committed_at_ms = bed.broker.unix_ms();
     let consumer = bed.session.consumer("t").unwrap();
-    let leased = consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
+    let leased =
+        consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
     consumer.settle(leased[0].receipt, Settle::Ack).await.unwrap();
     // This topic shows that retention has run since the ack.
     let edit = narad_broker::TopicEdit {
@@ -100,8 +104,12 @@ async fn ka_30_only_the_first_partition_with_records_exceeds_the_limits() {
         client.put(topic, Batch::of_values(&[&*value; 3])).await.unwrap();
     }
     let mut counts = async |max_bytes, partition_max_bytes| {
-        let mut request = fetch_request(&[("empty", 0, 0), ("a", 0, 0), ("b", 0, 0)]).with_max_bytes(max_bytes);
-        request.topics.iter_mut().for_each(|topic| topic.partitions[0].partition_max_bytes = partition_max_bytes);
+        let mut request =
+            fetch_request(&[("empty", 0, 0), ("a", 0, 0), ("b", 0, 0)]).with_max_bytes(max_bytes);
+        request
+            .topics
+            .iter_mut()
+            .for_each(|topic| topic.partitions[0].partition_max_bytes = partition_max_bytes);
         Vec::from_iter(client.fetch_all(request).await.iter().map(|one| fetched(&one.records).records.len()))
     };
 
@@ -136,7 +144,9 @@ async fn ka_30_compacted_and_damaged_offsets_are_skipped() {
         }
     }
     bed.session.compact(&bed.session.topic("compacted").await.unwrap()).await.unwrap();
-    let is_segment = |path: &std::path::PathBuf| path.to_str().is_some_and(|path| path.contains("damaged/p") && path.ends_with(".log"));
+    let is_segment = |path: &std::path::PathBuf| {
+        path.to_str().is_some_and(|path| path.contains("damaged/p") && path.ends_with(".log"))
+    };
     bed.disk.alter(bed.disk.paths().into_iter().find(is_segment).unwrap(), |bytes| {
         let at = bytes.windows(6).position(|part| part == b"broken").unwrap();
         bytes[at] ^= 1;
@@ -188,7 +198,8 @@ async fn ka_32_a_fetch_waits_for_min_bytes_of_several_topics_and_counts_as_one_c
     let mut writer = bed.client().await;
     let value = "x".repeat(600);
 
-    let request = fetch_request(&[("a", 0, 0), ("b", 0, 0)]).with_min_bytes(1500).with_max_wait_ms(AN_HOUR_MS);
+    let request =
+        fetch_request(&[("a", 0, 0), ("b", 0, 0)]).with_min_bytes(1500).with_max_wait_ms(AN_HOUR_MS);
     reader.send(12, request).await;
     for topic in ["a", "b", "a"] {
         writer.put(topic, Batch::of_values(&[&value])).await.unwrap();
@@ -251,7 +262,11 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
 #[tokio::test]
 async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
     let bed = Bed::start().await;
-    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "max": "1GiB"}, "max_bytes": 2 << 20})).await;
+    bed.create_topic_with(
+        "t",
+        json!({"partitions": 1, "retention": {"name": "size", "max": "1GiB"}, "max_bytes": 2 << 20}),
+    )
+    .await;
     let mut client = bed.client().await;
     for base_timestamp in [30, 10, 50, 20] {
         client.put("t", Batch { base_timestamp, ..large() }).await.unwrap();

@@ -40,11 +40,16 @@ async fn ka_10_each_version_stores_records_as_they_are_and_answers_their_offset(
     let records = [
         Rec { key: None, value: None, timestamp: 5, headers: Vec::new() },
         Rec { key: Some(Bytes::new()), value: Some(Bytes::new()), timestamp: 3, headers: Vec::new() },
-        Rec { headers: headers.map(|(name, value)| (name.into(), value.map(Bytes::from))).into(), ..keyed("k", "v") },
+        Rec {
+            headers: headers.map(|(name, value)| (name.into(), value.map(Bytes::from))).into(),
+            ..keyed("k", "v")
+        },
     ];
 
     for (version, offset) in (3..=9).zip((0..).step_by(3)) {
-        let answer = client.call(version, produce_request("t", &[(0, Batch::of(&records)), (1, Batch::of(&records))])).await;
+        let answer = client
+            .call(version, produce_request("t", &[(0, Batch::of(&records)), (1, Batch::of(&records))]))
+            .await;
 
         let [stored, unknown] = &*answer.responses[0].partition_responses else { panic!("{answer:?}") };
         assert_eq!((stored.error_code, stored.base_offset, stored.log_append_time_ms), (0, offset, -1));
@@ -95,7 +100,8 @@ async fn ka_21_acks_1_is_durable_and_acks_0_gets_no_answer_but_a_close_after_an_
     let bed = Bed::start().await;
     bed.create_topic("t", 1).await;
     let mut client = bed.client().await;
-    let request = |topic, value, acks| produce_request(topic, &[(0, Batch::of_values(&[value]))]).with_acks(acks);
+    let request =
+        |topic, value, acks| produce_request(topic, &[(0, Batch::of_values(&[value]))]).with_acks(acks);
 
     client.send_unanswered(9, request("t", "none", 0)).await;
     let durable = client.call(9, request("t", "one", 1)).await;
@@ -170,9 +176,11 @@ async fn ka_22_a_failed_commit_can_be_tried_again_and_an_unknown_outcome_is_a_ti
     let batch = |first| Batch::of_values(&["x"]).by(7, 0, first);
     client.put("t", batch(0)).await.unwrap();
 
-    for (failure, version, error) in
-        [(Failure::NoSpace, 9, KafkaStorageError), (Failure::Io, 9, KafkaStorageError), (Failure::Io, 3, NotLeaderOrFollower)]
-    {
+    for (failure, version, error) in [
+        (Failure::NoSpace, 9, KafkaStorageError),
+        (Failure::Io, 9, KafkaStorageError),
+        (Failure::Io, 3, NotLeaderOrFollower),
+    ] {
         bed.disk.inject(Fault::fail(CallKind::Write, failure).named("p00000/*.log").onwards());
         let answer = client.call(version, produce_request("t", &[(0, batch(1))])).await;
         bed.disk.clear_faults();

@@ -6,8 +6,8 @@
 use std::{collections::VecDeque, time::Duration};
 
 use narad_broker::{
-    Broker, BrokerError, NewRecord, NewTopic, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch, Sequence,
-    Session, TableChange, security::Caller, settings::BrokerSettings,
+    Broker, BrokerError, NewRecord, NewTopic, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch,
+    Sequence, Session, TableChange, security::Caller, settings::BrokerSettings,
 };
 use narad_core::testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -109,7 +109,8 @@ impl History {
                     assert!(appended.offsets.start >= producer.end, "out of order");
                     producer.end = appended.offsets.end;
                     let (_, records) = producer.unanswered.pop_front().unwrap();
-                    self.told.extend((0..).map(|index| appended.offsets.start.saturating_add(index)).zip(records));
+                    self.told
+                        .extend((0..).map(|index| appended.offsets.start.saturating_add(index)).zip(records));
                 }
                 Err(error @ BrokerError::OutOfSequence { .. }) => assert!(!is_oldest, "{error}"),
                 _ => {}
@@ -150,7 +151,8 @@ impl History {
         let failure = [Failure::Io, Failure::NoSpace][self.random.random_range(0..2)];
         match self.random.random_range(0..10) {
             0 | 1 => {
-                let fault = Fault::fail(kind, failure).named("p00000/*.log").at(self.random.random_range(1..3));
+                let fault =
+                    Fault::fail(kind, failure).named("p00000/*.log").at(self.random.random_range(1..3));
                 self.disk.inject(fault);
                 self.send(0.3).await;
                 self.disk.clear_faults();
@@ -165,7 +167,11 @@ impl History {
             crash @ (3..=5) => {
                 self.disk.inject(Fault::fail_all(Failure::Io).at(self.random.random_range(1..12)).onwards());
                 self.send(0.7).await;
-                if crash == 3 { self.disk.crash_process() } else { self.disk.power_loss() }
+                if crash == 3 {
+                    self.disk.crash_process()
+                } else {
+                    self.disk.power_loss()
+                }
                 self.start_again().await;
             }
             6 => {
@@ -191,7 +197,10 @@ impl History {
             self.pass_a_minute().await;
         }
         self.told.sort_by_key(|(offset, _)| *offset);
-        assert!(self.told.iter().map(|(offset, _)| offset.get()).eq(0..self.made), "a record is stored twice");
+        assert!(
+            self.told.iter().map(|(offset, _)| offset.get()).eq(0..self.made),
+            "a record is stored twice"
+        );
         let session = self.session();
         let run = loop {
             let kept = session.bounds_here("t", PARTITION).await.unwrap();

@@ -113,7 +113,11 @@ async fn ka_24_sequences_survive_a_restart_a_power_loss_and_the_loss_of_their_su
 #[tokio::test]
 async fn ka_24_a_start_does_not_read_the_sealed_segments() {
     let bed = Bed::start().await;
-    bed.create_topic_with("t", json!({"partitions": 1, "retention": {"name": "size", "max": "1GiB"}, "max_bytes": 2 << 20})).await;
+    bed.create_topic_with(
+        "t",
+        json!({"partitions": 1, "retention": {"name": "size", "max": "1GiB"}, "max_bytes": 2 << 20}),
+    )
+    .await;
     let mut client = bed.client().await;
     client.put("t", pair(7, 0)).await.unwrap();
     for first in 0..3 {
@@ -233,7 +237,10 @@ async fn ka_24_no_consumer_and_no_copy_gets_the_header_of_the_sequence() {
     bed.create_topic_with("t", json!({"partitions": 1, "dead_letter": "dead"})).await;
     let parent = Some(ChildOf { parent: bed.session.topic("t").await.unwrap(), delay_ms: 0 });
     let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
-    bed.session.create_topic(NewTopic { name: "child".into(), parent, settings, schema: None }).await.unwrap();
+    bed.session
+        .create_topic(NewTopic { name: "child".into(), parent, settings, schema: None })
+        .await
+        .unwrap();
     let mut client = bed.client().await;
     let sent = Rec { headers: vec![("own".into(), None)], ..Rec::of("v") };
 
@@ -241,9 +248,11 @@ async fn ka_24_no_consumer_and_no_copy_gets_the_header_of_the_sequence() {
 
     assert_eq!(client.get("t", 0).await.records, [sent]);
     let consumer = bed.session.consumer("t").unwrap();
-    let run = ReadRun { partition: PartitionId(0), from: Offset::ZERO, max: 1, max_bytes: 1, wait: Duration::ZERO };
+    let run =
+        ReadRun { partition: PartitionId(0), from: Offset::ZERO, max: 1, max_bytes: 1, wait: Duration::ZERO };
     assert_eq!(consumer.read_run(run).await.unwrap().records[0].headers.iter().count(), 1);
-    let leased = consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
+    let leased =
+        consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
     assert_eq!(leased[0].record.headers.iter().count(), 1);
     consumer.reject(leased[0].receipt, None).await.unwrap();
     // A partition that had the header would know the producer, and take this for a repeat.

@@ -15,8 +15,9 @@ pub(crate) fn produce_request(topic: &str, batches: &[(i32, Batch)]) -> ProduceR
     let data = |(index, batch): &(i32, Batch)| {
         PartitionProduceData::default().with_index(*index).with_records(Some(batch.encode()))
     };
-    let topic =
-        TopicProduceData::default().with_name(name(topic)).with_partition_data(batches.iter().map(data).collect());
+    let topic = TopicProduceData::default()
+        .with_name(name(topic))
+        .with_partition_data(batches.iter().map(data).collect());
     ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic])
 }
 
