@@ -172,6 +172,9 @@ pub struct Child {
 pub struct Groups {
     /// The groups in name order.
     pub groups: Vec<Group>,
+    /// The groups that read by offset, in name order.
+    #[serde(default)]
+    pub offset_groups: Vec<Group>,
 }
 
 /// A consumer group.
@@ -179,7 +182,8 @@ pub struct Groups {
 pub struct Group {
     /// Its name.
     pub name: String,
-    /// The requested start position: a keyword, or a time in Unix milliseconds.
+    /// The requested start position: a keyword, or a time in Unix milliseconds. Null for an offset group.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
     pub start: Value,
     /// The number of messages from the oldest that is not acked to the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -65,6 +65,7 @@ impl Parts {
                 }
             };
             keep_a_blocking_thread(&shards);
+            shards.expire_offset_groups();
             let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
             if shards.is_node() {
                 topics.follow_deletes();

@@ -51,7 +51,8 @@ pub(super) async fn run(command: GroupCommand, client: &Client, out: &mut Output
 }
 
 async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
-    let groups = client.groups(topic).await?.groups;
+    let listed = client.groups(topic).await?;
+    let groups: Vec<_> = listed.groups.into_iter().chain(listed.offset_groups).collect();
     if out.is_json() {
         return Ok(groups.iter().try_for_each(|group| out.object(group))?);
     }
@@ -64,6 +65,7 @@ async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), Cl
         .map(|group| {
             let start = match &group.start {
                 Value::String(word) => word.clone(),
+                Value::Null => "-".to_owned(),
                 // The value is in milliseconds, but is shown to the second.
                 time => time.as_u64().map_or_else(|| time.to_string(), |ms| time_text(&(ms / 1000).into())),
             };

@@ -40,7 +40,7 @@ pub enum SeekCommand {
 pub struct SeekArgs {
     /// The topic
     topic: String,
-    /// The consumer group; the default one if absent
+    /// The consumer group; the default one if absent. A group of Kafka is `kafka:NAME`
     #[arg(long, value_name = "G")]
     group: Option<String>,
     /// `earliest`, `latest`, a time such as 2026-01-31T09:00:00Z, or how long ago, such as 2h

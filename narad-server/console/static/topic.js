@@ -54,13 +54,35 @@ function reasons(topic) {
   return [...all].map((reason) => h("p", { class: "callout" }, reason))
 }
 
-function groups(topic, named, choose, update) {
-  const remove = (group) => confirm(`Delete the group ${group}?`, "Its position and its leases are lost. The messages stay.", "Delete", async () => {
+const action = (text, label, onclick) => h("button", { class: "quiet", "aria-label": label, "data-key": label, onclick }, text)
+
+function remove(topic, group, loss, update) {
+  confirm(`Delete the group ${group}?`, `${loss} The messages stay.`, "Delete", async () => {
     await call("DELETE", ["v1", "topics", topic.name, "groups", group])
     notify(`The group ${group} is deleted.`)
     await update()
   })
-  const action = (text, label, onclick) => h("button", { class: "quiet", "aria-label": label, "data-key": label, onclick }, text)
+}
+
+/** The groups that read by offset, and then their members. Only a group without members can be moved or deleted. */
+function offsetGroups(topic, all = [], update) {
+  const rows = all.map(({ name, lag_messages, members, last_active_at }) =>
+    [name, count(lag_messages), count(members.length), ago(last_active_at * 1000), members.length === 0 && [
+      action("Move…", `Move the group ${name}`, () => seek(topic, name, update)),
+      action("Delete", `Delete the group ${name}`, () => remove(topic, name, "Its positions in this topic are lost.", update)),
+    ]])
+  const members = all.flatMap((group) => group.members.map((member) => {
+    const lags = group.partitions.filter(({ partition }) => member.partitions.includes(partition)).map((one) => one.lag_messages)
+    const lag = lags.length === 0 ? "–" : count(lags.includes(undefined) ? undefined : lags.reduce((sum, one) => sum + one))
+    return [member.client || member.id, group.name, member.address, member.partitions.join(", ") || "none", lag]
+  }))
+  return [
+    rows.length > 0 && table("Offset groups", ["Name", "Lag", "Members", "Last used", ""], rows),
+    members.length > 0 && table("Members", ["Client", "Group", "Address", "Partitions", "Lag"], members),
+  ]
+}
+
+function groups(topic, named, choose, update) {
   return table("Consumer groups", ["Name", "Lag", "Leased", "Last used", ""], [defaultGroup(topic), ...named].map((group) => {
     const { name } = group
     const whom = name === undefined ? "the default group" : `the group ${name}`
@@ -68,7 +90,7 @@ function groups(topic, named, choose, update) {
     return [name ?? h("em", {}, "default group"), count(group.lag_messages), count(group.leased_messages), used, [
       action("Partitions", `Show the partitions of ${whom}`, () => choose(name)),
       action("Move…", `Move ${whom}`, () => seek(topic, name, update)),
-      name !== undefined && action("Delete", `Delete ${whom}`, () => remove(name)),
+      name !== undefined && action("Delete", `Delete ${whom}`, () => remove(topic, name, "Its position and its leases are lost.", update)),
     ]]
   }))
 }
@@ -106,7 +128,8 @@ export function topicPage(name) {
   }
   const update = async () => {
     const path = ["v1", "topics", name]
-    const [topic, named] = await Promise.all([get(path), readGroups(name), refresh()])
+    const [topic, listed] = await Promise.all([get(path), readGroups(name), refresh()])
+    const named = listed?.groups
     if (chosen?.group !== undefined && !named?.some((group) => group.name === chosen.group)) chosen = undefined
     const group = chosen ? chosen.group : slowest(topic, named ?? [])
     const ofGroup = group === undefined ? topic : await get(path, { query: { group } })
@@ -117,16 +140,18 @@ export function topicPage(name) {
     // A button that gets the focus back from a dialog must not be replaced.
     if (document.querySelector("dialog")) return
     const focused = who.querySelector(":focus")?.dataset.key
-    fill(who, named ? groups(topic, named, choose, update) : h("p", { class: "muted" }, "To see the consumer groups, you need a grant to consume."))
+    fill(who, named
+      ? [groups(topic, named, choose, update), ...offsetGroups(topic, listed.offset_groups, update)]
+      : h("p", { class: "muted" }, "To see the consumer groups, you need a grant to consume."))
     ;[...who.querySelectorAll("button")].find((button) => button.dataset.key === focused)?.focus({ preventScroll: true })
   }
   return { title: name, view: h("div", {}, tabs(name, ""), trouble, hour.view, about, who, parts), update }
 }
 
-/** Returns the named groups, or `undefined` if the user may not see them. */
+/** Returns the lists of groups, or `undefined` if the user may not see them. */
 async function readGroups(name) {
   try {
-    return (await get(["v1", "topics", name, "groups"])).groups
+    return await get(["v1", "topics", name, "groups"])
   } catch (failure) {
     if (failure.status !== 403) throw failure
   }

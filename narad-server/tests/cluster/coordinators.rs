@@ -38,7 +38,7 @@ async fn value(session: &Session, name: &str, key: &str) -> Option<String> {
 }
 
 /// Returns a name that `node` coordinates, and its coordinator.
-async fn name_at(cluster: &SimCluster, node: &str) -> (String, Coordinator) {
+pub(crate) async fn name_at(cluster: &SimCluster, node: &str) -> (String, Coordinator) {
     for name in (0..100).map(|number| format!("test.{number}")) {
         if let Ok(coordinator) = cluster.session(node).coordinate(&name).await {
             return (name, coordinator);
@@ -48,7 +48,7 @@ async fn name_at(cluster: &SimCluster, node: &str) -> (String, Coordinator) {
 }
 
 /// Waits until the node `a` names a coordinator other than `not`, and returns that.
-async fn coordinator_after(cluster: &SimCluster, name: &str, not: &str) -> Session {
+pub(crate) async fn coordinator_after(cluster: &SimCluster, name: &str, not: &str) -> Session {
     let (session, found) = (cluster.session("a"), std::sync::Mutex::new(None));
     until("the name has another coordinator", async || {
         let owner = session.coordinator_of(name).await.unwrap().filter(|owner| *owner.member.id != *not);

@@ -39,6 +39,7 @@ mod move_faults;
 mod move_keys;
 mod move_races;
 mod moves;
+mod offset_groups;
 mod one_broker;
 mod owners;
 mod ownership;

@@ -38,6 +38,7 @@ mod manual;
 mod messages;
 mod misplaced;
 mod missing;
+mod offset_groups;
 mod openapi;
 mod quotas;
 mod reads;

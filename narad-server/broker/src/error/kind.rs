@@ -56,6 +56,8 @@ impl BrokerError {
             | Self::SchemaConflict(_)
             | Self::Meta(MetaError::SchemaMoved { .. } | MetaError::TooManyGroups { .. })
             | Self::GroupExists { .. }
+            | Self::GroupHasMembers(_)
+            | Self::TooManyOffsetGroups(_)
             | Self::NoDeadLetter(_)
             | Self::DeadLetterGone { .. }
             | Self::DeadLetterRoute(_)

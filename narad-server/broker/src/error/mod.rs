@@ -146,6 +146,12 @@ pub enum BrokerError {
         /// The group.
         group: String,
     },
+    /// The offset group has members, so it cannot be moved or deleted.
+    #[error("group {0} has members, which would store their own positions again: stop them first")]
+    GroupHasMembers(String),
+    /// This node coordinates so many offset groups, and takes no more.
+    #[error("this node has {0} offset groups: delete some first")]
+    TooManyOffsetGroups(usize),
     /// The topic has no dead-letter topic.
     #[error("topic {0} has no dead-letter topic: set one with `narad topic edit {0} --dead-letter NAME`")]
     NoDeadLetter(Arc<str>),

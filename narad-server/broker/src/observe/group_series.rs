@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// How many groups of a topic have series of their own. These are the oldest, so that a series keeps its meaning.
-const NAMED_GROUPS: usize = 100;
+pub(super) const NAMED_GROUPS: usize = 100;
 /// The label that the other groups share. No group can have this name.
 const OTHERS: &str = "*";
 

@@ -47,6 +47,7 @@ metrics! {
     CORRUPT_SKIPPED = Counter "narad_consumer_corrupt_skipped_total", "Messages that could not be read and were passed over.";
 
     GROUP_LAG = Gauge "narad_group_lag_messages", "Messages from the oldest that a named group has not acked to the last accepted one, over all partitions; absent while that is not known. Groups beyond the 100 oldest of a topic share group=\"*\", which has the longest lag.";
+    GROUP_MEMBERS = Gauge "narad_group_members", "Members of an offset group that have asked for the topic.";
     GROUP_OLDEST_AGE = Gauge "narad_group_oldest_unconsumed_message_age_seconds", "Age of the oldest message that a named group has not acked; 0 when there is none, absent while that is not known.";
     GROUP_DROPPED = Gauge "narad_group_dropped_messages", "Messages that retention took before a named group acked them: since the start, or since the group last consumed before it.";
     GROUP_INFLIGHT = Gauge "narad_group_inflight_size", "Leases of a named group in force.";

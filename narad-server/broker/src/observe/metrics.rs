@@ -18,7 +18,7 @@ use narad_core::{
 use narad_queue::fanout::LinkStats;
 use parking_lot::RwLock;
 
-use super::{Observer, group_series, metric_names};
+use super::{Observer, group_series, metric_names, offset_group_series};
 use crate::{
     node,
     shard::{Gauges, PartitionGauges},
@@ -62,6 +62,7 @@ impl Observer {
                 plugin(&calls, out);
             }
             let gauges = self.shards.partition_gauges(READING).await;
+            let offset_groups = self.shards.offset_groups_here().await;
             partition_gauges(&gauges, out);
             let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
             for entry in &entries {
@@ -69,6 +70,9 @@ impl Observer {
                 let (groups, count) =
                     (self.shards.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
                 group_series::add(entry, groups, partitions, count, out);
+                if let Some(groups) = offset_groups.get(&*entry.topic.name) {
+                    offset_group_series::add(&entry.topic.name, groups.values(), out);
+                }
             }
             if let Some((calls, metadata_age)) = self.shards.node_figures() {
                 out.add(metric_names::CLUSTER_METADATA_AGE, &Labels::none(), metadata_age);

@@ -6,6 +6,7 @@ mod compaction_series;
 mod group_series;
 pub mod metric_names;
 mod metrics;
+mod offset_group_series;
 mod readiness;
 mod state;
 

@@ -11,8 +11,8 @@ use tokio::time::sleep;
 use super::{
     Shards, append_at,
     call::{At, Call, CallBack, End, PLANNED},
-    changes, compaction, holds, keys, leader, leases, local, looks, metadata, queues, reads, reports,
-    restores, seek,
+    changes, compaction, holds, keys, leader, leases, local, looks, metadata, offset_groups, queues, reads,
+    reports, restores, seek,
     served::Served,
     settle, snapshots, totals, trim, writes,
 };
@@ -126,6 +126,9 @@ calls!(
     trim::Trim,
     seek::SeekGroup,
     seek::PurgeTopic,
+    offset_groups::moves::ChangeOffsetGroup,
+    offset_groups::reports::ListOffsetGroups,
+    offset_groups::reports::KeptOffsets,
     writes::IsStored,
     writes::WantRoom,
     leases::Lease,

@@ -21,6 +21,7 @@ mod leases;
 pub(crate) mod local;
 mod looks;
 mod metadata;
+mod offset_groups;
 mod old_changes;
 mod owners;
 mod places;
@@ -39,7 +40,6 @@ mod totals;
 mod trim;
 mod writes;
 
-pub use self::restores::{NewRestore, RestoreReport};
 pub(crate) use self::{
     answer::{answer_named, calls},
     call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
@@ -47,6 +47,7 @@ pub(crate) use self::{
     holds::{Held, Lock},
     leader::Sessions,
     metadata::Following,
+    offset_groups::is_offset_group,
     places::planned_places,
     restores::Restorer,
     served::{COPIES_WAIT, Served, Tenure},
@@ -55,4 +56,8 @@ pub(crate) use self::{
     summary::Summary,
     totals::{Counts, TopicTotals},
     writes::{KeyState, Origin},
+};
+pub use self::{
+    offset_groups::{GroupPartition, OffsetGroup},
+    restores::{NewRestore, RestoreReport},
 };

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Shards,
     call::{At, Call, HAND_OVER, Routed, TopicRef},
+    is_offset_group,
 };
 use crate::{
     BrokerError, ErrorKind,
@@ -29,6 +30,9 @@ impl Shards {
             return Err(BrokerError::invalid("partition", "an offset belongs to one partition; name it"));
         }
         self.refuse_beside_old_nodes("move a group")?;
+        if let Some(group) = seek.group.as_deref().filter(|group| is_offset_group(group)) {
+            return Box::pin(self.seek_offset_group(hosted, group, &seek)).await;
+        }
         let counted = self.seek_once(hosted, Seek { is_dry_run: true, ..seek.clone() }).await?;
         if seek.is_dry_run {
             return Ok(counted);

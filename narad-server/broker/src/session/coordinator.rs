@@ -17,10 +17,10 @@ use crate::{
 /// of its own, which every caller may read and only admins may change. All are in the bucket and in backups.
 #[derive(Clone)]
 pub struct Coordinator {
-    session: Session,
-    name: String,
+    pub(super) session: Session,
+    pub(super) name: String,
     shard: u32,
-    tables: Arc<Tables>,
+    pub(super) tables: Arc<Tables>,
 }
 
 impl fmt::Debug for Coordinator {
@@ -133,7 +133,7 @@ impl Coordinator {
         self.tables.closed().await;
     }
 
-    fn check(&self) -> Result<(), BrokerError> {
+    pub(super) fn check(&self) -> Result<(), BrokerError> {
         self.session.parts.shards.check_coordinates(self.shard, &self.tables)
     }
 }

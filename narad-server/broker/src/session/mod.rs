@@ -12,6 +12,7 @@ mod consumer;
 mod coordinator;
 mod ids;
 mod local_partitions;
+mod offset_groups;
 mod owners;
 mod producer;
 mod queues;

@@ -18,6 +18,7 @@ mod demand;
 mod files;
 mod leases;
 mod metadata;
+mod offset_groups;
 mod open;
 mod others;
 mod parcel;
@@ -42,6 +43,7 @@ pub use self::{
     appends::{Appended, Sequence},
     create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
+    offset_groups::{Attendance, GroupMember, Position},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
     repeats::{key::IdempotencyKey, once::Once},
@@ -60,6 +62,7 @@ pub(crate) use self::{
     },
     leases::Outcomes,
     metadata::{Metadata, Seen},
+    offset_groups::{Positions, change_of, sweep_pause},
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
@@ -74,6 +77,7 @@ pub(crate) use self::{
         stats::{Usage, total_lag},
     },
     running_calls::RunningCalls,
+    seek::no_such_offset,
     state::Shard,
     tables::{Scope, Tables},
     tails::{News, counted_bytes},

@@ -1,6 +1,6 @@
 //! Moves a consumer group to another place in its partitions.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::Range};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::internal::expects_default_group;
@@ -131,12 +131,17 @@ impl Shard {
                 if (kept.start..=kept.end).contains(&offset) {
                     return Ok(offset);
                 }
-                let reason = format!(
-                    "partition {partition} begins at offset {} and ends at {}, so it has no offset {offset}",
-                    kept.start, kept.end
-                );
-                Err(BrokerError::invalid("offset", reason))
+                Err(no_such_offset(partition, kept, offset))
             }
         }
     }
+}
+
+/// Refuses a seek to an offset outside those that a partition has `kept`.
+pub(crate) fn no_such_offset(partition: PartitionId, kept: Range<Offset>, offset: Offset) -> BrokerError {
+    let Range { start, end } = kept;
+    let reason = format!(
+        "partition {partition} begins at offset {start} and ends at {end}, so it has no offset {offset}"
+    );
+    BrokerError::invalid("offset", reason)
 }

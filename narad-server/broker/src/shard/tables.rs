@@ -20,6 +20,7 @@ use tokio::{
 use super::{
     Metadata, Seen, Shard, ShardFiles,
     bucket::Bucket,
+    offset_groups::Presence,
     table_file::{Edit, TableFile},
 };
 use crate::{BrokerError, tasks::blocking};
@@ -67,6 +68,7 @@ pub(crate) struct Tables {
     waiting: Mutex<Vec<(Key, TableChange, Answer)>>,
     writer: tokio::sync::Mutex<Writer>,
     is_closed: watch::Sender<bool>,
+    pub(crate) presence: Presence,
 }
 
 #[derive(Default)]
@@ -94,7 +96,8 @@ impl Tables {
     pub(crate) fn of(shard: &Shard) -> Arc<Self> {
         let (files, bucket, meta) = (shard.files(), shard.bucket.clone(), shard.meta.clone());
         let (all, waiting, writer, is_closed) = Default::default();
-        Arc::new(Self { files, bucket, meta, all, waiting, writer, is_closed })
+        let presence = Presence::new(&**shard.runtime.clock());
+        Arc::new(Self { files, bucket, meta, all, waiting, writer, is_closed, presence })
     }
 
     /// Returns a table. It is empty if it was never changed.
@@ -107,6 +110,14 @@ impl Tables {
         let (all, first) = (self.all().await?.lock(), only.unwrap_or_default().to_owned());
         let keys = all.range((first, Scope::default())..).map(|(key, _)| key);
         Ok(keys.take_while(|(name, _)| only.is_none_or(|only| only == name)).cloned().collect())
+    }
+
+    /// Returns the tables of a name, in order. Finds none before the file is read.
+    pub(super) fn of_name(&self, name: &str) -> Vec<(Key, Table)> {
+        let Some(all) = self.all.get() else { return Vec::new() };
+        let all = all.lock();
+        let tables = all.range((name.to_owned(), Scope::default())..).take_while(|(key, _)| key.0 == name);
+        tables.map(|(key, table)| (key.clone(), Arc::clone(table))).collect()
     }
 
     /// Changes a table, and returns it. The change survives a power loss, and the bucket has it.
@@ -149,7 +160,7 @@ impl Tables {
         _ = self.is_closed.subscribe().wait_for(|&is_closed| is_closed).await;
     }
 
-    async fn all(&self) -> Result<&Mutex<BTreeMap<Key, Table>>, BrokerError> {
+    pub(super) async fn all(&self) -> Result<&Mutex<BTreeMap<Key, Table>>, BrokerError> {
         if self.is_closed() {
             return Err(BrokerError::ShuttingDown);
         }

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, future::BoxFuture, stream};
 use narad_meta::{Group, GroupStart, is_group_name};
 
 use super::{TopicEntry, Topics};
-use crate::{BrokerError, error::check_time, shard::total_lag};
+use crate::{BrokerError, error::check_time, routing::is_offset_group, shard::total_lag};
 
 /// How many groups a list describes at a time. In a cluster, each takes two round trips.
 const GROUPS_AT_ONCE: usize = 8;
@@ -88,9 +88,12 @@ impl Topics {
     /// Deletes a group. Its leases end, and waiting consumers get an empty answer.
     ///
     /// # Errors
-    /// `NoGroup`.
+    /// `NoGroup`; `GroupHasMembers` for an offset group.
     pub(crate) async fn delete_group(self: &Arc<Self>, topic: &str, name: &str) -> Result<(), BrokerError> {
         let entry = self.get(topic).await?;
+        if is_offset_group(name) {
+            return self.shards.delete_offset_group(&entry.hosted, name).await;
+        }
         let group = self
             .shards
             .group(&entry.hosted, name)

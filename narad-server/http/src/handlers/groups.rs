@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{ConsumerGroup, GroupStart, Session};
+use narad_broker::{ConsumerGroup, GroupStart, OffsetGroup, Session};
 use narad_core::units::time::{self, TimeError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
@@ -59,6 +59,71 @@ impl<'a> GroupObject<'a> {
 #[schemars(rename = "Groups")]
 pub(crate) struct GroupList<'a> {
     groups: Vec<GroupObject<'a>>,
+    /// The groups that read by offset, through another protocol. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    offset_groups: Vec<OffsetGroupObject<'a>>,
+}
+
+/// A group that reads by offset.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "OffsetGroup")]
+struct OffsetGroupObject<'a> {
+    /// Its protocol, a colon, and its name there.
+    name: &'a str,
+    /// The sum over `partitions`. Absent if that is not known now, or if the group has no position.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_messages: Option<u64>,
+    /// Unix seconds.
+    last_active_at: i64,
+    /// The members that have asked for this topic.
+    members: Vec<MemberObject<'a>>,
+    /// The partitions in which it has a position.
+    partitions: Vec<PositionObject>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "GroupMember")]
+struct MemberObject<'a> {
+    id: &'a str,
+    /// What its program calls itself.
+    client: &'a str,
+    address: &'a str,
+    /// The partitions that it reads.
+    partitions: Vec<u32>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "GroupPosition")]
+struct PositionObject {
+    partition: u32,
+    /// The next offset that the group reads.
+    offset: u64,
+    /// Messages from there to the high watermark. Absent if that is not known now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_messages: Option<u64>,
+}
+
+impl<'a> OffsetGroupObject<'a> {
+    fn new(group: &'a OffsetGroup) -> Self {
+        let members = group.members.iter().map(|member| MemberObject {
+            id: &member.id,
+            client: &member.client,
+            address: &member.address,
+            partitions: member.topics.values().flatten().map(|partition| partition.0).collect(),
+        });
+        let partitions = group.partitions.iter().map(|one| PositionObject {
+            partition: one.partition.0,
+            offset: one.offset.get(),
+            lag_messages: one.lag,
+        });
+        Self {
+            name: &group.name,
+            lag_messages: group.lag(),
+            last_active_at: group.last_active_ms.div_euclid(1000),
+            members: members.collect(),
+            partitions: partitions.collect(),
+        }
+    }
 }
 
 pub(crate) async fn create(
@@ -77,8 +142,14 @@ pub(crate) async fn list(
     Extension(session): Extension<Session>,
     NamePath(topic): NamePath,
 ) -> Result<Response, ApiError> {
-    let groups = session.consumer(&topic)?.groups().await?;
-    Ok(Json(GroupList { groups: groups.iter().map(GroupObject::new).collect() }).into_response())
+    let consumer = session.consumer(&topic)?;
+    let groups = consumer.groups().await?;
+    let offset_groups = consumer.offset_groups().await?;
+    let list = GroupList {
+        groups: groups.iter().map(GroupObject::new).collect(),
+        offset_groups: offset_groups.iter().map(OffsetGroupObject::new).collect(),
+    };
+    Ok(Json(list).into_response())
 }
 
 pub(crate) async fn delete(

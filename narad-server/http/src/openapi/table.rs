@@ -272,7 +272,7 @@ static ROUTES: &[Route] = &[
             Operation {
                 id: "deleteGroup",
                 summary: "Delete a consumer group with its leases and its position",
-                errors: &[404],
+                errors: &[404, 409],
                 ..DELETE
             },
         ],

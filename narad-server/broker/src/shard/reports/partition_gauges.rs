@@ -5,6 +5,7 @@
 
 use std::{
     collections::HashMap,
+    ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -32,7 +33,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct PartitionGauges {
     pub(crate) topic: Arc<str>,
+    pub(crate) partition: PartitionId,
     pub(crate) labels: Labels,
+    /// From the oldest offset to the high watermark; `None` when the files do not say where the log ends.
+    pub(crate) kept: Option<Range<Offset>>,
     pub(crate) bytes: u64,
     pub(crate) segments: usize,
     /// Accepted messages that are not acked; `None` when the files do not say where the log ends.
@@ -278,7 +282,9 @@ impl Look<'_> {
         (
             Some(PartitionGauges {
                 topic: Arc::clone(name),
+                partition,
                 labels,
+                kept: stats.high_watermark.map(|end| stats.oldest..end),
                 bytes,
                 segments,
                 lag,

@@ -1,0 +1,11 @@
+//! Joins what coordinators know of offset groups with what the shards know of their partitions.
+//!
+//! The group that a front end coordinates as `mail.billing` is called `mail:billing` in reports and requests. No group
+//! with leases can have a colon in its name.
+
+pub(super) mod moves;
+pub(super) mod reports;
+mod upkeep;
+
+pub use self::reports::{GroupPartition, OffsetGroup};
+pub(crate) use self::upkeep::is_offset_group;

@@ -1,0 +1,103 @@
+//! The calls for groups that read by offset: those of their front end, and the report for everybody else.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use narad_core::identity::PartitionId;
+use narad_meta::Action;
+
+use super::{Consumer, Coordinator};
+use crate::{
+    BrokerError,
+    routing::OffsetGroup,
+    shard::{Attendance, GroupMember, Position, Positions, Scope, change_of},
+};
+
+/// Offset groups. A name that has positions or an [`Attendance`] is one. The broker reports its lag and its members,
+/// lets operators move it, and removes its positions when it was not used for `topic.group_expiry_ms`.
+impl Coordinator {
+    /// Returns the group's positions in `topic`.
+    ///
+    /// # Errors
+    /// As [`table`](Self::table).
+    pub async fn positions(&self, topic: &str) -> Result<BTreeMap<PartitionId, Position>, BrokerError> {
+        Ok(Positions(self.table(Some(topic)).await?).all())
+    }
+
+    /// Stores positions in `topic`, all or none. `None` removes a position. They lie in the name's table for the topic,
+    /// under keys that begin with `narad.`, and are as durable as any change of it. Each takes up to 43 bytes and its note.
+    ///
+    /// # Errors
+    /// As [`update_table`](Self::update_table) and [`attend`](Self::attend); `Invalid` for a partition that the topic
+    /// does not have.
+    pub async fn store_positions(
+        &self,
+        topic: &str,
+        positions: Vec<(PartitionId, Option<Position>)>,
+    ) -> Result<(), BrokerError> {
+        let parts = &self.session.parts;
+        self.session.check(Action::Consume, topic)?;
+        let entry = parts.topics.get(topic).await?;
+        for (partition, _) in &positions {
+            entry.hosted.check_partition(*partition)?;
+        }
+        self.check()?;
+        if positions.iter().any(|(_, position)| position.is_some()) {
+            parts.shards.check_offset_group(&self.tables, &self.name).await?;
+        }
+        let change = change_of(positions, parts.runtime.clock().unix_ms());
+        self.tables.change(&self.name, Scope::of(&entry.topic), change).await.map(drop)
+    }
+
+    /// Returns all topics in which the group has positions, in order.
+    ///
+    /// # Errors
+    /// As [`table`](Self::table). `Forbidden` unless the caller may consume each of them.
+    pub async fn topics_with_positions(&self) -> Result<Vec<String>, BrokerError> {
+        self.check()?;
+        let mut topics = Vec::new();
+        for (_, scope, _) in self.tables.positions(Some(&self.name)).await? {
+            let Some(topic) = scope.topic() else { continue };
+            match self.session.parts.topics.get(topic).await {
+                Ok(entry) if Scope::of(&entry.topic) == scope => {
+                    self.session.check(Action::Consume, topic)?;
+                    topics.push(topic.to_owned());
+                }
+                Ok(_) | Err(BrokerError::NoTopic(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(topics)
+    }
+
+    /// Tells the broker that the group is in use, until the result is dropped. Meanwhile the group does not expire. The
+    /// broker calls `members` for reports, and before it moves the group. That function must not wait.
+    ///
+    /// # Errors
+    /// As [`table`](Self::table). `TooManyOffsetGroups` for a new group; `Invalid` unless the name begins with that of a
+    /// front end and a dot.
+    pub async fn attend(
+        &self,
+        members: impl Fn() -> Vec<GroupMember> + Send + Sync + 'static,
+    ) -> Result<Attendance, BrokerError> {
+        self.check()?;
+        self.session.parts.shards.check_offset_group(&self.tables, &self.name).await?;
+        Ok(self.tables.attend(&self.name, Arc::new(members)))
+    }
+
+    /// Returns true once [`left`](Self::left) no longer waits.
+    pub fn has_left(&self) -> bool {
+        self.tables.is_closed()
+    }
+}
+
+impl Consumer<'_> {
+    /// Returns the groups that read the topic by offset, sorted by name. A group whose coordinator is away is left out.
+    /// [`delete_group`](Self::delete_group) takes their names too.
+    ///
+    /// # Errors
+    /// `NoTopic`.
+    pub async fn offset_groups(&self) -> Result<Vec<OffsetGroup>, BrokerError> {
+        let parts = &self.session.parts;
+        parts.shards.offset_groups(&parts.topics.get(self.topic).await?.hosted).await
+    }
+}

@@ -1,0 +1,131 @@
+//! Knows which offset groups of a shard have members. The front end keeps the members, and lists them when it is asked.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt, mem,
+    sync::Arc,
+    time::Duration,
+};
+
+use narad_core::{clock::Clock, identity::PartitionId};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::Positions;
+use crate::{BrokerError, shard::Tables};
+
+/// A member of an offset group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupMember {
+    /// Its name in the group.
+    pub id: String,
+    /// What its program calls itself.
+    pub client: String,
+    /// The address that it has connected from.
+    pub address: String,
+    /// The topics that it has asked for, each with the partitions that it reads.
+    pub topics: BTreeMap<String, Vec<PartitionId>>,
+}
+
+type ListMembers = Arc<dyn Fn() -> Vec<GroupMember> + Send + Sync>;
+
+/// The groups of a shard that are in use.
+pub(crate) struct Presence {
+    present: Mutex<BTreeMap<String, Vec<ListMembers>>>,
+    /// The groups with positions whose use has ended since the last sweep.
+    left: Mutex<BTreeSet<String>>,
+    /// When this process got the shard, in Unix milliseconds and by the monotonic clock.
+    pub(super) opened_ms: i64,
+    pub(super) opened_at: Duration,
+}
+
+impl Presence {
+    pub(in crate::shard) fn new(clock: &dyn Clock) -> Self {
+        let (present, left) = Default::default();
+        Self { present, left, opened_ms: clock.unix_ms(), opened_at: clock.monotonic() }
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.present.lock().contains_key(name)
+    }
+
+    pub(super) fn take_left(&self) -> BTreeSet<String> {
+        mem::take(&mut self.left.lock())
+    }
+
+    /// Returns the members of one group.
+    pub(crate) fn members_of(&self, name: &str) -> Vec<GroupMember> {
+        let lists = self.present.lock().get(name).cloned();
+        lists.into_iter().flatten().flat_map(|list| list()).collect()
+    }
+
+    /// Returns each group that is in use, with its members.
+    pub(crate) fn all(&self) -> Vec<(String, Vec<GroupMember>)> {
+        let present = self.present.lock().clone();
+        present
+            .into_iter()
+            .map(|(name, lists)| (name, lists.iter().flat_map(|list| list()).collect()))
+            .collect()
+    }
+}
+
+/// Tells the broker that an offset group is in use, until it is dropped.
+pub struct Attendance {
+    tables: Arc<Tables>,
+    name: String,
+    list: ListMembers,
+}
+
+impl fmt::Debug for Attendance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attendance").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Attendance {
+    fn drop(&mut self) {
+        let presence = &self.tables.presence;
+        if self.tables.has_positions(&self.name) {
+            presence.left.lock().insert(self.name.clone());
+        }
+        let mut present = presence.present.lock();
+        let Some(lists) = present.get_mut(&self.name) else { return };
+        lists.retain(|list| !Arc::ptr_eq(list, &self.list));
+        if lists.is_empty() {
+            present.remove(&self.name);
+        }
+    }
+}
+
+impl Tables {
+    /// Marks the group `name` as in use. It can have several attendances.
+    pub(crate) fn attend(self: &Arc<Self>, name: &str, list: ListMembers) -> Attendance {
+        self.presence.present.lock().entry(name.to_owned()).or_default().push(Arc::clone(&list));
+        Attendance { tables: Arc::clone(self), name: name.to_owned(), list }
+    }
+
+    /// Returns true if the group `name` is in use or has a position.
+    pub(crate) async fn has_group(&self, name: &str) -> Result<bool, BrokerError> {
+        self.all().await?;
+        Ok(self.presence.has(name) || self.has_positions(name))
+    }
+
+    /// Returns a number that is not below the count of groups, without looking at them.
+    pub(crate) async fn most_groups(&self) -> Result<usize, BrokerError> {
+        let tables = self.all().await?.lock().len();
+        Ok(tables.saturating_add(self.presence.present.lock().len()))
+    }
+
+    /// Counts the groups that are in use or have a position.
+    pub(crate) async fn count_groups(&self) -> Result<usize, BrokerError> {
+        let stored = self.positions(None).await?;
+        let present = self.presence.present.lock();
+        let names: BTreeSet<_> = stored.iter().map(|(name, ..)| name).chain(present.keys()).collect();
+        Ok(names.len())
+    }
+
+    fn has_positions(&self, name: &str) -> bool {
+        self.of_name(name).into_iter().any(|(_, table)| !Positions(table).is_empty())
+    }
+}

@@ -1,0 +1,110 @@
+//! How a table holds positions: the key is `narad.PARTITION`, and the value `OFFSET USED_MS NOTE`.
+//!
+//! Each value has its own time of use, so a table ends with its last position.
+
+use std::collections::BTreeMap;
+
+use narad_core::{format::Offset, identity::PartitionId};
+use narad_meta::{Table, TableChange};
+
+const PREFIX: &str = "narad.";
+
+/// Where an offset group goes on in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Position {
+    /// The next offset to read. It may lie outside the partition.
+    pub offset: Offset,
+    /// A text of the client, which the broker only keeps.
+    pub note: String,
+}
+
+impl Position {
+    /// Returns the position at `offset`.
+    pub fn new(offset: Offset, note: impl Into<String>) -> Self {
+        Self { offset, note: note.into() }
+    }
+}
+
+/// One position, as its table has it.
+struct Entry<'a> {
+    partition: PartitionId,
+    offset: Offset,
+    used_ms: i64,
+    note: &'a str,
+    key: &'a str,
+    value: &'a str,
+}
+
+impl<'a> Entry<'a> {
+    fn parse(key: &'a str, value: &'a str) -> Option<Self> {
+        let partition = PartitionId(key.strip_prefix(PREFIX)?.parse().ok()?);
+        let (offset, rest) = value.split_once(' ')?;
+        let (used_ms, note) = rest.split_once(' ')?;
+        let offset = Offset::new(offset.parse().ok()?)?;
+        Some(Self { partition, offset, used_ms: used_ms.parse().ok()?, note, key, value })
+    }
+}
+
+fn value_of(offset: Offset, used_ms: i64, note: &str) -> String {
+    format!("{offset} {used_ms} {note}")
+}
+
+/// Returns the change that stores positions at the time `now_ms`. `None` removes a position.
+pub(crate) fn change_of(
+    positions: impl IntoIterator<Item = (PartitionId, Option<Position>)>,
+    now_ms: i64,
+) -> TableChange {
+    let mut change = TableChange::default();
+    for (partition, position) in positions {
+        let value = position.map(|position| value_of(position.offset, now_ms, &position.note));
+        change.set(format!("{PREFIX}{partition}"), value);
+    }
+    change
+}
+
+/// The positions in a table. Its other keys belong to the front end.
+#[derive(Default)]
+pub(crate) struct Positions(pub(crate) Table);
+
+impl Positions {
+    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.0.iter().filter_map(|(key, value)| Entry::parse(key, value))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries().next().is_none()
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<PartitionId, Position> {
+        self.entries().map(|entry| (entry.partition, Position::new(entry.offset, entry.note))).collect()
+    }
+
+    pub(crate) fn offsets(&self) -> BTreeMap<PartitionId, Offset> {
+        self.entries().map(|entry| (entry.partition, entry.offset)).collect()
+    }
+
+    /// Returns the last stored use in Unix milliseconds, or `None` if there is no position.
+    pub(crate) fn used_ms(&self) -> Option<i64> {
+        self.entries().map(|entry| entry.used_ms).max()
+    }
+
+    /// Returns the change that stores a use. It fails rather than undo a later change.
+    pub(super) fn touched(&self, now_ms: i64) -> TableChange {
+        let mut change = TableChange::default();
+        if let Some(entry) = self.entries().next() {
+            change.only_if(entry.key, Some(entry.value.to_owned()));
+            change.set(entry.key, Some(value_of(entry.offset, now_ms, entry.note)));
+        }
+        change
+    }
+
+    /// Returns the change that removes all positions. It fails if one of them has changed.
+    pub(super) fn removed(&self) -> TableChange {
+        let mut change = TableChange::default();
+        for entry in self.entries() {
+            change.only_if(entry.key, Some(entry.value.to_owned())).set(entry.key, None);
+        }
+        change
+    }
+}
