@@ -18,7 +18,12 @@ use narad_broker::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Settings, groups::Registry, metrics::Counts, produce::Unconfirmed};
+use crate::{
+    Settings,
+    groups::{Groups, Registry},
+    metrics::Counts,
+    produce::Unconfirmed,
+};
 
 /// The state that all connections share.
 pub(crate) struct Shared {
@@ -26,6 +31,7 @@ pub(crate) struct Shared {
     pub(crate) stop: Stop,
     pub(crate) settings: Settings,
     pub(crate) counts: Counts,
+    pub(crate) groups: Groups,
     /// Which kind of group has members under each name.
     pub(crate) registry: Registry,
     pub(crate) unconfirmed: Unconfirmed,
@@ -69,6 +75,7 @@ impl Shared {
             stop,
             settings,
             counts,
+            groups: Groups::default(),
             registry: Registry::default(),
             unconfirmed: Unconfirmed::default(),
             tasks: Mutex::new(Some(JoinSet::new())),

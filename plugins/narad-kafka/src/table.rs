@@ -12,6 +12,7 @@ use kafka_protocol::{
 use crate::{
     admin,
     context::Context,
+    groups,
     wire::{Answer, Closed, Head, decode},
 };
 
@@ -97,6 +98,19 @@ static APIS: &[Api] = &[
     in_turn!(DescribeLogDirs, 1..=4, admin::describe_log_dirs),
     in_turn!(ListPartitionReassignments, 0..=0, admin::list_partition_reassignments),
     // Consumer groups.
+    in_turn!(FindCoordinator, 0..=6, groups::find_coordinator),
+    in_turn!(JoinGroup, 0..=9, groups::join_group),
+    in_turn!(SyncGroup, 0..=5, groups::sync_group),
+    in_turn!(Heartbeat, 0..=4, groups::heartbeat),
+    in_turn!(LeaveGroup, 0..=5, groups::leave_group),
+    in_turn!(OffsetCommit, 2..=9, groups::offset_commit),
+    in_turn!(OffsetFetch, 1..=9, groups::offset_fetch),
+    in_turn!(OffsetDelete, 0..=0, groups::offset_delete),
+    in_turn!(ListGroups, 0..=5, groups::list_groups),
+    in_turn!(DescribeGroups, 0..=5, groups::describe_groups),
+    in_turn!(DeleteGroups, 0..=2, groups::delete_groups),
+    in_turn!(ConsumerGroupHeartbeat, 0..=1, groups::consumer_group_heartbeat),
+    in_turn!(ConsumerGroupDescribe, 0..=1, groups::consumer_group_describe),
 
     // Share groups.
 ];

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod fetch;
+mod groups;
 mod produce;
 mod rig;
 mod sequence_histories;

@@ -1,0 +1,132 @@
+//! Finds the coordinator of a group (KA-82), and checks the caller's grants for it (KA-71).
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+use narad_broker::{BrokerError, Coordinator, ErrorKind, TableRefusal};
+
+use super::{live::Groups, member::Client};
+use crate::{
+    context::Context,
+    fault::{Fault, Result},
+};
+
+/// Stands before the id of a group in the name that the broker coordinates.
+pub(super) const PREFIX: &str = "kafka.";
+const MAX_ID_BYTES: usize = 255;
+
+/// One request's access to a group that this node coordinates.
+pub(super) struct Access<'a> {
+    pub(super) context: &'a Context,
+    pub(super) id: &'a str,
+    pub(super) coordinator: Coordinator,
+}
+
+/// Returns the name under which the broker coordinates a group.
+pub(super) fn name_of(id: &str) -> Result<String> {
+    if !(1..=MAX_ID_BYTES).contains(&id.len()) {
+        return Err(Fault::new(
+            ResponseError::InvalidGroupId,
+            format!("a group id has 1 to {MAX_ID_BYTES} bytes"),
+        ));
+    }
+    Ok(format!("{PREFIX}{id}"))
+}
+
+impl<'a> Access<'a> {
+    /// Opens a group, if the caller may consume all its topics.
+    pub(super) async fn open(context: &'a Context, id: &'a str) -> Result<Self> {
+        let access = Self::unchecked(context, id).await?;
+        access.check(None).await.map(|()| access)
+    }
+
+    /// Opens a group for a member that brings topics. Call [`check`](Self::check) before any change.
+    pub(super) async fn unchecked(context: &'a Context, id: &'a str) -> Result<Self> {
+        let coordinator = context.session.coordinate(&name_of(id)?).await.map_err(group_fault)?;
+        Ok(Self { context, id, coordinator })
+    }
+
+    pub(super) fn groups(&self) -> &'a Groups {
+        &self.context.shared.groups
+    }
+
+    /// Returns the topics in which the group has offsets.
+    pub(super) async fn stored_topics(&self) -> Result<Vec<String>> {
+        self.coordinator.topics_with_positions().await.map_err(group_fault)
+    }
+
+    /// Returns true if a share group with members has the name.
+    pub(super) fn is_share_group(&self) -> bool {
+        self.context.shared.registry.share_topics(self.id).is_some()
+    }
+
+    pub(super) fn client(&self) -> Client {
+        let host = self.context.connection.peer.ip().to_canonical().to_string();
+        Client { id: self.context.client_id.to_string(), host }
+    }
+
+    /// Checks the grants for all topics of the group, and for those that a member brings as its `own`.
+    pub(super) async fn check(&self, own: Option<&BTreeSet<String>>) -> Result<()> {
+        let session = &self.context.session;
+        if session.caller().is_admin() {
+            return Ok(());
+        }
+        let may_consume = |topic: &str| session.consumer(topic).map(drop).map_err(group_fault);
+        let has_offsets = !self.stored_topics().await?.is_empty();
+        let shared = self.context.shared.registry.share_topics(self.id);
+        self.groups().read(self.id, |group| {
+            let mut topics = group.topics();
+            topics.extend(shared.iter().flatten());
+            // A newcomer's topics do not open a group that has none.
+            let has_members = group.has_members() || shared.is_some();
+            let is_without_topics = has_members && topics.is_empty();
+            topics.extend(own.into_iter().flatten());
+            if !has_offsets && (is_without_topics || (own.is_some() && topics.is_empty())) {
+                may_consume(self.id)?;
+            }
+            topics.into_iter().try_for_each(|topic| may_consume(topic))
+        })
+    }
+}
+
+/// The error for a request about a whole group.
+pub(super) fn group_fault(error: BrokerError) -> Fault {
+    let code = match &error {
+        BrokerError::NotOwner { owner: Some(_) } => ResponseError::NotCoordinator,
+        BrokerError::TooManyOffsetGroups(_) => ResponseError::PolicyViolation,
+        BrokerError::Table(TableRefusal::TooLarge(_)) | BrokerError::Invalid { name: "table", .. } => {
+            ResponseError::InvalidCommitOffsetSize
+        }
+        BrokerError::Forbidden(_) => ResponseError::GroupAuthorizationFailed,
+        // Clients look for the coordinator and try again, which is also right after a failure of the disk.
+        other if other.kind() == ErrorKind::Failed => {
+            tracing::warn!(%error, "a request about a Kafka group failed");
+            return Fault::new(ResponseError::CoordinatorNotAvailable, "the broker failed; its log says why");
+        }
+        _ => ResponseError::CoordinatorNotAvailable,
+    };
+    Fault::new(code, error.to_string())
+}
+
+/// The error for the part of such a request that is about one topic.
+pub(super) fn topic_error(error: BrokerError) -> ResponseError {
+    match error {
+        BrokerError::Forbidden(_) => ResponseError::TopicAuthorizationFailed,
+        BrokerError::NoTopic(_)
+        | BrokerError::TopicName(_)
+        | BrokerError::Invalid { name: "partition", .. } => ResponseError::UnknownTopicOrPartition,
+        other => group_fault(other).error,
+    }
+}
+
+/// Returns the value of a field `error_code`.
+pub(super) fn code_of<T>(outcome: &Result<T, ResponseError>) -> i16 {
+    outcome.as_ref().err().map_or(0, ResponseError::code)
+}
+
+/// For the answers that have no message.
+impl From<Fault> for ResponseError {
+    fn from(fault: Fault) -> Self {
+        fault.error
+    }
+}

@@ -1,0 +1,162 @@
+//! The assignors: pure functions from what members ask for to their targets (KA-90).
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
+};
+
+use uuid::Uuid;
+
+use super::{Partitions, Topics};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::groups) enum Assignor {
+    /// Evens out the members' numbers of partitions, and moves as few as it can.
+    Uniform,
+    /// Gives each member one range of each of its topics. Topics of equal size and subscribers are split alike.
+    Range,
+}
+
+/// What an assignor knows of a member.
+pub(super) struct Wish<'a> {
+    pub(super) topics: &'a Topics,
+    /// Its last target.
+    pub(super) former: &'a Partitions,
+}
+
+/// A topic, with the places of its subscribers among the wishes.
+#[derive(Default)]
+struct Wanted {
+    partitions: i32,
+    subscribers: Vec<usize>,
+}
+
+impl Assignor {
+    pub(in crate::groups) fn named(name: &str) -> Option<Self> {
+        [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
+    }
+
+    pub(in crate::groups) fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+
+    /// Returns a target for each wish. Each partition of a wanted topic is in exactly one.
+    pub(super) fn assign(self, wishes: &[Wish<'_>]) -> Vec<Partitions> {
+        let mut topics = BTreeMap::<Uuid, Wanted>::new();
+        for (member, wish) in wishes.iter().enumerate() {
+            for (id, topic) in wish.topics {
+                let wanted = topics.entry(*id).or_default();
+                // Members hear of new partitions one after the other.
+                wanted.partitions = wanted.partitions.max(topic.partitions);
+                wanted.subscribers.push(member);
+            }
+        }
+        let mut targets = Targets(wishes.iter().map(|_| Target::default()).collect());
+        match self {
+            Self::Uniform => {
+                targets.keep_and_fill(wishes, &topics);
+                while targets.even_out(wishes) {}
+            }
+            Self::Range => targets.fill_ranges(&topics),
+        }
+        targets.0.into_iter().map(Target::into_partitions).collect()
+    }
+}
+
+#[derive(Default)]
+struct Target {
+    /// The partitions of each topic. Those that the member had before come first, and move last.
+    topics: BTreeMap<Uuid, Vec<i32>>,
+    load: usize,
+}
+
+impl Target {
+    fn into_partitions(self) -> Partitions {
+        self.topics.into_iter().flat_map(|(id, all)| all.into_iter().map(move |one| (id, one))).collect()
+    }
+}
+
+struct Targets(Vec<Target>);
+
+impl Targets {
+    fn load(&self, member: usize) -> usize {
+        self.0.get(member).map_or(0, |target| target.load)
+    }
+
+    fn give(&mut self, member: usize, topic: Uuid, partition: i32) {
+        if let Some(target) = self.0.get_mut(member) {
+            target.topics.entry(topic).or_default().push(partition);
+            target.load += 1;
+        }
+    }
+
+    fn fill_ranges(&mut self, topics: &BTreeMap<Uuid, Wanted>) {
+        for (&id, wanted) in topics {
+            let mut partitions = 0..wanted.partitions;
+            for (place, &member) in wanted.subscribers.iter().enumerate() {
+                let count = partitions.len().div_ceil(wanted.subscribers.len() - place);
+                partitions.by_ref().take(count).for_each(|partition| self.give(member, id, partition));
+            }
+        }
+    }
+
+    /// Leaves each member what it had, and gives each other partition to the subscriber that has least.
+    fn keep_and_fill(&mut self, wishes: &[Wish<'_>], topics: &BTreeMap<Uuid, Wanted>) {
+        let mut kept = Partitions::new();
+        for (member, wish) in wishes.iter().enumerate() {
+            for &(id, partition) in wish.former {
+                let exists = topics.get(&id).is_some_and(|wanted| partition < wanted.partitions);
+                if exists && wish.topics.contains_key(&id) && kept.insert((id, partition)) {
+                    self.give(member, id, partition);
+                }
+            }
+        }
+        // Topics with few subscribers leave least choice, so they come first.
+        let mut topics: Vec<_> = topics.iter().collect();
+        topics.sort_by_key(|(_, wanted)| wanted.subscribers.len());
+        for (&id, wanted) in topics {
+            let mut by_load: BinaryHeap<_> =
+                wanted.subscribers.iter().map(|&member| Reverse((self.load(member), member))).collect();
+            for partition in (0..wanted.partitions).filter(|&one| !kept.contains(&(id, one))) {
+                let Some(Reverse((load, member))) = by_load.pop() else { break };
+                self.give(member, id, partition);
+                by_load.push(Reverse((load + 1, member)));
+            }
+        }
+    }
+
+    /// Moves partitions from the members that have most to those that have at least two fewer. Returns true if any has
+    /// moved. Each move lowers the sum of the squared loads, so repeated calls end.
+    fn even_out(&mut self, wishes: &[Wish<'_>]) -> bool {
+        let mut by_load: BTreeSet<_> = (0..self.0.len()).map(|member| (self.load(member), member)).collect();
+        let mut has_moved = false;
+        while let Some((load, from)) = by_load.pop_last() {
+            let mut lighter = by_load.iter().take_while(|(other, _)| other + 2 <= load);
+            let found =
+                lighter.find_map(|&(_, to)| Some((to, self.topic_to_move(from, to, wishes.get(to)?)?)));
+            let Some((to, topic)) = found else { continue };
+            let Some(donor) = self.0.get_mut(from) else { continue };
+            let Some(partition) = donor.topics.get_mut(&topic).and_then(Vec::pop) else { continue };
+            donor.load -= 1;
+            by_load.remove(&(self.load(to), to));
+            self.give(to, topic, partition);
+            by_load.extend([(self.load(from), from), (self.load(to), to)]);
+            has_moved = true;
+        }
+        has_moved
+    }
+
+    /// Returns the topic that `to` wants and of which `from` has most more. So each topic is spread too.
+    fn topic_to_move(&self, from: usize, to: usize, wish: &Wish<'_>) -> Option<Uuid> {
+        let theirs = &self.0.get(to)?.topics;
+        let offered = self.0.get(from)?.topics.iter();
+        let wanted =
+            offered.filter(|(id, partitions)| !partitions.is_empty() && wish.topics.contains_key(id));
+        let lead =
+            |(id, own): &(&Uuid, &Vec<i32>)| own.len().saturating_sub(theirs.get(id).map_or(0, Vec::len));
+        wanted.max_by_key(lead).map(|(id, _)| *id)
+    }
+}

@@ -1,0 +1,144 @@
+//! A group of either protocol. Only a group without members changes its protocol (KA-93).
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+use narad_broker::{GroupMember, PartitionId};
+use tokio::time::Instant;
+
+use super::{
+    classic::{self, Phase},
+    consumer, embedded,
+    member::{Client, Sender},
+};
+
+#[derive(Debug)]
+pub(super) enum Group {
+    Classic(classic::Group),
+    Consumer(consumer::Group),
+}
+
+impl Default for Group {
+    fn default() -> Self {
+        Self::Classic(classic::Group::default())
+    }
+}
+
+impl Group {
+    /// Returns the classic group. An empty group becomes one.
+    pub(super) fn classic(&mut self) -> Option<&mut classic::Group> {
+        if matches!(self, Self::Consumer(group) if group.members.is_empty()) {
+            *self = Self::default();
+        }
+        if let Self::Classic(group) = self { Some(group) } else { None }
+    }
+
+    /// Returns the group of KIP-848. An empty group becomes one.
+    pub(super) fn consumer(&mut self) -> Option<&mut consumer::Group> {
+        if matches!(self, Self::Classic(group) if group.members.is_empty()) {
+            *self = Self::Consumer(consumer::Group::default());
+        }
+        if let Self::Consumer(group) = self { Some(group) } else { None }
+    }
+
+    pub(super) fn has_members(&self) -> bool {
+        match self {
+            Self::Classic(group) => !group.members.is_empty(),
+            Self::Consumer(group) => !group.members.is_empty(),
+        }
+    }
+
+    /// Returns when [`expire`](Self::expire) has something to do. `None` means that nothing is left of the group.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Classic(group) => group.deadline(),
+            Self::Consumer(group) => group.deadline(),
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        match self {
+            Self::Classic(group) => group.expire(now),
+            Self::Consumer(group) => group.expire(now),
+        }
+    }
+
+    /// Checks that `sender` may commit. A client that is no member may commit only to an empty group.
+    pub(super) fn check_commit(&mut self, now: Instant, sender: Sender<'_>) -> Result<(), ResponseError> {
+        match self {
+            _ if sender.epoch < 0 && !self.has_members() => Ok(()),
+            Self::Classic(group) => group.check_commit(now, sender),
+            Self::Consumer(group) => group.check_epoch(sender),
+        }
+    }
+
+    /// Returns the topics that members have asked for.
+    pub(super) fn topics(&self) -> BTreeSet<&String> {
+        match self {
+            Self::Classic(group) => group.members.values().flat_map(|one| &one.topics).collect(),
+            Self::Consumer(group) => {
+                group.members.values().flat_map(|one| one.subscription.topic_names()).collect()
+            }
+        }
+    }
+
+    pub(super) fn protocol_type(&self) -> &str {
+        match self {
+            Self::Classic(group) if !group.members.is_empty() => &group.protocol_type,
+            _ => embedded::CONSUMER,
+        }
+    }
+
+    /// Returns its state as Kafka's tools call it.
+    pub(super) fn state(&self) -> &'static str {
+        match self {
+            _ if !self.has_members() => "Empty",
+            Self::Classic(group) => match group.phase {
+                Phase::Joining(_) => "PreparingRebalance",
+                Phase::Syncing => "CompletingRebalance",
+                Phase::Stable => "Stable",
+            },
+            Self::Consumer(group) if group.is_stable() => "Stable",
+            Self::Consumer(_) => "Reconciling",
+        }
+    }
+
+    /// Lists the members for the broker's reports.
+    pub(super) fn members(&self) -> Vec<GroupMember> {
+        match self {
+            Self::Classic(group) => group.members.iter().map(|(id, one)| of_classic(id, one)).collect(),
+            Self::Consumer(group) => group.members.iter().map(|(id, one)| of_consumer(id, one)).collect(),
+        }
+    }
+}
+
+fn of_classic(id: &str, member: &classic::Member) -> GroupMember {
+    let mut shown = reported(id, &member.client, member.topics.iter());
+    for (topic, partitions) in embedded::assigned_partitions(&member.assignment) {
+        if let Some(read) = shown.topics.get_mut(topic) {
+            read.extend(partitions.into_iter().map(PartitionId));
+        }
+    }
+    shown
+}
+
+fn of_consumer(id: &str, member: &consumer::Member) -> GroupMember {
+    let mut shown = reported(id, &member.client, member.subscription.topic_names());
+    for (id, partition) in &member.assigned {
+        if let Some(read) =
+            member.subscription.topics.get(id).and_then(|topic| shown.topics.get_mut(&topic.name))
+        {
+            read.push(PartitionId(partition.cast_unsigned()));
+        }
+    }
+    shown
+}
+
+fn reported<'a>(id: &str, client: &Client, topics: impl Iterator<Item = &'a String>) -> GroupMember {
+    let mut member = GroupMember::default();
+    member.id = id.to_owned();
+    member.client.clone_from(&client.id);
+    member.address.clone_from(&client.host);
+    member.topics = topics.map(|topic| (topic.clone(), Vec::new())).collect();
+    member
+}

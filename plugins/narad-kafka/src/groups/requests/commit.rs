@@ -1,0 +1,153 @@
+//! OffsetCommit and OffsetDelete (KA-53).
+
+use std::collections::BTreeSet;
+
+use futures_util::future::{BoxFuture, join_all};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
+        offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
+    },
+};
+use narad_broker::{Offset, PartitionId, Position};
+
+use crate::{
+    context::Context,
+    groups::{
+        access::{Access, topic_error},
+        embedded,
+        member::Sender,
+    },
+};
+
+const MAX_METADATA_BYTES: usize = 4096;
+/// How many topics of a request are stored at the same time, so that they share an fsync.
+const TOPICS_AT_ONCE: usize = 256;
+
+/// What a request wants for one partition: a position, the end of its position, or something that is refused.
+type Wanted = (i32, Result<Option<Position>, ResponseError>);
+
+pub(crate) async fn offset_commit(context: &Context, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let access = open_to_commit(context, &request).await;
+    let mut topics = Vec::new();
+    for some in request.topics.chunks(TOPICS_AT_ONCE) {
+        let commits: Vec<_> = some.iter().map(|topic| commit_topic(&access, topic)).collect();
+        topics.extend(join_all(commits).await);
+    }
+    OffsetCommitResponse::default().with_topics(topics)
+}
+
+async fn open_to_commit<'a>(
+    context: &'a Context,
+    request: &'a OffsetCommitRequest,
+) -> Result<Access<'a>, ResponseError> {
+    let access = Access::open(context, &request.group_id).await?;
+    if access.is_share_group() {
+        return Err(ResponseError::GroupIdNotFound);
+    }
+    let sender = Sender::new(
+        &request.member_id,
+        request.group_instance_id.as_deref(),
+        request.generation_id_or_member_epoch,
+    );
+    access.groups().update(access.id, |group, now| group.check_commit(now, sender))?;
+    Ok(access)
+}
+
+fn commit_topic<'a>(
+    access: &'a Result<Access<'a>, ResponseError>,
+    topic: &'a OffsetCommitRequestTopic,
+) -> BoxFuture<'a, OffsetCommitResponseTopic> {
+    Box::pin(async move {
+        let codes = match access {
+            Ok(access) => store(access, &topic.name, topic.partitions.iter().map(wanted).collect()).await,
+            Err(error) => vec![error.code(); topic.partitions.len()],
+        };
+        let partitions = topic.partitions.iter().zip(codes).map(|(one, code)| {
+            OffsetCommitResponsePartition::default()
+                .with_partition_index(one.partition_index)
+                .with_error_code(code)
+        });
+        OffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect())
+    })
+}
+
+/// A negative offset means that there is none.
+fn wanted(partition: &OffsetCommitRequestPartition) -> Wanted {
+    let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
+    if metadata.len() > MAX_METADATA_BYTES {
+        return (partition.partition_index, Err(ResponseError::OffsetMetadataTooLarge));
+    }
+    let position = Offset::from_i64(partition.committed_offset).map(|offset| Position::new(offset, metadata));
+    (partition.partition_index, Ok(position))
+}
+
+/// Makes the changes that are not refused, all or none. Returns the error code of each.
+async fn store(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Vec<i16> {
+    let session = &access.context.session;
+    let found = match session.consumer(topic) {
+        Ok(_) => session.topic(topic).await,
+        Err(error) => Err(error),
+    };
+    let count = match found {
+        Ok(found) => found.settings.partitions,
+        Err(error) => return vec![topic_error(error).code(); wanted.len()],
+    };
+    let mut positions = Vec::new();
+    let mut refusals = Vec::new();
+    for (partition, position) in wanted {
+        let partition = u32::try_from(partition).ok().filter(|&partition| partition < count);
+        let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition);
+        let change = partition.and_then(|partition| Ok((PartitionId(partition), position?)));
+        refusals.push(change.map(|change| positions.push(change)).err());
+    }
+    let mut failure = None;
+    if !positions.is_empty() {
+        failure = access.coordinator.store_positions(topic, positions).await.err().map(topic_error);
+    }
+    refusals.into_iter().map(|refusal| refusal.or(failure).map_or(0, |error| error.code())).collect()
+}
+
+pub(crate) async fn offset_delete(context: &Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    match delete(context, &request).await {
+        Ok(topics) => OffsetDeleteResponse::default().with_topics(topics),
+        Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
+    }
+}
+
+async fn delete(
+    context: &Context,
+    request: &OffsetDeleteRequest,
+) -> Result<Vec<OffsetDeleteResponseTopic>, ResponseError> {
+    let access = Access::open(context, &request.group_id).await?;
+    let (has_members, has_consumers, subscribed) = access.groups().read(access.id, |group| {
+        let subscribed: BTreeSet<String> = group.topics().into_iter().cloned().collect();
+        (group.has_members(), group.protocol_type() == embedded::CONSUMER, subscribed)
+    });
+    if !has_consumers {
+        return Err(ResponseError::NonEmptyGroup);
+    }
+    if !has_members && access.stored_topics().await?.is_empty() {
+        return Err(ResponseError::GroupIdNotFound);
+    }
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let is_subscribed = subscribed.contains(topic.name.as_str());
+        let removal = if is_subscribed { Err(ResponseError::GroupSubscribedToTopic) } else { Ok(None) };
+        let wanted = topic.partitions.iter().map(|one| (one.partition_index, removal.clone())).collect();
+        let codes = store(&access, &topic.name, wanted).await;
+        let partitions = topic.partitions.iter().zip(codes).map(|(one, code)| {
+            OffsetDeleteResponsePartition::default()
+                .with_partition_index(one.partition_index)
+                .with_error_code(code)
+        });
+        let answer = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
+        topics.push(answer.with_partitions(partitions.collect()));
+    }
+    Ok(topics)
+}

@@ -1,0 +1,154 @@
+//! DescribeGroups and ConsumerGroupDescribe. Each knows the groups of one protocol, and answers a repeated id once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+        DescribeGroupsResponse, consumer_group_describe_response as of_consumers,
+        describe_groups_response::{DescribedGroup, DescribedGroupMember},
+    },
+};
+use uuid::Uuid;
+
+use crate::{
+    context::Context,
+    fault::{Fault, Result},
+    groups::{
+        access::Access,
+        classic::{self, Phase},
+        consumer::{self, Partitions, by_topic},
+        protocol::Group,
+    },
+    ids::{text, topic_name},
+};
+
+/// The bits of Kafka's operations read, delete and describe. A caller that may do one may do all.
+const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
+/// The `member_type` of KIP-848.
+const CONSUMER_MEMBER: i8 = 1;
+
+pub(crate) async fn describe_groups(
+    context: &Context,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
+    let mut seen = BTreeSet::new();
+    let mut groups = Vec::new();
+    for id in &request.groups {
+        if !seen.insert(id) {
+            continue;
+        }
+        let group = match describe_classic(context, id).await {
+            Ok(group) if request.include_authorized_operations => {
+                group.with_authorized_operations(ALL_OPERATIONS)
+            }
+            Ok(group) => group,
+            Err(fault) => DescribedGroup::default().with_error_code(fault.code()),
+        };
+        groups.push(group.with_group_id(id.clone()));
+    }
+    DescribeGroupsResponse::default().with_groups(groups)
+}
+
+async fn describe_classic(context: &Context, id: &str) -> Result<DescribedGroup> {
+    let access = Access::open(context, id).await?;
+    let has_offsets = !access.stored_topics().await?.is_empty();
+    Ok(access.groups().read(id, |group| match group {
+        Group::Classic(classic) if has_offsets || group.has_members() => {
+            // During a rebalance, the protocol and the assignments are those of no generation.
+            let protocol = (classic.phase == Phase::Stable).then_some(&*classic.protocol);
+            DescribedGroup::default()
+                .with_group_state(text(group.state()))
+                .with_protocol_type(text(group.protocol_type()))
+                .with_protocol_data(text(protocol.unwrap_or_default()))
+                .with_members(
+                    classic.members.iter().map(|(id, one)| classic_member(id, one, protocol)).collect(),
+                )
+        }
+        _ => DescribedGroup::default().with_group_state(text("Dead")),
+    }))
+}
+
+fn classic_member(id: &str, member: &classic::Member, protocol: Option<&str>) -> DescribedGroupMember {
+    DescribedGroupMember::default()
+        .with_member_id(text(id))
+        .with_group_instance_id(member.instance_id.as_deref().map(text))
+        .with_client_id(text(&member.client.id))
+        .with_client_host(format!("/{}", member.client.host).into())
+        .with_member_metadata(
+            protocol.and_then(|protocol| member.metadata(protocol)).cloned().unwrap_or_default(),
+        )
+        .with_member_assignment(protocol.map(|_| member.assignment.clone()).unwrap_or_default())
+}
+
+pub(crate) async fn consumer_group_describe(
+    context: &Context,
+    request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
+    let mut seen = BTreeSet::new();
+    let mut groups = Vec::new();
+    for id in &request.group_ids {
+        if !seen.insert(id) {
+            continue;
+        }
+        let group = match describe_consumers(context, id).await {
+            Ok(group) if request.include_authorized_operations => {
+                group.with_authorized_operations(ALL_OPERATIONS)
+            }
+            Ok(group) => group,
+            Err(fault) => of_consumers::DescribedGroup::default()
+                .with_error_code(fault.code())
+                .with_error_message(fault.message()),
+        };
+        groups.push(group.with_group_id(id.clone()));
+    }
+    ConsumerGroupDescribeResponse::default().with_groups(groups)
+}
+
+async fn describe_consumers(context: &Context, id: &str) -> Result<of_consumers::DescribedGroup> {
+    Access::open(context, id).await?.groups().read(id, |group| {
+        let Group::Consumer(consumers) = group else {
+            let reason = format!("group {id} has no members of the protocol consumer");
+            return Err(Fault::new(ResponseError::GroupIdNotFound, reason));
+        };
+        let topics = consumers.members.values().flat_map(|member| &member.subscription.topics);
+        let names = topics.map(|(id, topic)| (*id, &*topic.name)).collect();
+        Ok(of_consumers::DescribedGroup::default()
+            .with_group_state(text(group.state()))
+            .with_group_epoch(consumers.epoch)
+            .with_assignment_epoch(consumers.epoch)
+            .with_assignor_name(text(consumers.assignor().name()))
+            .with_members(
+                consumers.members.iter().map(|(id, one)| consumer_member(id, one, &names)).collect(),
+            ))
+    })
+}
+
+fn consumer_member(
+    id: &str,
+    member: &consumer::Member,
+    names: &BTreeMap<Uuid, &str>,
+) -> of_consumers::Member {
+    let assignment = |partitions: &Partitions| {
+        let topics = by_topic(partitions).into_iter().filter_map(|(id, partitions)| {
+            let topic =
+                of_consumers::TopicPartitions::default().with_topic_id(id).with_partitions(partitions);
+            Some(topic.with_topic_name(topic_name(names.get(&id)?)))
+        });
+        of_consumers::Assignment::default().with_topic_partitions(topics.collect())
+    };
+    let subscription = &member.subscription;
+    of_consumers::Member::default()
+        .with_member_id(text(id))
+        .with_instance_id(member.instance_id.as_deref().map(text))
+        .with_rack_id(member.rack_id.as_deref().map(text))
+        .with_member_epoch(member.epoch)
+        .with_client_id(text(&member.client.id))
+        .with_client_host(format!("/{}", member.client.host).into())
+        .with_subscribed_topic_names(subscription.names.iter().map(|name| topic_name(name)).collect())
+        .with_subscribed_topic_regex(Some(text(&subscription.regex)).filter(|regex| !regex.is_empty()))
+        .with_assignment(assignment(&member.assigned))
+        .with_target_assignment(assignment(&member.target))
+        .with_member_type(CONSUMER_MEMBER)
+}

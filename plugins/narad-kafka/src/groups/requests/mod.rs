@@ -1,0 +1,10 @@
+//! The handlers. Each translates a request for a coordinator or for the broker, and the outcome back.
+
+pub(super) mod admin;
+pub(super) mod classic;
+pub(super) mod commit;
+pub(super) mod consumer;
+pub(super) mod describe;
+pub(super) mod fetch;
+pub(super) mod find;
+mod subscription;

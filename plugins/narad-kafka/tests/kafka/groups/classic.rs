@@ -1,0 +1,172 @@
+//! FindCoordinator, and the members of classic groups.
+
+use kafka_protocol::{
+    ResponseError::*,
+    messages::{
+        DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+        ListGroupsRequest, SyncGroupRequest, leave_group_request::MemberIdentity,
+        sync_group_request::SyncGroupRequestAssignment,
+    },
+};
+
+use super::requests::{commit, embedded, error, id, join};
+use crate::rig::{Bed, text, until};
+
+#[tokio::test]
+async fn ka_25_each_version_finds_the_coordinator_of_a_group_and_none_of_a_transaction() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let port = i32::from(bed.kafka.addr.port());
+
+    for version in 0..4 {
+        let found = client.call(version, FindCoordinatorRequest::default().with_key(text("g"))).await;
+        assert_eq!((found.error_code, &*found.host, found.port), (0, "127.0.0.1", port));
+    }
+    for version in 4..=6 {
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g"), text("")]);
+        let found = client.call(version, request).await.coordinators;
+        assert_eq!(
+            found.iter().map(|one| (&*one.key, one.port)).collect::<Vec<_>>(),
+            [("g", port), ("", port)]
+        );
+    }
+    let refused =
+        client.call(3, FindCoordinatorRequest::default().with_key(text("t")).with_key_type(1)).await;
+
+    assert_eq!(error(refused.error_code), Some(TransactionalIdAuthorizationFailed));
+    assert_eq!(refused.error_message.as_deref(), Some("Narad has no transactions"));
+}
+
+#[tokio::test]
+async fn ka_51_a_member_of_each_version_joins_syncs_shows_and_leaves() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+
+    for version in 0..=9 {
+        let mut joined = client.call(version, join("g", "t")).await;
+        assert_eq!(error(joined.error_code), (version >= 4).then_some(MemberIdRequired));
+        if version >= 4 {
+            joined = client.call(version, join("g", "t").with_member_id(joined.member_id)).await;
+        }
+        let member = joined.member_id;
+        let own =
+            SyncGroupRequestAssignment::default().with_member_id(member.clone()).with_assignment("x".into());
+        let sync = SyncGroupRequest::default().with_group_id(id("g")).with_member_id(member.clone());
+        let synced =
+            client.call(version.min(5), sync.with_generation_id(1).with_assignments(vec![own])).await;
+        let beat = HeartbeatRequest::default().with_group_id(id("g")).with_member_id(member.clone());
+        let beat = client.call(version.min(4), beat.with_generation_id(1)).await;
+        let listed = client.call(version.min(5), ListGroupsRequest::default()).await.groups;
+        let shown = client
+            .call(version.min(5), DescribeGroupsRequest::default().with_groups(vec![id("g")]))
+            .await
+            .groups;
+        let leave = LeaveGroupRequest::default().with_group_id(id("g"));
+        let leave = match version {
+            ..3 => leave.with_member_id(member.clone()),
+            3.. => leave.with_members(vec![MemberIdentity::default().with_member_id(member.clone())]),
+        };
+        let left = client.call(version.min(5), leave).await;
+
+        assert_eq!((&joined.leader, &joined.members[0].metadata), (&member, &embedded("t", None)));
+        assert_eq!((&*synced.assignment, beat.error_code, left.error_code), (&b"x"[..], 0, 0));
+        assert_eq!((&*listed[0].protocol_type, &*shown[0].group_state), ("consumer", "Stable"));
+        assert_eq!((&*shown[0].members[0].client_host, &*shown[0].protocol_data), ("/127.0.0.1", "range"));
+        assert!(client.listed_groups().await.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn ka_50_the_timer_removes_a_dead_member_and_answers_the_one_that_waits() {
+    let bed = Bed::start().await;
+    let mut dead = bed.client().await;
+    let mut other = bed.client().await;
+    let first = dead.call(3, join("g", "t")).await.member_id;
+    // A shorter session must wake the timer, which sleeps until the end of the first one.
+    dead.call(3, join("g", "t").with_member_id(first.clone()).with_session_timeout_ms(1000)).await;
+
+    let joined = other.call(3, join("g", "t")).await;
+
+    assert_eq!((&joined.leader, joined.members.len()), (&joined.member_id, 1));
+    assert_eq!(dead.heartbeat("g", &first, 1).await, Some(UnknownMemberId));
+}
+
+#[tokio::test]
+async fn ka_51_only_the_members_of_this_generation_commit_to_a_group_with_members() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    let member = client.lead(join("g", "t"), "t").await;
+    let of = |member: &str, generation| {
+        commit("g", &[("t", 0, 1)])
+            .with_member_id(text(member))
+            .with_generation_id_or_member_epoch(generation)
+    };
+
+    assert_eq!(client.commit(of("", -1)).await, [Some(UnknownMemberId)]);
+    assert_eq!(client.commit(of("stranger", 1)).await, [Some(UnknownMemberId)]);
+    assert_eq!(client.commit(of(&member, 0)).await, [Some(IllegalGeneration)]);
+    assert_eq!(client.committed("g", "t").await, Ok(-1));
+    assert_eq!(client.commit(of(&member, 1)).await, [None]);
+    assert_eq!(client.leave("g", &member).await, None);
+    assert_eq!(client.commit(of(&member, 1)).await, [Some(UnknownMemberId)]);
+    assert_eq!(client.commit(of("", -1)).await, [None]);
+}
+
+#[tokio::test]
+async fn ka_55_a_shutdown_ends_a_wait_and_members_join_again_with_new_ids() {
+    let bed = Bed::start().await;
+    let mut leader = bed.client().await;
+    let mut waiting = bed.client().await;
+    let before = leader.lead(join("g", "t"), "t").await;
+    waiting.send(3, join("g", "t")).await;
+    until(async || leader.heartbeat("g", &before, 1).await == Some(RebalanceInProgress)).await;
+
+    let bed = bed.restart().await;
+
+    assert_eq!(error(waiting.receive::<JoinGroupRequest>().await.unwrap().error_code), Some(NotCoordinator));
+    let mut leader = bed.client().await;
+    assert_eq!(leader.heartbeat("g", &before, 1).await, Some(UnknownMemberId));
+    assert_ne!(leader.lead(join("g", "t"), "t").await, before);
+}
+
+#[tokio::test]
+async fn ka_56_a_join_outside_the_limits_leaves_nothing() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let mut large = join("g", "t");
+    large.protocols[0].metadata = vec![0; (1 << 20) + 1].into();
+
+    for (request, refusal) in [
+        (join("", "t"), InvalidGroupId),
+        (join(&"g".repeat(256), "t"), InvalidGroupId),
+        (join("g", "t").with_session_timeout_ms(999), InvalidSessionTimeout),
+        (join("g", "t").with_session_timeout_ms(1_800_001), InvalidSessionTimeout),
+        (join("g", "t").with_protocols(Vec::new()), InconsistentGroupProtocol),
+        (join("g", "t").with_member_id(text("stranger")), UnknownMemberId),
+        (large, InvalidRequest),
+    ] {
+        assert_eq!(error(client.call(3, request).await.error_code), Some(refusal));
+    }
+
+    assert!(client.listed_groups().await.is_empty());
+    client.lead(join(&"g".repeat(255), "t").with_session_timeout_ms(1_800_000), "t").await;
+}
+
+#[tokio::test]
+async fn ka_55_a_group_without_members_keeps_no_task() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    client.listed_groups().await;
+    let before = tasks();
+
+    for number in 0..50 {
+        let group = format!("g{number}");
+        let member = client.lead(join(&group, "t"), "t").await;
+        assert_eq!(client.leave(&group, &member).await, None);
+    }
+
+    until(async || tasks() <= before).await;
+    assert!(client.listed_groups().await.is_empty());
+}

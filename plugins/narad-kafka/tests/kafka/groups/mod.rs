@@ -1,0 +1,8 @@
+//! Consumer groups, through the socket. The rules of rebalances have their tests beside the coordinators.
+
+mod classic;
+mod consumer;
+mod grants;
+mod offsets;
+mod operators;
+pub(crate) mod requests;

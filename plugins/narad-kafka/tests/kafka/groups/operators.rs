@@ -1,0 +1,58 @@
+//! What operators see of a group, and how they move it.
+
+use narad_broker::{
+    BrokerError, Message, PartitionId,
+    internal::{Seek, SeekTo, seek},
+};
+
+use super::requests::{commit, enter, join};
+use crate::rig::Bed;
+
+/// Starts a broker whose topic `t` has five messages in each of its two partitions.
+async fn start() -> Bed {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 2).await;
+    for partition in 0..2 {
+        let messages = (0..5).map(|_| Message { payload: "x".into(), ..Message::default() }).collect();
+        bed.session.producer("t").unwrap().append(PartitionId(partition), messages).await.unwrap();
+    }
+    bed
+}
+
+#[tokio::test]
+async fn ka_54_metrics_and_reports_have_the_lag_and_the_members() {
+    let bed = start().await;
+    let mut client = bed.client().await;
+    client.commit(commit("old", &[("t", 0, 1), ("t", 1, 99)])).await;
+    client.lead(join("old", "t"), "t").await;
+    client.call(1, enter("new", "m", "t")).await;
+
+    let metrics = bed.metrics().await;
+    let groups = bed.session.consumer("t").unwrap().offset_groups().await.unwrap();
+
+    assert!(metrics.contains("narad_group_lag_messages{topic=\"t\",group=\"kafka:old\"} 4\n"), "{metrics}");
+    assert!(metrics.contains("narad_group_members{topic=\"t\",group=\"kafka:new\"} 1\n"), "{metrics}");
+    let shown: Vec<_> =
+        groups.iter().map(|one| (&*one.name, one.lag(), one.members[0].topics["t"].len())).collect();
+    assert_eq!(shown, [("kafka:new", None, 2), ("kafka:old", Some(4), 1)]);
+    assert!(bed.session.consumer("t").unwrap().groups().await.unwrap().is_empty());
+    let bed = bed.restart().await;
+    assert!(bed.metrics().await.contains("narad_group_lag_messages{topic=\"t\",group=\"kafka:old\"} 4\n"));
+}
+
+#[tokio::test]
+async fn ka_54_a_group_is_moved_only_without_members() {
+    let bed = start().await;
+    let mut client = bed.client().await;
+    client.commit(commit("g", &[("t", 0, 3)])).await;
+    let member = client.lead(join("g", "t"), "t").await;
+    let to_the_end =
+        Seek { group: Some("kafka:g".to_owned()), partition: None, to: SeekTo::Latest, is_dry_run: false };
+
+    let refused = seek(&bed.session, "t", to_the_end.clone()).await;
+    client.leave("g", &member).await;
+    seek(&bed.session, "t", to_the_end).await.unwrap();
+
+    assert!(matches!(refused, Err(BrokerError::GroupHasMembers(_))), "{refused:?}");
+    assert_eq!(client.committed("g", "t").await, Ok(5));
+}
