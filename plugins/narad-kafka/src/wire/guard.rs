@@ -63,3 +63,44 @@ impl ByteBuf for Guarded<'_> {
         self.bytes.try_get_bytes(size)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
+
+    use super::*;
+
+    /// Returns a count of 32 bits, and `bytes` zeros after it.
+    fn array(count: usize, bytes: usize) -> Bytes {
+        [&u32::try_from(count).unwrap().to_be_bytes()[..], &vec![0; bytes]].concat().into()
+    }
+
+    #[test]
+    fn ka_04_a_count_reserves_no_memory_although_the_request_has_a_byte_for_each_element() {
+        let mut request = array(8 << 20, 8 << 20);
+
+        let used = allocation_counter::measure(|| assert!(decode::<CreateTopicsRequest>(&mut request, 2).is_err()));
+
+        assert!(used.bytes_max < 1 << 20, "{used:?}");
+    }
+
+    #[test]
+    fn ka_04_an_array_has_at_most_100_000_elements() {
+        let names = |count| decode::<DeleteTopicsRequest>(&mut array(count, 2 * count + 4), 1);
+
+        assert_eq!(names(MAX_ELEMENTS).unwrap().topic_names.len(), MAX_ELEMENTS);
+        assert!(names(MAX_ELEMENTS + 1).is_err());
+    }
+
+    #[test]
+    fn ka_04_a_request_has_at_most_a_million_fields() {
+        // No topics, three flags, and then so many tagged fields: 2^18 or 2^19, with two numbers each.
+        let tagged = |count: [u8; 3]| {
+            let mut request = Bytes::from([&[1, 0, 0, 0][..], &count, &vec![0; 1 << 20]].concat());
+            decode::<MetadataRequest>(&mut request, 9)
+        };
+
+        assert!(tagged([0x80, 0x80, 0x10]).is_ok());
+        assert!(tagged([0x80, 0x80, 0x20]).is_err());
+    }
+}

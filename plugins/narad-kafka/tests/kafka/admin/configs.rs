@@ -1,0 +1,238 @@
+//! The settings of topics and brokers.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::{
+    ResponseError::{self, InvalidConfig, InvalidRequest, TopicAuthorizationFailed},
+    messages::{
+        AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
+        describe_configs_request::DescribeConfigsResource,
+        describe_configs_response::DescribeConfigsResult,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    },
+};
+use narad_broker::{Action, TableChange, TopicEdit};
+use serde_json::{Value, json};
+
+use super::requests::{create, error, new_topic};
+use crate::rig::{Bed, Client, text};
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+const WEEK: u64 = 604_800_000;
+
+async fn describe(client: &mut Client, resource_type: i8, name: &str) -> DescribeConfigsResult {
+    let resource = DescribeConfigsResource::default().with_resource_type(resource_type).with_resource_name(text(name));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+    client.call(4, request).await.results.remove(0)
+}
+
+/// Returns the settings of topic `t` that are not defaults.
+async fn given(client: &mut Client) -> Value {
+    let configs = describe(client, TOPIC, "t").await.configs.into_iter().filter(|config| config.config_source == 1);
+    json!(BTreeMap::from_iter(configs.map(|config| (config.name.to_string(), config.value.unwrap().to_string()))))
+}
+
+fn changes(list: &[(i8, &str, &str)]) -> IncrementalAlterConfigsRequest {
+    let config = |&(operation, key, value): &(i8, &str, &str)| {
+        AlterableConfig::default().with_config_operation(operation).with_name(text(key)).with_value(Some(text(value)))
+    };
+    let resource = AlterConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text("t"));
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(list.iter().map(config).collect())])
+}
+
+async fn alter(client: &mut Client, list: &[(i8, &str, &str)]) -> Option<ResponseError> {
+    error(client.call(1, changes(list)).await.responses[0].error_code)
+}
+
+/// Replaces all settings of topic `t`.
+async fn replace(client: &mut Client, list: &[(&str, &str)]) -> Option<ResponseError> {
+    let config = |&(key, value): &(&str, &str)| {
+        alter_configs_request::AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
+    };
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("t"))
+        .with_configs(list.iter().map(config).collect());
+    error(client.call(2, AlterConfigsRequest::default().with_resources(vec![resource])).await.responses[0].error_code)
+}
+
+/// Returns `retention_ms`, `retention` and the compaction policy of topic `t`.
+async fn policies(bed: &Bed) -> Value {
+    let topic = bed.session.topic("t").await.unwrap();
+    json!([topic.settings.retention_ms, topic.settings.retention, topic.compaction()])
+}
+
+async fn edit_in_v1(bed: &Bed, settings: Value, compaction: Option<Value>) {
+    let mut table = TableChange::default();
+    table.set_compaction(compaction.as_ref());
+    let edit = TopicEdit { settings: serde_json::from_value(settings).unwrap(), ..TopicEdit::default() };
+    bed.session.update_table(&bed.session.topic("t").await.unwrap(), table, edit).await.unwrap();
+}
+
+async fn start(configs: &[(&str, &str)]) -> (Bed, Client) {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let created = create(&mut client, new_topic("t", 2, configs)).await;
+    assert_eq!(created.error_code, 0, "{created:?}");
+    (bed, client)
+}
+
+#[tokio::test]
+async fn ka_43_ka_44_settings_become_policies_at_a_create_and_at_a_change_and_are_shown_as_set() {
+    let (bed, mut client) = start(&[]).await;
+    let size = json!({ "name": "size", "max": 5000 });
+    let both = json!({ "name": "any", "of": [{ "name": "age", "retention_ms": WEEK }, size] });
+    let latest = json!({ "name": "latest" });
+    let never = "9223372036854775807";
+    let cases: [(&[(&str, &str)], Value); 12] = [
+        (&[("retention.ms", "3600000")], json!([3_600_000, null, null])),
+        (&[("retention.ms", "-1")], json!([0, null, null])),
+        (&[("retention.ms", never)], json!([0, null, null])),
+        (&[("retention.bytes", "5000")], json!([0, both, null])),
+        (&[("retention.bytes", "5000"), ("retention.ms", "-1")], json!([0, size, null])),
+        (&[("compression.type", "lz4"), ("min.insync.replicas", "2"), ("delete.retention.ms", "5")], json!([WEEK, null, null])),
+        (&[("cleanup.policy", "compact"), ("retention.ms", "1000"), ("retention.bytes", "5")], json!([0, null, latest])),
+        (&[("cleanup.policy", "delete, compact")], json!([WEEK, null, latest])),
+        (&[("cleanup.policy", "compact,delete"), ("retention.ms", "-1")], json!([0, null, latest])),
+        (
+            &[("cleanup.policy", "compact"), ("delete.retention.ms", "5"), ("max.compaction.lag.ms", never)],
+            json!([0, null, { "name": "latest", "tombstone_life": "5ms", "max_delay": "315360000000ms" }]),
+        ),
+        (
+            &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "999000000")],
+            json!([0, null, { "name": "latest", "min_delay": "999000000ms", "max_delay": "999000000ms" }]),
+        ),
+        (&[], json!([WEEK, null, null])),
+    ];
+
+    for (configs, expected) in cases {
+        let as_set = json!(BTreeMap::from_iter(configs.iter().copied()));
+
+        assert_eq!(replace(&mut client, configs).await, None, "{configs:?}");
+        assert_eq!((policies(&bed).await, given(&mut client).await), (expected.clone(), as_set.clone()));
+
+        bed.session.delete_topic(&bed.session.topic("t").await.unwrap()).await.unwrap();
+        assert_eq!(create(&mut client, new_topic("t", 2, configs)).await.error_code, 0, "{configs:?}");
+        assert_eq!((policies(&bed).await, given(&mut client).await), (expected, as_set));
+    }
+}
+
+#[tokio::test]
+async fn ka_43_a_refused_setting_is_named_and_nothing_changes() {
+    let (bed, mut client) = start(&[]).await;
+    let refused = [
+        (SET, "retention.ms", "3599999"),
+        (SET, "retention.ms", "0"),
+        (SET, "retention.ms", "soon"),
+        (SET, "retention.bytes", "0"),
+        (SET, "cleanup.policy", "shred"),
+        (SET, "compression.type", "brotli"),
+        (SET, "min.cleanable.dirty.ratio", "1.5"),
+        (SET, "min.compaction.lag.ms", "2000"),
+        (SET, "message.timestamp.type", "LogAppendTime"),
+        (SET, "no.such.setting", "1"),
+        (APPEND, "segment.ms", "1"),
+        (SUBTRACT, "cleanup.policy", "delete"),
+    ];
+
+    for change in refused {
+        let answer = client.call(1, changes(&[(SET, "max.compaction.lag.ms", "1000"), change])).await.responses.remove(0);
+
+        assert_eq!(error(answer.error_code), Some(InvalidConfig), "{change:?}");
+        assert!(answer.error_message.unwrap().starts_with(change.1), "{change:?}");
+    }
+    let twice = [(SET, "segment.ms", "1"), (DELETE, "segment.ms", "")];
+    assert_eq!(alter(&mut client, &twice).await, Some(InvalidRequest));
+    let checked = client.call(1, changes(&[(SET, "retention.ms", "-1")]).with_validate_only(true)).await;
+    assert_eq!(checked.responses[0].error_code, 0);
+    assert_eq!((policies(&bed).await, given(&mut client).await), (json!([WEEK, null, null]), json!({})));
+}
+
+#[tokio::test]
+async fn ka_43_all_that_describe_shows_can_be_sent_back() {
+    let (bed, mut client) = start(&[]).await;
+    let shown = describe(&mut client, TOPIC, "t").await.configs;
+    let all = Vec::from_iter(shown.iter().map(|config| (config.name.as_str(), config.value.as_ref().unwrap().as_str())));
+
+    assert_eq!(replace(&mut client, &all).await, None);
+
+    assert!(all.contains(&("max.message.bytes", "1048588")) && all.contains(&("retention.ms", "604800000")));
+    assert_eq!(policies(&bed).await, json!([WEEK, null, null]));
+}
+
+#[tokio::test]
+async fn ka_44_a_kept_retention_takes_effect_when_delete_is_added() {
+    let (bed, mut client) = start(&[("cleanup.policy", "compact"), ("retention.ms", "7200000")]).await;
+
+    assert_eq!(alter(&mut client, &[(APPEND, "cleanup.policy", "delete")]).await, None);
+    assert_eq!(policies(&bed).await, json!([7_200_000, null, { "name": "latest" }]));
+    assert_eq!(alter(&mut client, &[(SUBTRACT, "cleanup.policy", "compact"), (DELETE, "retention.ms", "")]).await, None);
+
+    assert_eq!(policies(&bed).await, json!([WEEK, null, null]));
+    assert_eq!(given(&mut client).await, json!({ "cleanup.policy": "delete" }));
+}
+
+#[tokio::test]
+async fn ka_44_a_change_in_v1_is_shown_and_survives_a_change_of_another_setting() {
+    let (bed, mut client) = start(&[("cleanup.policy", "compact"), ("retention.ms", "7200000")]).await;
+    let all = json!({ "name": "all", "of": ["forever"] });
+    let cases = [
+        (json!({ "retention_ms": 9_000_000 }), Some(json!("latest")), json!({ "cleanup.policy": "compact,delete", "retention.ms": "9000000" })),
+        (
+            json!({ "retention": { "name": "size", "topic_max": "2MiB" } }),
+            Some(json!({ "name": "tombstones", "tombstone_life": "1m" })),
+            json!({ "retention.ms": "-1", "retention.bytes": "1048576", "delete.retention.ms": "60000" }),
+        ),
+        (json!({ "retention": all }), None, json!({ "retention.ms": "-1" })),
+    ];
+
+    for (settings, compaction, shown) in cases {
+        edit_in_v1(&bed, settings, compaction).await;
+        let before = policies(&bed).await;
+
+        assert_eq!(given(&mut client).await, shown);
+        assert_eq!(alter(&mut client, &[(DELETE, "segment.ms", "")]).await, None);
+        assert_eq!(policies(&bed).await, before);
+    }
+    assert_eq!(alter(&mut client, &[(SET, "retention.ms", "3600000")]).await, Some(InvalidConfig));
+}
+
+#[tokio::test]
+async fn ka_43_changes_of_two_clients_at_once_both_hold() {
+    let (bed, mut one) = start(&[]).await;
+    let mut other = bed.client().await;
+
+    let errors = tokio::join!(
+        alter(&mut one, &[(SET, "retention.ms", "7200000")]),
+        alter(&mut other, &[(SET, "retention.bytes", "5000")])
+    );
+
+    assert_eq!(errors, (None, None));
+    assert_eq!(given(&mut one).await, json!({ "retention.ms": "7200000", "retention.bytes": "5000" }));
+}
+
+#[tokio::test]
+async fn ka_43_ka_71_a_broker_and_the_topic_of_another_user_can_only_be_read() {
+    let bed = Bed::start_secure().await;
+    bed.create_topic("t", 1).await;
+    bed.create_topic("secret", 1).await;
+    let mut ann = bed.user("ann", &[(Action::Produce, "t")]).await;
+    let node = bed.session.members()[0].number.to_string();
+    let mut of_broker = changes(&[(SET, "num.partitions", "1")]);
+    of_broker.resources[0].resource_type = BROKER;
+    of_broker.resources[0].resource_name = text(&node);
+
+    let configs = describe(&mut ann, BROKER, &node).await.configs;
+
+    let partitions = configs.iter().find(|config| config.name.as_str() == "num.partitions").unwrap();
+    assert_eq!((partitions.value.as_deref(), partitions.read_only), (Some("3"), true));
+    assert_eq!(error(ann.call(1, of_broker).await.responses[0].error_code), Some(InvalidRequest));
+    assert_eq!(describe(&mut ann, TOPIC, "t").await.error_code, 0);
+    assert_eq!(error(describe(&mut ann, TOPIC, "secret").await.error_code), Some(TopicAuthorizationFailed));
+    assert_eq!(alter(&mut ann, &[(SET, "segment.ms", "1")]).await, Some(TopicAuthorizationFailed));
+}

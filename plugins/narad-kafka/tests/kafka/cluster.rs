@@ -1,0 +1,140 @@
+//! Metadata and admin requests at the nodes of a cluster, with a simulated bucket, etcd and network.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use kafka_protocol::{
+    ResponseError::{LeaderNotAvailable, NotLeaderOrFollower},
+    messages::{
+        CreateTopicsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, MetadataRequest, MetadataResponse,
+        create_topics_request::CreatableTopic,
+        delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+    },
+};
+use narad_broker::{Broker, security::Access, settings::BrokerSettings};
+use narad_bucket::testkit::{Faults, SimBucket};
+use narad_cluster::{
+    Node, Options, Services,
+    testkit::{SimEtcd, SimNetwork},
+};
+use narad_core::{
+    runtime::{Runtime, RuntimeOptions},
+    testkit::{SimDisk, seed},
+};
+use narad_kafka::Settings;
+
+use crate::rig::{Client, Listening, PATIENCE, name, registry, until};
+
+const PARTITIONS: i32 = 6;
+
+struct Surroundings {
+    bucket: SimBucket,
+    etcd: SimEtcd,
+    network: SimNetwork,
+}
+
+struct Member {
+    node: Node,
+    broker: Broker,
+    kafka: Listening,
+}
+
+impl Surroundings {
+    /// Starts a node. The others do not know its listener until it is advertised.
+    async fn join(&self, name: &str) -> Member {
+        let disk = Arc::new(SimDisk::new(seed()).process());
+        let mut options = Options::default();
+        options.shards = 2;
+        options.bucket_url = "sim://bucket".to_owned();
+        options.name = name.to_owned();
+        options.addr = name.to_owned();
+        options.advertise = format!("http://{name}");
+        let mut runtime = RuntimeOptions::default();
+        runtime.disk = disk.clone();
+        let mut settings = BrokerSettings::default();
+        settings.access = Access::Loopback;
+        settings.node.id = name.to_owned();
+        settings.storage.data_dir = "/data".into();
+        settings.storage.prepare_segments = false;
+        let services = Services {
+            coordinator: Arc::new(self.etcd.handle()),
+            network: Arc::new(self.network.at(name)),
+            store: Arc::new(self.bucket.clone()),
+            prefix: "narad".into(),
+            disk,
+        };
+        let open = async |cluster| Broker::open_node(Runtime::new(runtime), registry(), settings, |_| (), cluster).await;
+        let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await.unwrap();
+        Member { node, kafka: Listening::on(&broker, Settings::default()).await, broker }
+    }
+}
+
+impl Member {
+    fn advertise(&self) {
+        self.broker.advertise("kafka", &self.kafka.addr.to_string());
+    }
+
+    fn number(&self) -> i32 {
+        self.broker.cluster().unwrap().member(self.broker.node_id()).unwrap().number.cast_signed()
+    }
+
+    /// Asks for Metadata until the partitions have exactly these leaders.
+    async fn until_leaders(&self, expected: &[i32]) -> MetadataResponse {
+        let mut client = Client::connect(self.kafka.addr).await;
+        let mut metadata = MetadataResponse::default();
+        until(async || {
+            metadata = client.call(12, MetadataRequest::default().with_topics(None)).await;
+            let leaders = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.leader_id.0);
+            BTreeSet::from_iter(leaders) == expected.iter().copied().collect()
+        })
+        .await;
+        metadata
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ka_81_each_node_names_all_nodes_and_the_owners_and_follows_a_hand_over() {
+    let bucket = SimBucket::new(seed(), Faults::default());
+    let cluster = Surroundings { bucket, etcd: SimEtcd::default(), network: SimNetwork::default() };
+    cluster.etcd.keep_leases();
+    let mut a = cluster.join("a").await;
+    let b = cluster.join("b").await;
+    b.advertise();
+    let mut at_b = Client::connect(b.kafka.addr).await;
+    let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(PARTITIONS);
+    let create = CreateTopicsRequest::default().with_topics(vec![topic]);
+    until(async || at_b.call(7, create.clone()).await.topics[0].error_code == 0).await;
+
+    // For Kafka's clients, an owner that does not listen is away.
+    let alone = b.until_leaders(&[-1, b.number()]).await;
+    assert_eq!((alone.brokers.len(), alone.controller_id.0), (1, b.number()));
+    for partition in alone.topics[0].partitions.iter().filter(|partition| partition.leader_id.0 == -1) {
+        assert_eq!(partition.error_code, LeaderNotAvailable.code());
+    }
+
+    a.advertise();
+    let of_a = a.until_leaders(&[a.number(), b.number()]).await;
+    let of_b = b.until_leaders(&[a.number(), b.number()]).await;
+    let nodes = Vec::from_iter(of_b.brokers.iter().map(|node| (node.node_id.0, format!("{}:{}", node.host, node.port))));
+    assert_eq!(nodes, [&a, &b].map(|member| (member.number(), member.kafka.addr.to_string())));
+    assert_eq!((&of_a.brokers, &of_a.topics, &of_a.cluster_id), (&of_b.brokers, &of_b.topics, &of_b.cluster_id));
+
+    // DeleteRecords and DescribeLogDirs concern only the partitions of their node.
+    let is_own = |index: i32| of_b.topics[0].partitions[index as usize].leader_id.0 == b.number();
+    let all = (0..PARTITIONS).map(|index| DeleteRecordsPartition::default().with_partition_index(index));
+    let trim = DeleteRecordsTopic::default().with_name(name("t")).with_partitions(all.collect());
+    let trim = DeleteRecordsRequest::default().with_topics(vec![trim]);
+    let expected = Vec::from_iter((0..PARTITIONS).map(|index| if is_own(index) { 0 } else { NotLeaderOrFollower.code() }));
+    until(async || {
+        let trimmed = at_b.call(2, trim.clone()).await;
+        trimmed.topics[0].partitions.iter().map(|partition| partition.error_code).eq(expected.iter().copied())
+    })
+    .await;
+    let sizes = at_b.call(4, DescribeLogDirsRequest::default().with_topics(None)).await;
+    let shown = sizes.results[0].topics[0].partitions.iter().map(|partition| partition.partition_index);
+    assert!(shown.eq((0..PARTITIONS).filter(|index| is_own(*index))), "{sizes:?}");
+
+    a.node.leave(PATIENCE).await;
+    a.broker.close(PATIENCE).await.unwrap();
+    a.node.end().await;
+    assert_eq!(b.until_leaders(&[b.number()]).await.cluster_id, of_a.cluster_id);
+}

@@ -1,0 +1,178 @@
+//! Logins, grants and TLS.
+
+use std::{sync::Arc, time::Duration};
+
+use kafka_protocol::{
+    ResponseError::{self, SaslAuthenticationFailed, TopicAuthorizationFailed},
+    messages::{ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest},
+};
+use narad_broker::{Action, Grant, NewToken};
+use narad_kafka::Settings;
+use tokio::net::TcpStream;
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer},
+};
+
+use crate::rig::{Batch, Bed, Client, Listening, skip, text, until};
+
+const PASSWORD: &str = "password-of-ann";
+
+async fn with_ann() -> (Bed, Client) {
+    let bed = Bed::start_secure().await;
+    bed.create_topic("t", 1).await;
+    let ann = bed.user("ann", &[(Action::Produce, "t")]).await;
+    (bed, ann)
+}
+
+async fn is_logged_in(client: &mut Client) -> bool {
+    client.try_call(12, MetadataRequest::default()).await.is_some()
+}
+
+fn handshake(mechanism: &str) -> SaslHandshakeRequest {
+    SaslHandshakeRequest::default().with_mechanism(text(mechanism))
+}
+
+#[tokio::test]
+async fn ka_70_a_password_or_a_token_logs_in_and_a_refusal_closes_the_connection() {
+    let (bed, _) = with_ann().await;
+    let (token, _) = bed.session.create_token("ann", NewToken::default()).await.unwrap();
+    let token = token.expose_text().unwrap();
+    let logins = [
+        (format!("\0ann\0{PASSWORD}"), true),
+        (format!("ann\0ann\0{PASSWORD}"), true),
+        (format!("\0$token\0{token}"), true),
+        (format!("admin\0ann\0{PASSWORD}"), false),
+        (format!("\0$token\0{PASSWORD}"), false),
+        (format!("\0bob\0{PASSWORD}"), false),
+        ("\0ann\0wrong".to_owned(), false),
+        ("ann".to_owned(), false),
+    ];
+
+    for (credentials, is_right) in logins {
+        let mut client = bed.client().await;
+        client.call(1, handshake("PLAIN")).await;
+        let answer = client.call(1, SaslAuthenticateRequest::default().with_auth_bytes(credentials.clone().into())).await;
+
+        assert_eq!(answer.error_code, if is_right { 0 } else { SaslAuthenticationFailed.code() }, "{credentials:?}");
+        assert_eq!(is_logged_in(&mut client).await, is_right, "{credentials:?}");
+    }
+}
+
+#[tokio::test]
+async fn ka_70_after_a_handshake_of_version_0_the_credentials_come_without_a_header() {
+    let (bed, _) = with_ann().await;
+
+    for (password, is_right) in [(PASSWORD, true), ("wrong", false)] {
+        let mut client = bed.client().await;
+        client.call(0, handshake("PLAIN")).await;
+        client.send_frame(format!("\0ann\0{password}").as_bytes()).await;
+
+        assert_eq!(client.receive_frame().await, is_right.then(Default::default));
+        assert_eq!(is_logged_in(&mut client).await, is_right);
+    }
+}
+
+#[tokio::test]
+async fn ka_70_wrong_passwords_are_throttled() {
+    let (bed, _) = with_ann().await;
+    let mut guesses = 0;
+
+    until(async || {
+        guesses += 1;
+        let answer = bed.client().await.log_in("ann", &format!("guess {guesses}")).await;
+        assert_eq!(answer.error_code, SaslAuthenticationFailed.code());
+        answer.error_message.unwrap().starts_with("too many wrong passwords")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn ka_70_a_step_out_of_order_is_refused_and_the_handshake_always_lists_plain() {
+    let (bed, mut ann) = with_ann().await;
+
+    let scram = bed.client().await.call(1, handshake("SCRAM-SHA-256")).await;
+    let credentials = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0ann\0{PASSWORD}").into());
+    let without_handshake = bed.client().await.call(2, credentials).await;
+    let again = ann.call(1, handshake("PLAIN")).await;
+
+    assert_eq!(scram.error_code, ResponseError::UnsupportedSaslMechanism.code());
+    assert_eq!([scram.mechanisms, again.mechanisms], [[text("PLAIN")], [text("PLAIN")]]);
+    assert_eq!([without_handshake.error_code, again.error_code], [ResponseError::IllegalSaslState.code(); 2]);
+}
+
+#[tokio::test]
+async fn ka_70_before_the_login_only_small_api_versions_are_served_and_only_for_ten_seconds() {
+    let (bed, mut ann) = with_ann().await;
+    let mut large = bed.client().await;
+    let mut slow = bed.client().await;
+
+    assert!(!is_logged_in(&mut bed.client().await).await);
+    large.send_bytes(&65_537_u32.to_be_bytes()).await;
+    slow.call(3, ApiVersionsRequest::default()).await;
+    assert_eq!(large.receive_frame().await, None);
+    slow.call(3, ApiVersionsRequest::default()).await;
+    skip(Duration::from_secs(10)).await;
+
+    assert!(slow.try_call(3, ApiVersionsRequest::default()).await.is_none());
+    assert!(is_logged_in(&mut ann).await);
+}
+
+#[tokio::test]
+async fn ka_70_with_security_off_any_login_is_taken() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+
+    assert_eq!(client.log_in("anybody", "anything").await.error_code, 0);
+
+    assert!(is_logged_in(&mut client).await);
+}
+
+#[tokio::test]
+async fn ka_71_an_open_connection_follows_the_grants_of_its_user_and_ends_with_it() {
+    let (bed, mut ann) = with_ann().await;
+    assert_eq!(ann.put("t", Batch::of_values(&["a"])).await, Ok(0));
+
+    let grant = Grant { action: Action::Consume, patterns: vec!["t".to_owned()] };
+    bed.session.set_grants("ann", vec![grant]).await.unwrap();
+
+    assert_eq!(ann.put("t", Batch::of_values(&["b"])).await, Err(TopicAuthorizationFailed.code()));
+    assert_eq!(ann.get("t", 0).await.values(), ["a"]);
+    bed.session.delete_user("ann").await.unwrap();
+    assert!(!is_logged_in(&mut ann).await);
+}
+
+#[tokio::test]
+async fn ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate_is_found() {
+    let bed = Bed::start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let mut settings = Settings::default();
+    settings.tls_cert_file = Some(dir.path().join("cert.pem"));
+    settings.tls_key_file = Some(dir.path().join("key.pem"));
+    let issue = || {
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        std::fs::write(dir.path().join("cert.pem"), made.cert.pem()).unwrap();
+        std::fs::write(dir.path().join("key.pem"), made.signing_key.serialize_pem()).unwrap();
+        made.cert.der().clone()
+    };
+    let old = issue();
+    let kafka = Listening::on(&bed.broker, settings).await;
+    let connect = async |trusted: &CertificateDer<'static>| {
+        let mut roots = RootCertStore::empty();
+        roots.add(trusted.clone()).unwrap();
+        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+        let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
+        let stream = TcpStream::connect(kafka.addr).await.unwrap();
+        connector.connect("localhost".try_into().unwrap(), stream).await.ok().map(Client::over)
+    };
+
+    let mut early = connect(&old).await.unwrap();
+    assert!(!is_logged_in(&mut Client::connect(kafka.addr).await).await);
+    let new = issue();
+    skip(Duration::from_secs(2)).await;
+
+    assert!(is_logged_in(&mut connect(&new).await.unwrap()).await);
+    assert!(is_logged_in(&mut early).await);
+    assert!(bed.metrics().await.contains("narad_kafka_tls_certificate_expiry_timestamp_seconds "));
+}
