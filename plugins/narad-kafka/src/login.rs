@@ -107,7 +107,7 @@ impl Login {
     pub(crate) async fn bare_credentials(&mut self, credentials: &[u8]) -> Result<Answer, Closed> {
         let is_refused = self.check(credentials).await?.is_some();
         let code = if is_refused { ResponseError::SaslAuthenticationFailed.code() } else { 0 };
-        let bytes = if is_refused { Vec::new() } else { 0_i32.to_be_bytes().into() };
+        let bytes = Bytes::from_static(if is_refused { &[] } else { &[0; 4] });
         Ok(Answer { bytes, code, is_last: is_refused })
     }
 

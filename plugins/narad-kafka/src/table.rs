@@ -46,7 +46,9 @@ macro_rules! in_turn {
             $versions,
             Handler::InTurn(|context, head, mut body| {
                 let request = decode(&mut body, head.version)?;
-                Ok(Box::pin(async move { Answer::encode(&$handler(&context, request).await, head) }))
+                Ok(Box::pin(async move {
+                    Answer::encode(&$handler(&context, request).await, head).counted(&context.session)
+                }))
             })
         )
     };

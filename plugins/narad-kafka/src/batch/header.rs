@@ -2,11 +2,11 @@
 
 use bytes::{Buf, BufMut};
 use kafka_protocol::ResponseError;
+use narad_broker::MAX_BATCH_RECORDS;
 
 use super::{MAX_BATCH_BYTES, compression::Compression, records::Refusal};
 
 pub(super) const SIZE: usize = 61;
-const MAX_RECORDS: usize = 200_000;
 /// The length of a batch counts the bytes from here on.
 const LENGTH_END: usize = 12;
 /// Where all formats have their number.
@@ -39,7 +39,6 @@ pub(crate) struct Sequence {
 pub(super) struct Received {
     pub(super) compression: Option<Compression>,
     pub(super) base_time: i64,
-    pub(super) sequence: Option<Sequence>,
     pub(super) count: usize,
 }
 
@@ -107,16 +106,15 @@ impl Received {
             )));
         }
         let count = count.unsigned_abs() as usize;
-        if count > MAX_RECORDS {
+        if count > MAX_BATCH_RECORDS {
             return Err(Refusal::too_large(format!(
-                "the batch has {count} records; at most {MAX_RECORDS} are taken"
+                "the batch has {count} records; at most {MAX_BATCH_RECORDS} are taken"
             )));
         }
-        let sequence = Some(sequence).filter(|sequence| sequence.producer_id >= 0);
-        if sequence.is_some_and(|sequence| sequence.epoch < 0 || sequence.first < 0) {
+        if sequence.producer_id >= 0 && (sequence.epoch < 0 || sequence.first < 0) {
             return Err(Refusal::invalid("the batch has a producer id, but no epoch or no sequence"));
         }
-        Ok(Self { compression: Compression::numbered(attributes & COMPRESSION)?, base_time, sequence, count })
+        Ok(Self { compression: Compression::numbered(attributes & COMPRESSION)?, base_time, count })
     }
 }
 

@@ -9,13 +9,15 @@ mod compression;
 mod header;
 mod read;
 mod records;
+#[cfg(test)]
+mod tests;
 mod varint;
 mod write;
 
 pub(crate) use self::{
     header::{Sequence, claimed_sequence},
-    read::{Batch, read},
-    records::{NewRecord, Refusal},
+    read::read,
+    records::Refusal,
     write::Writer,
 };
 

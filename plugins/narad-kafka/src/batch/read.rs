@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use narad_broker::front_end::Held;
+use narad_broker::{NewRecord, front_end::Held};
 
 use super::{
     compression::{Compression, Failure},
-    header::{self, Received, Sequence},
-    records::{self, NewRecord, Refusal},
+    header::{self, Received},
+    records::{self, Refusal},
 };
 use crate::context::Context;
 
@@ -21,8 +21,6 @@ const RATIO: usize = 8;
 /// A checked batch of a producer.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    /// `None` if the producer is not idempotent.
-    pub(crate) sequence: Option<Sequence>,
     /// At least one.
     pub(crate) records: Vec<NewRecord>,
     /// The memory of the records. Keep it until they are stored.
@@ -45,7 +43,7 @@ pub(crate) async fn read(context: &Context, batch: Bytes) -> Result<Batch, Refus
         reserve(context, new_bytes + records::at_most(header.count, &bytes) * size_of::<NewRecord>()).await?;
     let is_quick = new_bytes <= super::MAX_BATCH_BYTES;
     let records = run(is_quick, move || records::read(&header, &bytes)).await??;
-    Ok(Batch { sequence: header.sequence, records, held })
+    Ok(Batch { records, held })
 }
 
 /// Decompresses with growing limits, so that a usual batch does not reserve the memory of the largest one.

@@ -2,28 +2,17 @@
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use narad_broker::{Headers, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES};
+use narad_broker::{Headers, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, MAX_RECORD_HEADERS, NewRecord};
 
 use super::{header::Received, varint};
 use crate::fault::Fault;
 
-const MAX_HEADERS: i64 = 1024;
 /// Header names that begin with this belong to the broker.
 const OWN_PREFIX: &[u8] = b"narad-";
 /// The fewest bytes of a record.
 const MIN_RECORD_BYTES: usize = 7;
 /// The timestamp of a record that has none.
 const NO_TIME: i64 = -1;
-
-/// A record that a producer has sent. `None` is null.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NewRecord {
-    pub(crate) key: Option<Bytes>,
-    pub(crate) value: Option<Bytes>,
-    pub(crate) headers: Headers,
-    /// In Unix milliseconds.
-    pub(crate) created_at_ms: Option<i64>,
-}
 
 /// Why a batch is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,13 +93,13 @@ fn read_one<'a>(
             format!("a value and its headers have {size} bytes; at most {MAX_PAYLOAD_BYTES} are taken");
         return Err(Refusal::too_large(reason));
     }
-    Ok(NewRecord {
-        key: key.map(|key| all.slice_ref(key)),
-        value: value.map(|value| all.slice_ref(value)),
-        headers: Headers::new(headers.drain(..))
-            .map_err(|_| Refusal::invalid("a header has an empty name"))?,
-        created_at_ms: (time != NO_TIME).then_some(time),
-    })
+    let mut new = NewRecord::new(key.map(|key| all.slice_ref(key)), value.map(|value| all.slice_ref(value)));
+    new.created_at_ms = (time != NO_TIME).then_some(time);
+    if !headers.is_empty() {
+        new.headers =
+            Headers::new(headers.drain(..)).map_err(|_| Refusal::invalid("a header has an empty name"))?;
+    }
+    Ok(new)
 }
 
 /// Reads headers into `headers`. Returns the size of their names and values.
@@ -120,9 +109,9 @@ fn read_headers<'a>(
     headers: &mut Vec<(&'a str, Option<&'a [u8]>)>,
 ) -> Result<usize, Refusal> {
     let count = number(record)?;
-    if !(0..=MAX_HEADERS).contains(&count) {
+    if !usize::try_from(count).is_ok_and(|count| count <= MAX_RECORD_HEADERS) {
         return Err(Refusal::invalid(format!(
-            "a record has {count} headers; at most {MAX_HEADERS} are taken"
+            "a record has {count} headers; at most {MAX_RECORD_HEADERS} are taken"
         )));
     }
     let mut size = 0_usize;

@@ -92,7 +92,9 @@ fn compressed(bytes: &[u8]) -> [(Compression, Vec<u8>); 5] {
 
 #[test]
 fn a_number_of_each_size_is_read_as_it_was_written() {
-    for number in (0..63).flat_map(|bits| [1 << bits, (1 << bits) - 1, -1 << bits]).chain([i64::MIN, i64::MAX]) {
+    for number in
+        (0..63).flat_map(|bits| [1 << bits, (1 << bits) - 1, -1 << bits]).chain([i64::MIN, i64::MAX])
+    {
         let mut bytes = Vec::new();
         varint::write(number, &mut bytes);
 
@@ -113,7 +115,10 @@ fn ka_10_written_records_are_read_as_they_were() {
 
         assert_eq!(read.len(), stored.len());
         for (read, stored) in read.iter().zip(&stored) {
-            assert_eq!((read.key.as_deref(), read.value.as_deref()), (stored.parts().key, stored.parts().payload));
+            assert_eq!(
+                (read.key.as_deref(), read.payload.as_deref()),
+                (stored.parts().key, stored.parts().payload)
+            );
             assert_eq!((&read.headers, read.created_at_ms), (&stored.headers, stored.created_at_ms));
         }
     }

@@ -1,6 +1,6 @@
 //! Reads the requests of a connection, and starts each when it is its turn.
 
-use std::{future::ready, pin::pin, sync::Arc, time::Duration};
+use std::{future::ready, pin::pin, sync::Arc};
 
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use narad_broker::front_end::Section;
@@ -57,7 +57,7 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
                     _ = &mut shutdown => return Err(Closed::Quietly),
                     () = self.started.closed() => return Err(Closed::Quietly),
                     begun = self.frames.begun() => begun?,
-                    () = idle(&self.turns, IDLE) => return Err(Closed::Quietly),
+                    () = idle(&self.turns) => return Err(Closed::Quietly),
                 }
                 let frame = self.read().await?;
                 self.start(frame).await
@@ -145,10 +145,10 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
     }
 }
 
-/// Waits until the connection has had no request in progress for `time`.
-async fn idle(turns: &Semaphore, time: Duration) {
+/// Waits until the connection has had no request in progress for [`IDLE`].
+async fn idle(turns: &Semaphore) {
     drop(turns.acquire_many(MAX_IN_PROGRESS).await);
-    sleep(time).await;
+    sleep(IDLE).await;
 }
 
 /// Reads the part of a header that all versions share. Only ApiVersions may have a version that is not served.

@@ -60,7 +60,9 @@ pub(super) async fn run(
         while !answer.is_last
             && let Some(Some(next)) = running.next().now_or_never()
         {
-            answer.bytes.extend_from_slice(&next.answer.bytes);
+            let mut bytes = Vec::from(answer.bytes);
+            bytes.extend_from_slice(&next.answer.bytes);
+            answer.bytes = bytes.into();
             answer.is_last = next.answer.is_last;
             turn.merge(next.turn);
         }

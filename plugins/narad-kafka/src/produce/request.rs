@@ -11,8 +11,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{
-    Appended, Appender, Appending, BrokerError, Exceeded, NewRecord, Offset, RecordBatch, Sequence,
-    front_end::Held,
+    Appended, Appender, Appending, BrokerError, Exceeded, Offset, RecordBatch, Sequence, front_end::Held,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -107,7 +106,7 @@ impl Request {
             sequence.as_mut().map(|sequence| self.shared.unconfirmed.arrive(topic, partition, sequence));
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
         let read = batch::read(context, bytes).await?;
-        let mut batch = RecordBatch::new(partition, read.records.into_iter().map(record_of).collect());
+        let mut batch = RecordBatch::new(partition, read.records);
         batch.sequence = sequence;
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
@@ -166,11 +165,4 @@ impl Request {
 
 fn sequence_of(sent: batch::Sequence) -> Sequence {
     Sequence::new(sent.producer_id.cast_unsigned(), sent.epoch.cast_unsigned(), sent.first.cast_unsigned())
-}
-
-fn record_of(sent: batch::NewRecord) -> NewRecord {
-    let mut record = NewRecord::new(sent.key, sent.value);
-    record.headers = sent.headers;
-    record.created_at_ms = sent.created_at_ms;
-    record
 }

@@ -1,10 +1,12 @@
 //! Encodes answers.
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::{
     messages::ResponseHeader,
     protocol::{Encodable, HeaderVersion},
 };
+use narad_broker::Session;
 
 use super::FirstError;
 
@@ -28,10 +30,10 @@ pub(crate) struct Head {
 }
 
 /// An encoded answer.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Answer {
     /// With the length in front. Empty if the client gets nothing.
-    pub(crate) bytes: Vec<u8>,
+    pub(crate) bytes: Bytes,
     /// The first error, or 0.
     pub(crate) code: i16,
     /// True if the connection closes after this answer.
@@ -39,12 +41,17 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    /// Counts the answer against the budget of unsent responses until it is dropped. That budget limits later fetches.
+    pub(crate) fn counted(self, session: &Session) -> Self {
+        Self { bytes: session.count_response(self.bytes.into()), ..self }
+    }
+
     pub(crate) fn of<R: Encodable + HeaderVersion + FirstError>(reply: &Reply<R>, head: Head) -> Self {
         match reply {
             Reply::Send(response) => Self::encode(response, head),
             Reply::Withhold(response) => {
                 let code = response.first_error();
-                Self { bytes: Vec::new(), code, is_last: code != 0 }
+                Self { bytes: Bytes::new(), code, is_last: code != 0 }
             }
         }
     }
@@ -61,12 +68,12 @@ impl Answer {
             Ok(bytes)
         };
         match encode() {
-            Ok(bytes) => Self { bytes, code: response.first_error(), is_last: false },
+            Ok(bytes) => Self { bytes: bytes.into(), code: response.first_error(), is_last: false },
             Err(error) => {
                 let response = std::any::type_name::<R>();
                 tracing::error!(%error, response, version = head.version, "an answer cannot be encoded");
                 let code = kafka_protocol::ResponseError::UnknownServerError.code();
-                Self { bytes: Vec::new(), code, is_last: true }
+                Self { bytes: Bytes::new(), code, is_last: true }
             }
         }
     }

@@ -79,7 +79,8 @@ mod tests {
     fn ka_04_a_count_reserves_no_memory_although_the_request_has_a_byte_for_each_element() {
         let mut request = array(8 << 20, 8 << 20);
 
-        let used = allocation_counter::measure(|| assert!(decode::<CreateTopicsRequest>(&mut request, 2).is_err()));
+        let used =
+            allocation_counter::measure(|| assert!(decode::<CreateTopicsRequest>(&mut request, 2).is_err()));
 
         assert!(used.bytes_max < 1 << 20, "{used:?}");
     }

@@ -10,8 +10,13 @@ use crate::rig::{Batch, Bed, Client, Rec, produce_request};
 /// The name of a compression, its number, and a function that compresses.
 type Compression = (&'static str, u16, fn(&[u8]) -> Vec<u8>);
 
-const COMPRESSIONS: [Compression; 5] =
-    [("gzip", 1, gzip), ("snappy", 2, snappy), ("Java's snappy", 2, java_snappy), ("lz4", 3, lz4), ("zstd", 4, zstd)];
+const COMPRESSIONS: [Compression; 5] = [
+    ("gzip", 1, gzip),
+    ("snappy", 2, snappy),
+    ("Java's snappy", 2, java_snappy),
+    ("lz4", 3, lz4),
+    ("zstd", 4, zstd),
+];
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -81,7 +86,10 @@ async fn refusal(client: &mut Client, records: Option<Bytes>) -> (Option<Respons
     client.send(9, request).await;
     let answer = client.batch_answer().await;
     assert_eq!(answer.error_message.is_some(), answer.error_code != 0);
-    (ResponseError::try_from_code(answer.error_code), answer.record_errors.first().map(|error| error.batch_index))
+    (
+        ResponseError::try_from_code(answer.error_code),
+        answer.record_errors.first().map(|error| error.batch_index),
+    )
 }
 
 #[tokio::test]
@@ -119,7 +127,11 @@ async fn ka_12_a_record_is_taken_up_to_each_limit_and_named_beyond_it() {
     for (offset, (good, bad, error)) in (0..).zip(cases) {
         let second = compressed(Batch::of(&[Rec::of("first"), bad]), COMPRESSIONS[4]);
 
-        assert_eq!(refusal(&mut client, Some(second.encode())).await, (Some(error), Some(1)), "case {offset}");
+        assert_eq!(
+            refusal(&mut client, Some(second.encode())).await,
+            (Some(error), Some(1)),
+            "case {offset}"
+        );
         assert_eq!(client.put("t", compressed(Batch::of(&[good]), COMPRESSIONS[4])).await, Ok(offset));
     }
 }

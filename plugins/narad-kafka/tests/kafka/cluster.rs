@@ -62,7 +62,9 @@ impl Surroundings {
             prefix: "narad".into(),
             disk,
         };
-        let open = async |cluster| Broker::open_node(Runtime::new(runtime), registry(), settings, |_| (), cluster).await;
+        let open = async |cluster| {
+            Broker::open_node(Runtime::new(runtime), registry(), settings, |_| (), cluster).await
+        };
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await.unwrap();
         Member { node, kafka: Listening::on(&broker, Settings::default()).await, broker }
     }
@@ -83,7 +85,8 @@ impl Member {
         let mut metadata = MetadataResponse::default();
         until(async || {
             metadata = client.call(12, MetadataRequest::default().with_topics(None)).await;
-            let leaders = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.leader_id.0);
+            let leaders =
+                metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.leader_id.0);
             BTreeSet::from_iter(leaders) == expected.iter().copied().collect()
         })
         .await;
@@ -114,16 +117,23 @@ async fn ka_81_each_node_names_all_nodes_and_the_owners_and_follows_a_hand_over(
     a.advertise();
     let of_a = a.until_leaders(&[a.number(), b.number()]).await;
     let of_b = b.until_leaders(&[a.number(), b.number()]).await;
-    let nodes = Vec::from_iter(of_b.brokers.iter().map(|node| (node.node_id.0, format!("{}:{}", node.host, node.port))));
+    let nodes = Vec::from_iter(
+        of_b.brokers.iter().map(|node| (node.node_id.0, format!("{}:{}", node.host, node.port))),
+    );
     assert_eq!(nodes, [&a, &b].map(|member| (member.number(), member.kafka.addr.to_string())));
-    assert_eq!((&of_a.brokers, &of_a.topics, &of_a.cluster_id), (&of_b.brokers, &of_b.topics, &of_b.cluster_id));
+    assert_eq!(
+        (&of_a.brokers, &of_a.topics, &of_a.cluster_id),
+        (&of_b.brokers, &of_b.topics, &of_b.cluster_id)
+    );
 
     // DeleteRecords and DescribeLogDirs concern only the partitions of their node.
     let is_own = |index: i32| of_b.topics[0].partitions[index as usize].leader_id.0 == b.number();
     let all = (0..PARTITIONS).map(|index| DeleteRecordsPartition::default().with_partition_index(index));
     let trim = DeleteRecordsTopic::default().with_name(name("t")).with_partitions(all.collect());
     let trim = DeleteRecordsRequest::default().with_topics(vec![trim]);
-    let expected = Vec::from_iter((0..PARTITIONS).map(|index| if is_own(index) { 0 } else { NotLeaderOrFollower.code() }));
+    let expected = Vec::from_iter(
+        (0..PARTITIONS).map(|index| if is_own(index) { 0 } else { NotLeaderOrFollower.code() }),
+    );
     until(async || {
         let trimmed = at_b.call(2, trim.clone()).await;
         trimmed.topics[0].partitions.iter().map(|partition| partition.error_code).eq(expected.iter().copied())

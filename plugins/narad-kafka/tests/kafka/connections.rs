@@ -26,7 +26,9 @@ async fn ka_01_metadata_names_the_advertised_address_or_that_of_the_connection()
     let plain = Bed::start().await;
     let advertising = Bed::start_with(|_, kafka| kafka.advertise = "[2001:db8::1]:9093".parse().ok()).await;
 
-    for (bed, host, port) in [(&plain, "127.0.0.1", plain.kafka.addr.port()), (&advertising, "2001:db8::1", 9093)] {
+    for (bed, host, port) in
+        [(&plain, "127.0.0.1", plain.kafka.addr.port()), (&advertising, "2001:db8::1", 9093)]
+    {
         let metadata = bed.client().await.call(12, MetadataRequest::default()).await;
 
         let [node] = &metadata.brokers[..] else { panic!("{metadata:?}") };
@@ -75,8 +77,9 @@ async fn ka_03_produce_and_the_handshake_are_listed_from_version_0() {
 
     let listed = bed.client().await.call(3, ApiVersionsRequest::default()).await.api_keys;
 
-    let versions =
-        |key| listed.iter().find(|api| api.api_key == key as i16).map(|api| api.min_version..=api.max_version);
+    let versions = |key| {
+        listed.iter().find(|api| api.api_key == key as i16).map(|api| api.min_version..=api.max_version)
+    };
     assert_eq!(versions(ApiKey::Produce), Some(0..=9));
     assert_eq!(versions(ApiKey::SaslHandshake), Some(0..=1));
     assert_eq!(versions(ApiKey::EndTxn), None);
@@ -142,7 +145,10 @@ async fn ka_05_answers_keep_their_order_and_a_request_sees_the_produces_before_i
     for offset in 0..600 {
         assert_eq!(client.put_answer().await, Ok(offset));
     }
-    assert_eq!(client.receive::<FetchRequest>().await.unwrap().responses[0].partitions[0].high_watermark, 600);
+    assert_eq!(
+        client.receive::<FetchRequest>().await.unwrap().responses[0].partitions[0].high_watermark,
+        600
+    );
     assert_eq!(client.put_answer().await, Ok(600));
 }
 
@@ -225,8 +231,11 @@ async fn the_metrics_count_requests_by_their_first_error() {
     }
 
     let metrics = bed.metrics().await;
-    let counted = Vec::from_iter(metrics.lines().filter_map(|line| line.strip_prefix("narad_kafka_requests_total")));
-    let expected =
-        [r#"{request="Produce",code="NONE"} 2"#, r#"{request="Produce",code="UNKNOWN_TOPIC_OR_PARTITION"} 1"#];
+    let counted =
+        Vec::from_iter(metrics.lines().filter_map(|line| line.strip_prefix("narad_kafka_requests_total")));
+    let expected = [
+        r#"{request="Produce",code="NONE"} 2"#,
+        r#"{request="Produce",code="UNKNOWN_TOPIC_OR_PARTITION"} 1"#,
+    ];
     assert_eq!(counted, expected);
 }

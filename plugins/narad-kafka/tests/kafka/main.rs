@@ -2,9 +2,15 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+mod admin;
+mod batches;
+mod cluster;
+mod connections;
 mod fetch;
+mod fuzz;
 mod groups;
 mod produce;
 mod rig;
+mod security;
 mod sequence_histories;
 mod sequences;

@@ -52,9 +52,15 @@ async fn ka_70_a_password_or_a_token_logs_in_and_a_refusal_closes_the_connection
     for (credentials, is_right) in logins {
         let mut client = bed.client().await;
         client.call(1, handshake("PLAIN")).await;
-        let answer = client.call(1, SaslAuthenticateRequest::default().with_auth_bytes(credentials.clone().into())).await;
+        let answer = client
+            .call(1, SaslAuthenticateRequest::default().with_auth_bytes(credentials.clone().into()))
+            .await;
 
-        assert_eq!(answer.error_code, if is_right { 0 } else { SaslAuthenticationFailed.code() }, "{credentials:?}");
+        assert_eq!(
+            answer.error_code,
+            if is_right { 0 } else { SaslAuthenticationFailed.code() },
+            "{credentials:?}"
+        );
         assert_eq!(is_logged_in(&mut client).await, is_right, "{credentials:?}");
     }
 }

@@ -26,23 +26,32 @@ const SUBTRACT: i8 = 3;
 const WEEK: u64 = 604_800_000;
 
 async fn describe(client: &mut Client, resource_type: i8, name: &str) -> DescribeConfigsResult {
-    let resource = DescribeConfigsResource::default().with_resource_type(resource_type).with_resource_name(text(name));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+    let resource =
+        DescribeConfigsResource::default().with_resource_type(resource_type).with_resource_name(text(name));
+    let request =
+        DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
     client.call(4, request).await.results.remove(0)
 }
 
 /// Returns the settings of topic `t` that are not defaults.
 async fn given(client: &mut Client) -> Value {
-    let configs = describe(client, TOPIC, "t").await.configs.into_iter().filter(|config| config.config_source == 1);
-    json!(BTreeMap::from_iter(configs.map(|config| (config.name.to_string(), config.value.unwrap().to_string()))))
+    let configs =
+        describe(client, TOPIC, "t").await.configs.into_iter().filter(|config| config.config_source == 1);
+    json!(BTreeMap::from_iter(
+        configs.map(|config| (config.name.to_string(), config.value.unwrap().to_string()))
+    ))
 }
 
 fn changes(list: &[(i8, &str, &str)]) -> IncrementalAlterConfigsRequest {
     let config = |&(operation, key, value): &(i8, &str, &str)| {
-        AlterableConfig::default().with_config_operation(operation).with_name(text(key)).with_value(Some(text(value)))
+        AlterableConfig::default()
+            .with_config_operation(operation)
+            .with_name(text(key))
+            .with_value(Some(text(value)))
     };
     let resource = AlterConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text("t"));
-    IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(list.iter().map(config).collect())])
+    IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![resource.with_configs(list.iter().map(config).collect())])
 }
 
 async fn alter(client: &mut Client, list: &[(i8, &str, &str)]) -> Option<ResponseError> {
@@ -58,7 +67,10 @@ async fn replace(client: &mut Client, list: &[(&str, &str)]) -> Option<ResponseE
         .with_resource_type(TOPIC)
         .with_resource_name(text("t"))
         .with_configs(list.iter().map(config).collect());
-    error(client.call(2, AlterConfigsRequest::default().with_resources(vec![resource])).await.responses[0].error_code)
+    error(
+        client.call(2, AlterConfigsRequest::default().with_resources(vec![resource])).await.responses[0]
+            .error_code,
+    )
 }
 
 /// Returns `retention_ms`, `retention` and the compaction policy of topic `t`.
@@ -95,8 +107,14 @@ async fn ka_43_ka_44_settings_become_policies_at_a_create_and_at_a_change_and_ar
         (&[("retention.ms", never)], json!([0, null, null])),
         (&[("retention.bytes", "5000")], json!([0, both, null])),
         (&[("retention.bytes", "5000"), ("retention.ms", "-1")], json!([0, size, null])),
-        (&[("compression.type", "lz4"), ("min.insync.replicas", "2"), ("delete.retention.ms", "5")], json!([WEEK, null, null])),
-        (&[("cleanup.policy", "compact"), ("retention.ms", "1000"), ("retention.bytes", "5")], json!([0, null, latest])),
+        (
+            &[("compression.type", "lz4"), ("min.insync.replicas", "2"), ("delete.retention.ms", "5")],
+            json!([WEEK, null, null]),
+        ),
+        (
+            &[("cleanup.policy", "compact"), ("retention.ms", "1000"), ("retention.bytes", "5")],
+            json!([0, null, latest]),
+        ),
         (&[("cleanup.policy", "delete, compact")], json!([WEEK, null, latest])),
         (&[("cleanup.policy", "compact,delete"), ("retention.ms", "-1")], json!([0, null, latest])),
         (
@@ -141,7 +159,11 @@ async fn ka_43_a_refused_setting_is_named_and_nothing_changes() {
     ];
 
     for change in refused {
-        let answer = client.call(1, changes(&[(SET, "max.compaction.lag.ms", "1000"), change])).await.responses.remove(0);
+        let answer = client
+            .call(1, changes(&[(SET, "max.compaction.lag.ms", "1000"), change]))
+            .await
+            .responses
+            .remove(0);
 
         assert_eq!(error(answer.error_code), Some(InvalidConfig), "{change:?}");
         assert!(answer.error_message.unwrap().starts_with(change.1), "{change:?}");
@@ -157,7 +179,9 @@ async fn ka_43_a_refused_setting_is_named_and_nothing_changes() {
 async fn ka_43_all_that_describe_shows_can_be_sent_back() {
     let (bed, mut client) = start(&[]).await;
     let shown = describe(&mut client, TOPIC, "t").await.configs;
-    let all = Vec::from_iter(shown.iter().map(|config| (config.name.as_str(), config.value.as_ref().unwrap().as_str())));
+    let all = Vec::from_iter(
+        shown.iter().map(|config| (config.name.as_str(), config.value.as_ref().unwrap().as_str())),
+    );
 
     assert_eq!(replace(&mut client, &all).await, None);
 
@@ -171,7 +195,10 @@ async fn ka_44_a_kept_retention_takes_effect_when_delete_is_added() {
 
     assert_eq!(alter(&mut client, &[(APPEND, "cleanup.policy", "delete")]).await, None);
     assert_eq!(policies(&bed).await, json!([7_200_000, null, { "name": "latest" }]));
-    assert_eq!(alter(&mut client, &[(SUBTRACT, "cleanup.policy", "compact"), (DELETE, "retention.ms", "")]).await, None);
+    assert_eq!(
+        alter(&mut client, &[(SUBTRACT, "cleanup.policy", "compact"), (DELETE, "retention.ms", "")]).await,
+        None
+    );
 
     assert_eq!(policies(&bed).await, json!([WEEK, null, null]));
     assert_eq!(given(&mut client).await, json!({ "cleanup.policy": "delete" }));
@@ -182,7 +209,11 @@ async fn ka_44_a_change_in_v1_is_shown_and_survives_a_change_of_another_setting(
     let (bed, mut client) = start(&[("cleanup.policy", "compact"), ("retention.ms", "7200000")]).await;
     let all = json!({ "name": "all", "of": ["forever"] });
     let cases = [
-        (json!({ "retention_ms": 9_000_000 }), Some(json!("latest")), json!({ "cleanup.policy": "compact,delete", "retention.ms": "9000000" })),
+        (
+            json!({ "retention_ms": 9_000_000 }),
+            Some(json!("latest")),
+            json!({ "cleanup.policy": "compact,delete", "retention.ms": "9000000" }),
+        ),
         (
             json!({ "retention": { "name": "size", "topic_max": "2MiB" } }),
             Some(json!({ "name": "tombstones", "tombstone_life": "1m" })),

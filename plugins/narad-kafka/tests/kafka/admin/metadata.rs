@@ -1,8 +1,12 @@
 //! Metadata and DescribeCluster.
 
 use kafka_protocol::{
-    ResponseError::{InvalidTopicException, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition},
-    messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic},
+    ResponseError::{
+        InvalidTopicException, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
+    },
+    messages::{
+        DescribeClusterRequest, MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic,
+    },
 };
 use narad_broker::Action;
 use uuid::Uuid;
@@ -22,7 +26,8 @@ async fn ka_41_each_version_lists_all_topics_with_one_replica() {
     let mut client = bed.client().await;
 
     for version in 0..=12 {
-        let metadata = client.call(version, MetadataRequest::default().with_topics((version == 0).then(Vec::new))).await;
+        let metadata =
+            client.call(version, MetadataRequest::default().with_topics((version == 0).then(Vec::new))).await;
 
         assert_eq!(names(&metadata), ["a.b", "c"]);
         let node = metadata.brokers[0].node_id;
@@ -68,7 +73,10 @@ async fn ka_42_a_missing_topic_is_created_if_the_request_and_the_setting_allow_i
     assert_eq!(error(not_asked.topics[0].error_code), Some(UnknownTopicOrPartition));
     assert_eq!(error(not_allowed.topics[0].error_code), Some(UnknownTopicOrPartition));
     let errors = Vec::from_iter(asked.topics.iter().map(|topic| error(topic.error_code)));
-    assert_eq!(errors, [None, Some(InvalidTopicException), Some(InvalidTopicException), Some(UnknownTopicOrPartition)]);
+    assert_eq!(
+        errors,
+        [None, Some(InvalidTopicException), Some(InvalidTopicException), Some(UnknownTopicOrPartition)]
+    );
     assert_eq!(asked.topics[0].partitions.len(), 5);
 }
 

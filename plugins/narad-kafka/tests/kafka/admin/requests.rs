@@ -17,8 +17,9 @@ pub(super) fn error(code: i16) -> Option<ResponseError> {
 }
 
 pub(super) fn new_topic(topic: &str, partitions: i32, configs: &[(&str, &str)]) -> CreatableTopic {
-    let config =
-        |&(key, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    let config = |&(key, value): &(&str, &str)| {
+        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+    };
     CreatableTopic::default()
         .with_name(name(topic))
         .with_num_partitions(partitions)

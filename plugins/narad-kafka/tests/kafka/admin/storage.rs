@@ -1,7 +1,9 @@
 //! DeleteRecords, DescribeLogDirs and ListPartitionReassignments.
 
 use kafka_protocol::{
-    ResponseError::{self, OffsetOutOfRange, PolicyViolation, TopicAuthorizationFailed, UnknownTopicOrPartition},
+    ResponseError::{
+        self, OffsetOutOfRange, PolicyViolation, TopicAuthorizationFailed, UnknownTopicOrPartition,
+    },
     messages::{
         DeleteRecordsRequest, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
         delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -14,7 +16,12 @@ use super::requests::{create, error, new_topic};
 use crate::rig::{Batch, Bed, Client, name};
 
 /// Returns the new oldest offset.
-async fn delete_below(client: &mut Client, topic: &str, partition: i32, offset: i64) -> Result<i64, ResponseError> {
+async fn delete_below(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> Result<i64, ResponseError> {
     let partition = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset);
     let topic = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let answer = client.call(2, DeleteRecordsRequest::default().with_topics(vec![topic])).await;
@@ -71,7 +78,10 @@ async fn ka_47_one_directory_has_the_sizes_of_what_the_caller_may_see() {
 
         let [directory] = &answer.results[..] else { panic!("{answer:?}") };
         let [topic] = &directory.topics[..] else { panic!("{answer:?}") };
-        let sizes = topic.partitions.iter().map(|partition| (partition.partition_index, partition.partition_size > 0));
+        let sizes = topic
+            .partitions
+            .iter()
+            .map(|partition| (partition.partition_index, partition.partition_size > 0));
         assert_eq!((topic.name.as_str(), &Vec::from_iter(sizes)[..]), ("t", expected));
     }
     let moves = ann.call(0, ListPartitionReassignmentsRequest::default()).await;

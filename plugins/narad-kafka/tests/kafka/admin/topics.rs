@@ -2,8 +2,8 @@
 
 use kafka_protocol::{
     ResponseError::{
-        self, InvalidPartitions, InvalidReplicaAssignment, InvalidRequest, InvalidTopicException, TopicAlreadyExists,
-        TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
+        self, InvalidPartitions, InvalidReplicaAssignment, InvalidRequest, InvalidTopicException,
+        TopicAlreadyExists, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
     },
     messages::{
         CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
@@ -19,7 +19,8 @@ use super::requests::{create, error, new_topic};
 use crate::rig::{Batch, Bed, Client, name};
 
 fn growth(topic: &str, count: i32) -> CreatePartitionsRequest {
-    let topic = CreatePartitionsTopic::default().with_name(name(topic)).with_count(count).with_assignments(None);
+    let topic =
+        CreatePartitionsTopic::default().with_name(name(topic)).with_count(count).with_assignments(None);
     CreatePartitionsRequest::default().with_topics(vec![topic])
 }
 
@@ -39,7 +40,8 @@ async fn ka_41_each_version_creates_a_topic_that_works_at_once() {
 
     for version in 2..=7 {
         let topic = format!("v.{version}");
-        let request = CreateTopicsRequest::default().with_topics(vec![new_topic(&topic, -1, &[("segment.ms", "5")])]);
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![new_topic(&topic, -1, &[("segment.ms", "5")])]);
         let created = client.call(version, request).await.topics.remove(0);
 
         assert_eq!((created.error_code, created.error_message), (0, None));
@@ -47,7 +49,8 @@ async fn ka_41_each_version_creates_a_topic_that_works_at_once() {
         if version >= 5 {
             assert_eq!((created.num_partitions, created.replication_factor), (3, 1));
             let configs = created.configs.unwrap();
-            let source_of = |key| configs.iter().find(|config| config.name.as_str() == key).unwrap().config_source;
+            let source_of =
+                |key| configs.iter().find(|config| config.name.as_str() == key).unwrap().config_source;
             assert_eq!(["segment.ms", "retention.ms"].map(source_of), [1, 5]);
         }
     }
@@ -75,7 +78,8 @@ async fn ka_40_ka_41_a_check_refuses_what_a_create_refuses_and_changes_nothing()
     topics.push(new_topic("twice", 2, &[]));
 
     for (validate_only, existing) in [(true, 1), (false, 3)] {
-        let request = CreateTopicsRequest::default().with_topics(topics.clone()).with_validate_only(validate_only);
+        let request =
+            CreateTopicsRequest::default().with_topics(topics.clone()).with_validate_only(validate_only);
         let answer = client.call(7, request).await;
 
         assert_eq!(Vec::from_iter(answer.topics.iter().map(|topic| error(topic.error_code))), expected);
@@ -109,7 +113,8 @@ async fn ka_41_a_topic_is_deleted_by_its_name_or_its_id() {
     let mut client = bed.client().await;
     bed.create_topic("named", 1).await;
     let id = create(&mut client, new_topic("numbered", 1, &[])).await.topic_id;
-    let by_id = DeleteTopicsRequest::default().with_topics(vec![DeleteTopicState::default().with_topic_id(id)]);
+    let by_id =
+        DeleteTopicsRequest::default().with_topics(vec![DeleteTopicState::default().with_topic_id(id)]);
 
     assert_eq!(delete(&mut client, "named").await, None);
     assert_eq!(client.call(6, by_id.clone()).await.responses[0].name, Some(name("numbered")));
@@ -125,7 +130,10 @@ async fn ka_71_a_create_needs_its_grant_and_a_change_needs_the_owner() {
     bed.create_topic("shared", 1).await;
     let mut ann = bed.user("ann", &[(Action::Create, "own"), (Action::Produce, "*")]).await;
 
-    assert_eq!(error(create(&mut ann, new_topic("other", 1, &[])).await.error_code), Some(TopicAuthorizationFailed));
+    assert_eq!(
+        error(create(&mut ann, new_topic("other", 1, &[])).await.error_code),
+        Some(TopicAuthorizationFailed)
+    );
     assert_eq!(grow(&mut ann, growth("shared", 2)).await, Some(TopicAuthorizationFailed));
     assert_eq!(delete(&mut ann, "shared").await, Some(TopicAuthorizationFailed));
     let configs = [("cleanup.policy", "compact,delete"), ("retention.bytes", "1000000")];

@@ -146,8 +146,8 @@ impl Bed {
     }
 }
 
-/// Opens a broker with the plugins that Kafka's settings need, and waits until it is ready.
-pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, mut settings: BrokerSettings) -> Broker {
+/// Returns the plugins that Kafka's settings need.
+pub(crate) fn registry() -> Registry {
     let mut registry = Registry::new();
     narad_codecs::register(&mut registry).unwrap();
     narad_compaction::register(&mut registry).unwrap();
@@ -155,11 +155,16 @@ pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, mut setting
     narad_retention_size::register(&mut registry).unwrap();
     registry.sync(origin!(), "batched", |NoConfig {}, _| Ok(Arc::new(BatchedSync::default()))).unwrap();
     registry.wake(origin!(), "silent", |NoConfig {}, _| Ok(Arc::new(SilentWake))).unwrap();
+    registry
+}
+
+/// Opens a broker, and waits until it is ready.
+pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, mut settings: BrokerSettings) -> Broker {
     let mut options = RuntimeOptions::default();
     options.disk = Arc::new(disk.process());
     options.clock = Arc::new(clock.clone());
     settings.storage.data_dir = "/data".into();
-    let broker = Broker::open(Runtime::new(options), registry, settings).await.unwrap();
+    let broker = Broker::open(Runtime::new(options), registry(), settings).await.unwrap();
     until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
     broker
 }
@@ -171,4 +176,15 @@ pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
         assert!(begun.elapsed() < PATIENCE, "it did not happen");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+}
+
+/// Lets `time` pass for the timers of connections. They follow tokio's clock, not the broker's.
+pub(crate) async fn skip(time: Duration) {
+    // Two turns of the timer, so that the broker's tasks first read what has arrived, and then act on their timers.
+    let turn = || tokio::time::sleep(Duration::from_millis(1));
+    turn().await;
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+    turn().await;
 }

@@ -107,6 +107,11 @@ impl Client {
         _ = self.stream.flush().await;
     }
 
+    /// Closes the sending half of the connection. Answers still arrive.
+    pub(crate) async fn send_no_more(&mut self) {
+        _ = self.stream.shutdown().await;
+    }
+
     /// Reads an answer without its length. Returns `None` if the broker closes the connection.
     pub(crate) async fn receive_frame(&mut self) -> Option<Bytes> {
         let read = async {

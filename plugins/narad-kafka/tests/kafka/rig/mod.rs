@@ -7,7 +7,7 @@ mod records;
 
 pub(crate) use self::{
     batches::{Batch, Fetched, Rec, fetched},
-    bed::{Bed, Listening, PATIENCE, open_broker, until},
+    bed::{Bed, Listening, PATIENCE, open_broker, registry, skip, until},
     client::{Client, name, text},
     records::{fetch_request, produce_request},
 };
