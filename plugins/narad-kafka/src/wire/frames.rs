@@ -2,14 +2,14 @@
 
 use std::{future::pending, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
 use narad_broker::{
     Identity,
     front_end::{Held, Memory},
 };
 use tokio::{
-    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader, copy_buf, sink},
+    io::{AsyncRead, AsyncReadExt, copy, sink},
     time::{Instant, timeout},
 };
 
@@ -21,9 +21,17 @@ const STALL: Duration = Duration::from_secs(60);
 const LINGER: Duration = Duration::from_secs(1);
 /// A frame's buffer is at most so many times as large as the bytes that have arrived, or 64 KiB.
 const GROWTH: usize = 4;
+/// How much is read at a time when the size of the next frame is not known, in bytes.
+const STEP: usize = 8 << 10;
+/// How far the connection reads ahead to find its end, in bytes.
+const MAX_AHEAD: usize = 64 << 10;
 
 /// The reading half of a connection.
-pub(crate) struct Frames<R>(BufReader<R>);
+pub(crate) struct Frames<R> {
+    reader: R,
+    /// Bytes that were read ahead.
+    ahead: BytesMut,
+}
 
 /// A request without its length.
 pub(crate) struct Frame {
@@ -33,19 +41,27 @@ pub(crate) struct Frame {
 
 impl<R: AsyncRead + Unpin> Frames<R> {
     pub(crate) fn new(reader: R) -> Self {
-        Self(BufReader::new(reader))
+        Self { reader, ahead: BytesMut::new() }
     }
 
     /// Waits for the first byte of a frame. Dropping the future loses nothing.
     pub(crate) async fn begun(&mut self) -> Result<(), Closed> {
-        if self.0.fill_buf().await?.is_empty() { Err(Closed::Quietly) } else { Ok(()) }
+        if self.ahead.is_empty() { self.read_ahead().await } else { Ok(()) }
     }
 
-    /// Waits until the client has closed the connection. If it has sent another request before, this waits for ever.
+    /// Waits until the client has closed the connection. If 64 KiB of requests lie before that end, this waits for ever.
     pub(crate) async fn closed(&mut self) {
-        if self.begun().await.is_ok() {
-            pending().await
+        while self.ahead.len() < MAX_AHEAD {
+            if self.read_ahead().await.is_err() {
+                return;
+            }
         }
+        pending().await
+    }
+
+    async fn read_ahead(&mut self) -> Result<(), Closed> {
+        self.ahead.reserve(STEP);
+        more(self.reader.read_buf(&mut self.ahead).await)
     }
 
     /// Reads a frame of at most `limit` bytes. Stops reading while `caller` finds no memory for it.
@@ -59,7 +75,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         caller: &Identity,
         is_alone: impl Fn() -> bool,
     ) -> Result<Frame, Closed> {
-        let claimed = unless_stalled(self.0.read_u32()).await?;
+        while self.ahead.len() < size_of::<u32>() {
+            unless_stalled(self.read_ahead()).await?;
+        }
+        let claimed = self.ahead.get_u32();
         let limit = limit.min(usize::try_from(memory.bytes() / 2).unwrap_or(usize::MAX));
         let Some(size) = usize::try_from(claimed).ok().filter(|size| *size <= limit) else {
             let hint = if claimed >> 16 == 0x1603 { "; the client seems to use TLS" } else { "" };
@@ -79,11 +98,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 }
             }
             bytes.reserve_exact(room - bytes.len());
+            bytes.extend_from_slice(&self.ahead.split_to(self.ahead.len().min(room - bytes.len())));
             while bytes.len() < room {
-                let mut missing = (&mut self.0).take((room - bytes.len()) as u64);
-                if unless_stalled(missing.read_buf(&mut bytes)).await? == 0 {
-                    return Err(Closed::Quietly);
-                }
+                let mut missing = (&mut self.reader).take((room - bytes.len()) as u64);
+                unless_stalled(missing.read_buf(&mut bytes).map(more)).await?;
             }
         }
         Ok(Frame { bytes: bytes.into(), held })
@@ -92,12 +110,17 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// Discards unread requests. Closing a socket with unread bytes resets it, which can destroy the last answers.
     pub(crate) async fn discard(&mut self) {
         if matches!(self.begun().now_or_never(), Some(Ok(()))) {
-            _ = timeout(LINGER, copy_buf(&mut self.0, &mut sink())).await;
+            _ = timeout(LINGER, copy(&mut self.reader, &mut sink())).await;
         }
     }
 }
 
-async fn unless_stalled<T>(read: impl Future<Output = std::io::Result<T>>) -> Result<T, Closed> {
+/// Fails unless a read has brought bytes.
+fn more(read: std::io::Result<usize>) -> Result<(), Closed> {
+    if read.is_ok_and(|bytes| bytes > 0) { Ok(()) } else { Err(Closed::Quietly) }
+}
+
+async fn unless_stalled(read: impl Future<Output = Result<(), Closed>>) -> Result<(), Closed> {
     let stalled = |_| Closed::Because(format!("the rest of a request did not come within {STALL:?}"));
-    Ok(timeout(STALL, read).await.map_err(stalled)??)
+    timeout(STALL, read).await.map_err(stalled)?
 }

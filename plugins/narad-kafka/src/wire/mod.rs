@@ -20,9 +20,3 @@ pub(crate) enum Closed {
     /// The log gets this reason, because the protocol cannot tell it to the client.
     Because(String),
 }
-
-impl From<std::io::Error> for Closed {
-    fn from(_: std::io::Error) -> Self {
-        Self::Quietly
-    }
-}

@@ -45,7 +45,10 @@ fn lz4(bytes: &[u8]) -> Vec<u8> {
 
 /// Announces a window of 128 MiB, and no size.
 fn zstd(bytes: &[u8]) -> Vec<u8> {
-    let mut frame = zstd::stream::encode_all(bytes, 1).unwrap();
+    let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+    encoder.write_all(bytes).unwrap();
+    encoder.flush().unwrap();
+    let mut frame = encoder.finish().unwrap();
     assert_eq!(frame[4] & 0xe0, 0, "the frame has a window and no size");
     frame[5] = 17 << 3;
     frame

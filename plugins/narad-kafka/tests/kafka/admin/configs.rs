@@ -219,7 +219,7 @@ async fn ka_44_a_change_in_v1_is_shown_and_survives_a_change_of_another_setting(
             Some(json!({ "name": "tombstones", "tombstone_life": "1m" })),
             json!({ "retention.ms": "-1", "retention.bytes": "1048576", "delete.retention.ms": "60000" }),
         ),
-        (json!({ "retention": all }), None, json!({ "retention.ms": "-1" })),
+        (json!({ "retention": all }), None, json!({ "retention.ms": "-1", "delete.retention.ms": "60000" })),
     ];
 
     for (settings, compaction, shown) in cases {
