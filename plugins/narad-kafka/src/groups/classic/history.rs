@@ -24,7 +24,6 @@ enum State {
     Joining(Answer<Joined, JoinRefusal>),
     Syncing(Answer<Synced, ResponseError>),
     Reading(Vec<u8>),
-    Fenced,
 }
 
 struct Client {
@@ -73,7 +72,6 @@ impl Client {
                 Err(ResponseError::RebalanceInProgress) if now < self.is_busy_until => {}
                 Err(error) => self.refused(error),
             },
-            State::Fenced => {}
         }
     }
 
@@ -97,7 +95,8 @@ impl Client {
             error == ResponseError::RebalanceInProgress || self.has_excuse,
             "a healthy member got {error}"
         );
-        self.state = if error == ResponseError::FencedInstanceId { State::Fenced } else { State::Outside };
+        assert_ne!(error, ResponseError::FencedInstanceId);
+        self.state = State::Outside;
         if error == ResponseError::UnknownMemberId {
             self.id.clear();
         }
@@ -124,12 +123,14 @@ impl History {
                 let client = self.clients.swap_remove(some);
                 _ = self.group.leave(now, &client.id, client.instance_id.as_deref());
             }
-            5 => (self.clients[some].stalls_until, self.clients[some].has_excuse) = (now + time, true),
+            5 => {
+                let client = &mut self.clients[some];
+                client.stalls_until = client.stalls_until.max(now + time);
+                client.has_excuse = true;
+            }
             6 => (self.clients[some].is_busy_until, self.clients[some].has_excuse) = (now + time, true),
             // It loses its connection, and with it the answer that it waits for.
-            7 if !matches!(self.clients[some].state, State::Fenced) => {
-                self.clients[some].state = State::Outside
-            }
+            7 => self.clients[some].state = State::Outside,
             _ => {}
         }
     }
