@@ -80,7 +80,10 @@ pub use self::{
     node::{Leave, ShardHost},
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
     routing::{GroupPartition, OffsetGroup},
-    session::{Appender, Appending, Consumer, Coordinator, OwnerWatch, Producer, Received, Session},
+    session::{
+        Appender, Appending, Consumed, Consumer, Coordinator, FailedPartitions, OwnerWatch, Producer,
+        Received, Session,
+    },
     shard::{
         Appended, Attendance, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey, Once, PartitionReport,
         PartitionRun, PartitionStatus, Position, RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run,

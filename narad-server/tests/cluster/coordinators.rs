@@ -96,6 +96,22 @@ fn cl_32_a_table_follows_its_shard_and_the_old_coordinator_hears_of_it() {
 }
 
 #[test]
+fn cl_32_any_node_reads_and_changes_the_own_table_of_a_name() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let (name, coordinator) = name_at(&cluster, "b").await;
+
+        let changed = cluster.session("c").update_own_table(&name, set("lock", 5)).await.unwrap();
+
+        assert_eq!(changed["lock"], "5");
+        assert_eq!(coordinator.table(None).await.unwrap(), changed);
+        for node in NODES {
+            assert_eq!(cluster.session(node).own_table(&name).await.unwrap(), changed);
+        }
+    });
+}
+
+#[test]
 fn cl_32_a_replaced_coordinator_acknowledges_no_change_and_the_next_has_all_others() {
     simulate(async {
         let cluster = start_with_long_proofs().await;
@@ -206,6 +222,7 @@ fn cl_32_a_table_needs_the_grant_to_consume_its_topic_and_ends_with_it() {
             of_ann.table(Some("secret")).await.unwrap_err(),
             of_ann.update_table(Some("secret"), set("0", 0)).await.unwrap_err(),
             of_ann.update_table(None, set("0", 0)).await.unwrap_err(),
+            ann.update_own_table("g", set("0", 0)).await.unwrap_err(),
             ann.owners("secret").await.unwrap_err(),
         ] {
             assert_eq!(refusal.kind(), ErrorKind::Forbidden);

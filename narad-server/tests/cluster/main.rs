@@ -25,6 +25,7 @@ mod hooks;
 mod joining;
 mod keys;
 mod late_calls;
+mod leases_here;
 mod listener;
 mod local_commands;
 mod local_faults;

@@ -26,6 +26,15 @@ pub const SHORTEST_LEASE: Duration = Duration::from_secs(1);
 /// The longest lease that a consumer can ask for, and the longest redelivery delay when it releases a message.
 pub const LONGEST_LEASE: Duration = Duration::from_secs(12 * 3600);
 
+/// Where a consume looks for messages.
+#[derive(Clone, Copy)]
+pub(crate) enum Way<'a> {
+    /// In all shards. With runs, an ordered topic gives several messages of a key at once.
+    Anywhere(Option<&'a Runs>),
+    /// In this shard, which this process must serve.
+    Here(u32),
+}
+
 /// A running consume. Its duration is recorded when it is dropped, even if the client has left.
 struct Waiting<'a> {
     life: &'a TopicLife,
@@ -61,11 +70,11 @@ impl Messages {
         topic: &str,
         group: Option<&str>,
         request: Consume,
-        runs: Option<&Runs>,
+        way: Way<'_>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let entry = self.topics.get(topic).await?;
         let span = spans::of_group(Operation::Receive, "receive", &entry.topic.name, group);
-        let consumed = pin!(self.consume_of(&entry, group, request, runs)).instrument(span.clone()).await;
+        let consumed = pin!(self.consume_of(&entry, group, request, way)).instrument(span.clone()).await;
         let deliveries = consumed.inspect_err(|error| {
             // For a missing group, the session creates it and consumes again.
             if !matches!(error, BrokerError::NoGroup { .. }) {
@@ -93,14 +102,17 @@ impl Messages {
         entry: &Arc<TopicEntry>,
         group: Option<&str>,
         request: Consume,
-        runs: Option<&Runs>,
+        way: Way<'_>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         if let Some(partition) = request.partition {
             entry.hosted.check_partition(partition)?;
         }
         entry.hosted.check_served()?;
         let mut wait = Waiting::begin(&entry.life, &*self.clock);
-        let consumed = self.shards.consume(&entry.hosted, group, request, runs).await;
+        let consumed = match way {
+            Way::Anywhere(runs) => self.shards.consume(&entry.hosted, group, request, runs).await,
+            Way::Here(shard) => self.shards.consume_here(&entry.hosted, group, shard, request).await,
+        };
         wait.outcome = match &consumed {
             Ok(deliveries) if !deliveries.is_empty() => Some(Outcome::Hit),
             Ok(_) if request.wait.is_zero() => Some(Outcome::NoWait),

@@ -24,6 +24,10 @@ mod state;
 mod tombstones;
 mod traced;
 
+pub(crate) use self::{
+    consume::Way, dead_letters::Copies, quotas::Payer, records::Answer, staging::MessageList,
+    state::Messages, traced::request_scope,
+};
 pub use self::{
     consume::{LONGEST_LEASE, SHORTEST_LEASE},
     follow::{ReadFrom, ReadLimits},
@@ -31,8 +35,4 @@ pub use self::{
     publish::Envelope,
     records::{MAX_BATCH_RECORD_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_HEADERS, NewRecord, RecordBatch},
     staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
-};
-pub(crate) use self::{
-    dead_letters::Copies, quotas::Payer, records::Answer, staging::MessageList, state::Messages,
-    traced::request_scope,
 };

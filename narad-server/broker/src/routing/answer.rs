@@ -11,8 +11,8 @@ use tokio::time::sleep;
 use super::{
     Shards, append_at,
     call::{At, Call, CallBack, End, PLANNED},
-    changes, compaction, holds, keys, leader, leases, local, looks, metadata, offset_groups, queues, reads,
-    reports, restores, seek,
+    changes, compaction, holds, keys, leader, leases, local, looks, metadata, offset_groups, own_tables,
+    queues, reads, reports, restores, seek,
     served::Served,
     settle, snapshots, totals, trim, writes,
 };
@@ -170,6 +170,8 @@ calls!(
     metadata::Change,
     metadata::Confirm,
     metadata::IsDeleted,
+    own_tables::ReadOwnTable,
+    own_tables::ChangeOwnTable,
     reports::Stats,
     reports::LastUse,
     reports::Lags,

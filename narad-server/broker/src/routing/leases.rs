@@ -371,8 +371,8 @@ impl At {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Lease {
     pub(super) queue: Queue,
-    request: Consume,
-    id: u64,
+    pub(super) request: Consume,
+    pub(super) id: u64,
 }
 
 impl Call for Lease {

@@ -86,7 +86,7 @@ impl At {
 
 /// Returns true if a consume would get nothing from one shard. It never travels.
 #[derive(Serialize, Deserialize)]
-struct IsEmpty(Queue);
+pub(super) struct IsEmpty(pub(super) Queue);
 
 impl Call for IsEmpty {
     const NAME: &'static str = "is_empty";

@@ -9,7 +9,7 @@ use narad_core::{
     log::OffsetAt,
 };
 use narad_meta::{Action, Group, GroupStart, Topic};
-use narad_queue::leases::{Consume, Delivery, Receipt, Runs, Settle};
+use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
 use narad_security::{
     audit::Change,
     quotas::{Amount, Slot, UserRates},
@@ -18,6 +18,7 @@ use narad_security::{
 use super::{Session, requests::Request};
 use crate::{
     BrokerError,
+    messages::Way,
     shard::{Outcomes, ReadRun, Replayed, Run, SparseRun},
     topics::ConsumerGroup,
 };
@@ -191,20 +192,16 @@ impl<'a> Consumer<'a> {
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
-        let consume = self.lease(request, None);
+        let consume = self.lease(request, Way::Anywhere(None));
         self.metered(pin!(consume), |deliveries| Amount::of(deliveries.iter().map(|one| one.record.size())))
             .await
     }
 
     /// Leases the next messages. Creates the group first if it does not exist.
-    pub(super) async fn lease(
-        &self,
-        request: Consume,
-        runs: Option<&Runs>,
-    ) -> Result<Vec<Delivery>, BrokerError> {
+    pub(super) async fn lease(&self, request: Consume, way: Way<'_>) -> Result<Vec<Delivery>, BrokerError> {
         loop {
             let leased =
-                self.session.parts.messages.consume(self.topic, self.group_name(), request, runs).await;
+                self.session.parts.messages.consume(self.topic, self.group_name(), request, way).await;
             match (leased, self.group) {
                 (Err(BrokerError::NoGroup { .. }), Some((name, start))) => {
                     _ = self.add_group(name, start).await?

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use narad_meta::{Action, Table, TableChange};
 
 use super::Session;
@@ -48,6 +49,29 @@ impl Session {
         let shard = self.parts.shards.coordinating_shard(name).await?;
         let tables = self.parts.shards.tables_of(shard)?;
         Ok(Coordinator { session: self.clone(), name: name.to_owned(), shard, tables })
+    }
+
+    /// Returns the own table of `name`, at any node. Every caller may read it.
+    ///
+    /// # Errors
+    /// As [`coordinator_of`](Self::coordinator_of); `Away` while the coordinator is away.
+    pub fn own_table<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Table, BrokerError>> {
+        Box::pin(self.parts.shards.own_table(name, TableChange::default()))
+    }
+
+    /// Like [`Coordinator::update_table`] for the own table of `name`, at any node.
+    ///
+    /// # Errors
+    /// As that call and [`own_table`](Self::own_table); `InDoubt` if the coordinator did not answer.
+    pub fn update_own_table<'a>(
+        &'a self,
+        name: &'a str,
+        change: TableChange,
+    ) -> BoxFuture<'a, Result<Table, BrokerError>> {
+        Box::pin(async move {
+            self.check_admin()?;
+            self.parts.shards.own_table(name, change).await
+        })
     }
 
     /// Returns the names that this member coordinates, in order. Each has a table that the caller may read, and that is

@@ -11,6 +11,7 @@ mod compaction;
 mod consumer;
 mod coordinator;
 mod ids;
+mod leases_here;
 mod local_partitions;
 mod offset_groups;
 mod owners;
@@ -32,6 +33,7 @@ pub use self::{
     compaction::{create_topic, read_run},
     consumer::Consumer,
     coordinator::Coordinator,
+    leases_here::{Consumed, FailedPartitions},
     owners::OwnerWatch,
     producer::Producer,
     queues::{Received, ack_dead_letter},

@@ -59,7 +59,7 @@ impl Session {
         OwnerWatch { view, metadata }
     }
 
-    async fn here<T>(
+    pub(super) async fn here<T>(
         &self,
         topic: &str,
         partition: PartitionId,

@@ -7,7 +7,10 @@ use narad_queue::leases::{Amend, Amended, Backlog, Consume, Delivery, Proof, Rec
 use narad_security::{audit::Change, quotas::Amount};
 
 use super::{Consumer, Producer, Session, requests::Request};
-use crate::{BrokerError, messages::Envelope};
+use crate::{
+    BrokerError,
+    messages::{Envelope, Way},
+};
 
 /// What [`Consumer::receive`] got.
 #[derive(Debug, Clone, Default)]
@@ -79,7 +82,7 @@ impl Consumer<'_> {
         let messages = &self.session.parts.messages;
         let receive = async {
             let was_at_limit = messages.prepare_receive(self.topic, self.group_name()).await?;
-            let deliveries = self.lease(request, Some(&runs)).await?;
+            let deliveries = self.lease(request, Way::Anywhere(Some(&runs))).await?;
             Ok(Received { deliveries, was_at_limit })
         };
         self.metered(pin!(receive), |got| Amount::of(got.deliveries.iter().map(|one| one.record.size())))
