@@ -23,6 +23,7 @@ use crate::{
     groups::{Groups, Registry},
     metrics::Counts,
     produce::Unconfirmed,
+    share,
 };
 
 /// The state that all connections share.
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     pub(crate) groups: Groups,
     /// Which kind of group has members under each name.
     pub(crate) registry: Registry,
+    pub(crate) share: share::Groups,
     pub(crate) unconfirmed: Unconfirmed,
     /// `None` once the front end has ended.
     tasks: Mutex<Option<JoinSet<()>>>,
@@ -47,6 +49,7 @@ pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
     /// The address at which the client has reached the broker.
     pub(crate) local: SocketAddr,
+    pub(crate) share: Arc<share::Sessions>,
     has_ended: watch::Sender<bool>,
     cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
@@ -77,6 +80,7 @@ impl Shared {
             counts,
             groups: Groups::default(),
             registry: Registry::default(),
+            share: share::Groups::default(),
             unconfirmed: Unconfirmed::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
         }
@@ -105,7 +109,7 @@ impl Drop for Tasks<'_> {
 
 impl Connection {
     pub(crate) fn new(peer: SocketAddr, local: SocketAddr) -> Self {
-        Self { peer, local, has_ended: watch::Sender::new(false), cleanups: Mutex::default() }
+        Self { peer, local, share: Arc::default(), has_ended: watch::Sender::new(false), cleanups: Mutex::default() }
     }
 
     /// Waits until the connection takes no more requests: the client has left, or the shutdown has begun.

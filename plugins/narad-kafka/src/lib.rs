@@ -11,6 +11,7 @@
 //! | `admin` | Metadata, and the requests that manage topics |
 //! | `groups` | consumer groups: their coordinators and their offsets |
 //! | `produce`, `fetch` | append batches and read by offset; `partitions` has what they share |
+//! | `share` | share groups: their members, and the sessions that hold their leases |
 //! | `batch` | reads and writes record batches |
 //! | `context` | what a handler gets |
 //! | `metrics` | counts requests |
@@ -30,6 +31,7 @@ mod login;
 mod metrics;
 mod partitions;
 mod produce;
+mod share;
 mod table;
 mod wire;
 

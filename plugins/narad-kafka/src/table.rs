@@ -115,6 +115,11 @@ static APIS: &[Api] = &[
     in_turn!(ConsumerGroupDescribe, 0..=1, groups::consumer_group_describe),
 
     // Share groups.
+    in_turn!(ShareGroupHeartbeat, 1..=1, crate::share::heartbeat),
+    in_turn!(ShareGroupDescribe, 1..=1, crate::share::describe),
+    in_turn!(ShareFetch, 1..=2, crate::share::fetch),
+    in_turn!(ShareAcknowledge, 1..=2, crate::share::acknowledge),
+    in_turn!(DescribeShareGroupOffsets, 0..=1, crate::share::describe_offsets),
 ];
 
 /// Returns the request with this key.

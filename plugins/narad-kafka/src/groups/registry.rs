@@ -58,6 +58,11 @@ impl Registry {
         Ok(Claim { registry: self.clone(), name: name.to_owned(), number })
     }
 
+    /// Returns the kind of group that has `name`.
+    pub(crate) fn kind_of(&self, name: &str) -> Option<Kind> {
+        self.0.lock().names.get(name).map(|entry| entry.kind)
+    }
+
     /// Returns the names that have members.
     pub(crate) fn names(&self) -> Vec<String> {
         self.0.lock().names.keys().cloned().collect()

@@ -14,3 +14,4 @@ mod rig;
 mod security;
 mod sequence_histories;
 mod sequences;
+mod share;

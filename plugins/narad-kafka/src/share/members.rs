@@ -1,0 +1,163 @@
+//! The members of one share group. A state machine without I/O.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use kafka_protocol::ResponseError;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::fault::{Fault, Result};
+
+/// The epoch of a heartbeat that joins.
+pub(super) const JOIN: i32 = 0;
+/// The epoch of a heartbeat that leaves.
+pub(super) const LEAVE: i32 = -1;
+/// The most bytes of each name or text that is kept of a member.
+pub(super) const MAX_TEXT_BYTES: usize = 255;
+/// A member is removed after this time without a heartbeat.
+const SESSION: Duration = Duration::from_secs(45);
+const MAX_MEMBERS: usize = 1000;
+
+/// The id and the number of partitions of each topic, by its name.
+pub(super) type Assignment = BTreeMap<Arc<str>, (Uuid, u32)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    /// Grows when a member comes or goes, and when an assignment changes.
+    pub(super) epoch: i32,
+    pub(super) by_id: BTreeMap<String, Member>,
+}
+
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) epoch: i32,
+    /// The member still has this epoch if it has missed an answer.
+    previous_epoch: i32,
+    expires_at: Instant,
+    pub(super) profile: Profile,
+}
+
+/// What the coordinator knows of a member after a heartbeat.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Profile {
+    pub(super) client_id: String,
+    pub(super) host: String,
+    pub(super) rack: Option<String>,
+    pub(super) topics: BTreeSet<String>,
+    pub(super) assignment: Assignment,
+}
+
+impl Members {
+    /// Returns the member that has sent a heartbeat with `epoch`.
+    pub(super) fn get(&self, id: &str, epoch: i32) -> Result<&Member> {
+        let member = self.by_id.get(id).ok_or_else(unknown_member)?;
+        if epoch == member.epoch || epoch == member.previous_epoch {
+            return Ok(member);
+        }
+        let reason = format!("the member has the epoch {}, not {epoch}", member.epoch);
+        Err(Fault::new(ResponseError::FencedMemberEpoch, reason))
+    }
+
+    /// Takes a heartbeat, which may join. Returns the member's epoch from now on.
+    pub(super) fn beat(&mut self, id: &str, epoch: i32, profile: Profile, now: Instant) -> Result<i32> {
+        let mut member = Member { epoch, previous_epoch: epoch, expires_at: now + SESSION, profile };
+        let known = if epoch == JOIN { None } else { Some(self.get(id, epoch)?) };
+        if let Some(known) = known.filter(|known| known.profile.assignment == member.profile.assignment) {
+            member.epoch = known.epoch;
+        } else if self.by_id.len() < MAX_MEMBERS || self.by_id.contains_key(id) {
+            member.epoch = self.next_epoch();
+        } else {
+            let reason = format!("a share group has at most {MAX_MEMBERS} members");
+            return Err(Fault::new(ResponseError::GroupMaxSizeReached, reason));
+        }
+        let epoch = member.epoch;
+        self.by_id.insert(id.to_owned(), member);
+        Ok(epoch)
+    }
+
+    pub(super) fn leave(&mut self, id: &str) {
+        if self.by_id.remove(id).is_some() {
+            self.next_epoch();
+        }
+    }
+
+    /// Removes the members whose session has ended. Returns when the next one ends.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
+        if self.by_id.extract_if(.., |_, member| member.expires_at <= now).count() > 0 {
+            self.next_epoch();
+        }
+        self.by_id.values().map(|member| member.expires_at).min()
+    }
+
+    /// Returns the topics of all members.
+    pub(super) fn topics(&self) -> BTreeSet<&String> {
+        self.by_id.values().flat_map(|member| &member.profile.topics).collect()
+    }
+
+    fn next_epoch(&mut self) -> i32 {
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.epoch
+    }
+}
+
+/// Clients join again after this error, also if the whole group is unknown after a restart.
+pub(super) fn unknown_member() -> Fault {
+    Fault::new(ResponseError::UnknownMemberId, "the share group does not have this member")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_partitions(count: u32) -> Profile {
+        Profile { assignment: [("t".into(), (Uuid::nil(), count))].into(), ..Profile::default() }
+    }
+
+    #[test]
+    fn ka_61_a_member_that_has_missed_an_answer_gets_its_epoch_again() {
+        let now = Instant::now();
+        let mut members = Members::default();
+        let first = members.beat("m", 0, with_partitions(1), now).unwrap();
+
+        let grown = members.beat("m", first, with_partitions(2), now).unwrap();
+
+        assert!(grown > first);
+        assert_eq!(members.beat("m", first, with_partitions(2), now), Ok(grown));
+        assert_eq!(members.beat("m", grown, with_partitions(2), now), Ok(grown));
+        for wrong in [first, grown + 1] {
+            assert_eq!(members.get("m", wrong).unwrap_err().error, ResponseError::FencedMemberEpoch);
+        }
+    }
+
+    #[test]
+    fn ka_61_a_silent_member_is_removed_after_its_session() {
+        let begun = Instant::now();
+        let mut members = Members::default();
+        let silent = members.beat("silent", 0, Profile::default(), begun).unwrap();
+        let alive = members.beat("alive", 0, Profile::default(), begun).unwrap();
+        members.beat("alive", alive, Profile::default(), begun + SESSION / 2).unwrap();
+
+        let next = members.expire(begun + SESSION);
+
+        assert_eq!(next, Some(begun + SESSION / 2 + SESSION));
+        assert_eq!(members.get("silent", silent).unwrap_err(), unknown_member());
+    }
+
+    #[test]
+    fn ka_56_a_full_group_takes_only_its_members() {
+        let now = Instant::now();
+        let mut members = Members::default();
+        for id in 0..MAX_MEMBERS {
+            members.beat(&id.to_string(), 0, Profile::default(), now).unwrap();
+        }
+
+        let refusal = members.beat("new", 0, Profile::default(), now).unwrap_err();
+
+        assert_eq!(refusal.error, ResponseError::GroupMaxSizeReached);
+        assert!(members.beat("7", 0, Profile::default(), now).is_ok());
+    }
+}

@@ -1,0 +1,87 @@
+//! The name of a share group, and the group of `/v1` that it stands for.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use narad_broker::{BrokerError, Consumer, GroupStart, Session, front_end::Section};
+
+use crate::{
+    Settings,
+    fault::{Fault, Result},
+};
+
+/// The share group that is the default group of its topics.
+const DEFAULT: &str = "$default";
+
+/// A valid id of a share group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Name(Arc<str>);
+
+impl Name {
+    pub(super) fn new(id: &str) -> Result<Self> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        let is_of_v1 = (1..=64).contains(&id.len()) && id.bytes().all(is_allowed) && id != "." && id != "..";
+        if is_of_v1 || id == DEFAULT {
+            return Ok(Self(id.into()));
+        }
+        let reason = format!(
+            "a share group is {DEFAULT}, or has 1 to 64 of A-Z a-z 0-9 . _ - and is neither . nor ..; not \"{id}\""
+        );
+        Err(Fault::new(ResponseError::InvalidGroupId, reason))
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the name of the `/v1` group. `None` for the default group.
+    pub(super) fn in_v1(&self) -> Option<&str> {
+        Some(self.id()).filter(|id| *id != DEFAULT)
+    }
+
+    /// Returns the name by which the broker finds the group's coordinator.
+    pub(super) fn coordinated(&self) -> String {
+        format!("{}.{}", Settings::NAME, self.0)
+    }
+
+    /// Returns the group's consumer of `topic`. If the topic lacks the group, a consume creates it at `start`.
+    pub(super) fn consumer<'a>(
+        &'a self,
+        session: &'a Session,
+        topic: &'a str,
+        start: GroupStart,
+    ) -> Result<Consumer<'a>, BrokerError> {
+        let consumer = session.consumer(topic)?;
+        Ok(match self.in_v1() {
+            Some(group) => consumer.in_group(group, start),
+            None => consumer,
+        })
+    }
+
+    /// Returns true if `topic` has the group.
+    pub(super) async fn is_in(&self, session: &Session, topic: &str) -> Result<bool, BrokerError> {
+        let consumer = session.consumer(topic)?;
+        match self.in_v1() {
+            Some(group) => consumer.has_group(group).await,
+            None => Ok(true),
+        }
+    }
+
+    /// Returns the topics that have the group, as far as the caller may consume them.
+    pub(super) async fn topics(&self, session: &Session) -> Result<Vec<Arc<str>>, BrokerError> {
+        let mut found = Vec::new();
+        let mut after: Option<Arc<str>> = None;
+        loop {
+            let page = session.topics(after.as_deref(), usize::MAX).await?;
+            for topic in page.topics {
+                if self.is_in(session, &topic.name).await.unwrap_or(false) {
+                    found.push(Arc::clone(&topic.name));
+                }
+                after = Some(topic.name);
+            }
+            if !page.more {
+                return Ok(found);
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! The share sessions of one connection. No other connection can use them, and none outlives it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::{Arc, Once},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use kafka_protocol::{ResponseError, messages::GroupId, protocol::StrBytes};
+use narad_broker::{Amend, GroupStart, Incarnation, Proof, Session, Topic};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use super::{
+    name::Name,
+    session::{Held, OPEN, Place, ShareSession},
+};
+use crate::{
+    context::Context,
+    fault::{Fault, Result},
+    ids,
+};
+
+/// A consumer has one session, and a connection of its own.
+const MAX_SESSIONS: usize = 8;
+const MAX_MEMBER_ID_BYTES: usize = 255;
+
+pub(super) type Handle = Arc<Mutex<ShareSession>>;
+
+pub(crate) struct Sessions {
+    open: Mutex<Vec<Handle>>,
+    watched: Once,
+}
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self { open: Mutex::default(), watched: Once::new() }
+    }
+}
+
+pub(super) fn check_member_id(id: &str) -> Result<()> {
+    if (1..=MAX_MEMBER_ID_BYTES).contains(&id.len()) {
+        return Ok(());
+    }
+    Err(Fault::new(
+        ResponseError::InvalidRequest,
+        format!("a member id has 1 to {MAX_MEMBER_ID_BYTES} bytes"),
+    ))
+}
+
+/// Returns the session of a request, and takes its epoch. The epoch 0 replaces the session.
+pub(super) async fn enter(
+    context: &Context,
+    group: Option<&GroupId>,
+    member: Option<&StrBytes>,
+    epoch: i32,
+) -> Result<Handle> {
+    let sessions = &context.connection.share;
+    let group = Name::new(group.map_or("", |group| group.as_str()))?;
+    let member = member.map_or("", StrBytes::as_str);
+    check_member_id(member)?;
+    let mut found = sessions.find(&group, member);
+    if epoch == OPEN {
+        if let Some(old) = &found {
+            sessions.end(old).await;
+        }
+        found = Some(sessions.add(ShareSession::new(group, member, context.session.clone()))?);
+        sessions.watched.call_once(|| watch(context));
+    }
+    let reason = "this connection has no share session of the member";
+    let handle = found.ok_or_else(|| Fault::new(ResponseError::ShareSessionNotFound, reason))?;
+    let mut session = handle.lock();
+    session.advance(epoch)?;
+    session.caller = context.session.clone();
+    drop(session);
+    Ok(handle)
+}
+
+/// Returns the topic with this id, if the caller may see it.
+pub(super) async fn topic_of(context: &Context, handle: &Handle, id: Uuid) -> Result<Arc<Topic>> {
+    let known = handle.lock().names.get(&id).cloned();
+    if let Some(name) = known
+        && let Ok(topic) = context.session.shared_topic(&name).await
+        && ids::topic_id(&topic) == id
+    {
+        return Ok(topic);
+    }
+    let unknown = || Fault::new(ResponseError::UnknownTopicId, format!("no topic has the id {id}"));
+    let number = ids::topic_number(id).ok_or_else(unknown)?;
+    let topic = context.session.topic_by_id(Incarnation::new(number)).await?.ok_or_else(unknown)?;
+    handle.lock().names.insert(id, Arc::clone(&topic.name));
+    Ok(Arc::new(topic))
+}
+
+/// Gives leases back when the connection ends, and when their partitions leave this node.
+fn watch(context: &Context) {
+    let sessions = Arc::clone(&context.connection.share);
+    context.connection.at_end(async move {
+        let open = mem::take(&mut *sessions.open.lock());
+        join_all(open.iter().map(|handle| sessions.end(handle))).await;
+    });
+    let connection = Arc::clone(&context.connection);
+    let node = context.shared.broker.node_id().to_owned();
+    let mut owners = context.session.watch_owners();
+    context.shared.spawn(async move {
+        loop {
+            tokio::select! {
+                () = connection.ended() => return,
+                () = owners.changed() => {}
+            }
+            let open = connection.share.open.lock().clone();
+            for handle in open {
+                connection.share.follow_owners(&handle, &node).await;
+            }
+        }
+    });
+}
+
+impl Sessions {
+    fn find(&self, group: &Name, member: &str) -> Option<Handle> {
+        let is_it = |session: &ShareSession| session.group == *group && session.member == member;
+        self.open.lock().iter().find(|handle| is_it(&handle.lock())).cloned()
+    }
+
+    fn add(&self, session: ShareSession) -> Result<Handle> {
+        let mut open = self.open.lock();
+        if open.len() >= MAX_SESSIONS {
+            let reason = format!("a connection has at most {MAX_SESSIONS} share sessions");
+            return Err(Fault::new(ResponseError::ShareSessionLimitReached, reason));
+        }
+        let handle = Arc::new(Mutex::new(session));
+        open.push(Arc::clone(&handle));
+        Ok(handle)
+    }
+
+    /// Ends a session, and gives its leases back.
+    pub(super) async fn end(&self, handle: &Handle) {
+        self.open.lock().retain(|open| !Arc::ptr_eq(open, handle));
+        give_back(handle, |_| true).await;
+    }
+
+    /// Gives back the leases of the partitions that other nodes have by now. Ends a session that has no others.
+    async fn follow_owners(&self, handle: &Handle, node: &str) {
+        let (caller, topics) = {
+            let session = handle.lock();
+            let topics: BTreeMap<_, _> =
+                session.names.clone().into_iter().chain(session.leases.topics()).collect();
+            (session.caller.clone(), topics)
+        };
+        let mut elsewhere = BTreeSet::new();
+        for (id, name) in topics {
+            for (partition, owner) in (0..).zip(caller.owners(&name).await.unwrap_or_default()) {
+                if owner.is_some_and(|owner| *owner.member.id != *node) {
+                    elsewhere.insert((id, partition));
+                }
+            }
+        }
+        let have_all_left = {
+            let wanted = &handle.lock().wanted;
+            !wanted.is_empty() && wanted.is_subset(&elsewhere)
+        };
+        if have_all_left {
+            self.end(handle).await;
+        } else {
+            give_back(handle, |place| elsewhere.contains(place)).await;
+        }
+    }
+}
+
+async fn give_back(handle: &Handle, is_given: impl Fn(&Place) -> bool) {
+    let (caller, group, held) = {
+        let mut session = handle.lock();
+        (session.caller.clone(), session.group.clone(), session.leases.take(is_given))
+    };
+    join_all(held.iter().map(|held| release(&caller, &group, held))).await;
+}
+
+/// Ends the leases of one partition, at whichever node has it.
+async fn release(caller: &Session, group: &Name, held: &Held) {
+    let changes = Vec::from_iter(held.receipts().map(|receipt| (receipt, Amend::Renew(Duration::ZERO))));
+    let release = async {
+        group.consumer(caller, &held.topic, GroupStart::Latest)?.amend(&changes, Proof::Lease).await
+    };
+    if let Err(error) = Box::pin(release).await {
+        tracing::debug!(topic = %held.topic, %error, "the leases of a share session stay until they run out");
+    }
+}

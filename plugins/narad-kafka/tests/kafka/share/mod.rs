@@ -1,0 +1,7 @@
+//! Share groups: KA-60 to KA-66.
+
+mod acks;
+mod groups;
+mod reader;
+mod sessions;
+mod settings;
