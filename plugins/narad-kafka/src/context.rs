@@ -109,7 +109,13 @@ impl Drop for Tasks<'_> {
 
 impl Connection {
     pub(crate) fn new(peer: SocketAddr, local: SocketAddr) -> Self {
-        Self { peer, local, share: Arc::default(), has_ended: watch::Sender::new(false), cleanups: Mutex::default() }
+        Self {
+            peer,
+            local,
+            share: Arc::default(),
+            has_ended: watch::Sender::new(false),
+            cleanups: Mutex::default(),
+        }
     }
 
     /// Waits until the connection takes no more requests: the client has left, or the shutdown has begun.

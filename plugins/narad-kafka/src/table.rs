@@ -113,7 +113,6 @@ static APIS: &[Api] = &[
     in_turn!(DeleteGroups, 0..=2, groups::delete_groups),
     in_turn!(ConsumerGroupHeartbeat, 0..=1, groups::consumer_group_heartbeat),
     in_turn!(ConsumerGroupDescribe, 0..=1, groups::consumer_group_describe),
-
     // Share groups.
     in_turn!(ShareGroupHeartbeat, 1..=1, crate::share::heartbeat),
     in_turn!(ShareGroupDescribe, 1..=1, crate::share::describe),

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Stands before the id of a group in the name that the broker coordinates.
-pub(super) const PREFIX: &str = "kafka.";
+pub(crate) const PREFIX: &str = "kafka.";
 const MAX_ID_BYTES: usize = 255;
 
 /// One request's access to a group that this node coordinates.
@@ -90,7 +90,7 @@ impl<'a> Access<'a> {
 }
 
 /// The error for a request about a whole group.
-pub(super) fn group_fault(error: BrokerError) -> Fault {
+pub(crate) fn group_fault(error: BrokerError) -> Fault {
     let code = match &error {
         BrokerError::NotOwner { owner: Some(_) } => ResponseError::NotCoordinator,
         BrokerError::TooManyOffsetGroups(_) => ResponseError::PolicyViolation,

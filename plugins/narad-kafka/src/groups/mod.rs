@@ -20,6 +20,7 @@ mod registry;
 mod requests;
 
 pub(crate) use self::{
+    access::{PREFIX, group_fault},
     live::Groups,
     registry::{Claim, Kind, Registry},
     requests::{

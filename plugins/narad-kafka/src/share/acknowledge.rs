@@ -20,6 +20,7 @@ use super::{
 use crate::{
     context::Context,
     fault::{Fault, Result},
+    partitions::{fault_of, is_node, millis},
 };
 
 /// What a client says about the offsets from `first` to `last`: one type for all, or one for each.
@@ -135,10 +136,6 @@ pub(super) async fn settle(
     settled
 }
 
-pub(super) fn millis(time: Duration) -> i32 {
-    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
-}
-
 /// Checks the acknowledgements of a partition, and finds their leases.
 fn plan(leases: &Leases, place: Place, all: &[Acks<'_>], may_renew: bool) -> Result<Plan> {
     let invalid = |reason| Fault::new(ResponseError::InvalidRequest, reason);
@@ -210,7 +207,7 @@ async fn carry_out(context: &Context, handle: &Handle, place: Place, plan: Plan)
         session.leases.renew(place, &renewed, Instant::now());
     }
     match failure {
-        Some(error) => Err(error.into()),
+        Some(error) => Err(fault_of(error, is_node(context))),
         None if misses_some => Err(lease_gone()),
         None => Ok(handle.lock().settings.map(|(settings, _)| settings).unwrap_or_default().lock_in(&topic)),
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kafka_protocol::{ResponseError, messages::ShareGroupHeartbeatRequest};
-use narad_broker::{BrokerError, Coordinator, ErrorKind, Session};
+use narad_broker::{Coordinator, Session};
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     context::{Context, Shared},
     fault::{Fault, Result},
-    groups::{Claim, Kind},
+    groups::{Claim, Kind, group_fault},
 };
 
 const MAX_GROUPS: usize = 100_000;
@@ -51,16 +51,6 @@ pub(super) fn check_rights<'a>(
     topics: impl IntoIterator<Item = &'a String>,
 ) -> Result<()> {
     topics.into_iter().try_for_each(|topic| session.consumer(topic).map(drop)).map_err(group_fault)
-}
-
-pub(super) fn group_fault(error: BrokerError) -> Fault {
-    let code = match (&error, error.kind()) {
-        (BrokerError::NotOwner { owner: Some(_) }, _) => ResponseError::NotCoordinator,
-        (_, ErrorKind::Forbidden) => ResponseError::GroupAuthorizationFailed,
-        (_, ErrorKind::Unavailable | ErrorKind::TooMany) => ResponseError::CoordinatorNotAvailable,
-        _ => return error.into(),
-    };
-    Fault::new(code, error.to_string())
 }
 
 fn other_kind(name: &Name) -> Fault {
@@ -176,7 +166,10 @@ async fn tend(shared: Arc<Shared>, name: Name, coordinator: Coordinator, mut end
         tokio::select! {
             biased;
             _ = &mut ended => return,
-            () = coordinator.left() => _ = shared.share.change(&name, |members| members.by_id.clear()),
+            () = coordinator.left() => {
+                shared.share.change(&name, |members| members.by_id.clear());
+                return;
+            }
             () = sleep_until(next) => {}
         }
     }

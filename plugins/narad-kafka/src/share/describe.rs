@@ -11,13 +11,14 @@ use kafka_protocol::{
 };
 
 use super::{
-    coordinator::{check_rights, coordinate, group_fault},
+    coordinator::{check_rights, coordinate},
     members::{Member, Members},
     name::Name,
 };
 use crate::{
     context::Context,
     fault::{Fault, Result},
+    groups::group_fault,
     ids::{text, topic_name},
 };
 

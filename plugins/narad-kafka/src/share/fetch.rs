@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use super::{
-    acknowledge::{self, Acks, millis},
+    acknowledge::{self, Acks},
     session::{CLOSE, OPEN, Place},
     sessions::{self, Handle},
     settings::GroupSettings,
@@ -26,6 +26,7 @@ use crate::{
     context::Context,
     fault::{Fault, Result},
     ids,
+    partitions::{fault_of, is_node, millis, partition_id},
 };
 
 /// The most records of an answer, and their most bytes. A larger record comes alone.
@@ -141,7 +142,7 @@ async fn lease_or_pause(
         Ok(Some(leased)) => return Some(leased),
         Ok(None) => {}
         Err(error @ BrokerError::Quota(_)) => answer.throttle = error.retry_after().unwrap_or_default(),
-        Err(error) => answer.fail(handle.lock().wanted.iter().copied(), &error.into()),
+        Err(error) => answer.fail(handle.lock().wanted.iter().copied(), &fault_of(error, is_node(context))),
     }
     let until = begun + request.wait.min(SHORTEST_WAIT.max(answer.throttle));
     if Instant::now() < until {
@@ -176,7 +177,7 @@ async fn lease(
     let consumed = context.session.consume_any_here(&from, request).await?;
     for failed in consumed.failures {
         if let Some(topic) = served.get(failed.index) {
-            answer.fail(places(topic, &failed.partitions), &failed.error.into());
+            answer.fail(places(topic, &failed.partitions), &fault_of(failed.error, is_node(context)));
         }
     }
     let Some(&topic) = served.get(consumed.index) else { return Ok(None) };
@@ -215,9 +216,7 @@ async fn topics_of(
         let (of_topic, after) = rest.split_at(rest.partition_point(|place| place.0 == id));
         rest = after;
         match sessions::topic_of(context, handle, id).await {
-            // A negative number becomes one that no topic has.
-            Ok(topic) => topics
-                .push((topic, of_topic.iter().map(|place| PartitionId(place.1.cast_unsigned())).collect())),
+            Ok(topic) => topics.push((topic, of_topic.iter().map(|place| partition_id(place.1)).collect())),
             Err(fault) => answer.fail(of_topic.iter().copied(), &fault),
         }
     }

@@ -12,7 +12,7 @@ use kafka_protocol::{
 use narad_broker::{BrokerError, ErrorKind};
 
 use super::{
-    coordinator::{coordinate, group_fault},
+    coordinator::coordinate,
     members::{Assignment, JOIN, LEAVE, MAX_TEXT_BYTES, Profile},
     name::Name,
     sessions::check_member_id,
@@ -106,7 +106,7 @@ async fn assign(context: &Context, name: &Name, profile: &Profile) -> Result<Ass
                 let old = profile.assignment.get_key_value(topic.as_str());
                 assignment.extend(old.map(|(topic, old)| (Arc::clone(topic), *old)));
             }
-            Err(error) => return Err(group_fault(error)),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(assignment)

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{BrokerError, Consumer, GroupStart, Session, front_end::Section};
+use narad_broker::{BrokerError, Consumer, GroupStart, Session};
 
 use crate::{
-    Settings,
     fault::{Fault, Result},
+    groups::PREFIX,
 };
 
 /// The share group that is the default group of its topics.
@@ -41,7 +41,7 @@ impl Name {
 
     /// Returns the name by which the broker finds the group's coordinator.
     pub(super) fn coordinated(&self) -> String {
-        format!("{}.{}", Settings::NAME, self.0)
+        format!("{PREFIX}{}", self.0)
     }
 
     /// Returns the group's consumer of `topic`. If the topic lacks the group, a consume creates it at `start`.

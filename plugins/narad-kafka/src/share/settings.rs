@@ -8,7 +8,10 @@ use narad_broker::{
 };
 
 use super::name::Name;
-use crate::fault::{Fault, Result};
+use crate::{
+    fault::{Fault, Result},
+    groups::group_fault,
+};
 
 pub(crate) const RESET: &str = "share.auto.offset.reset";
 pub(crate) const LOCK: &str = "share.record.lock.duration.ms";
@@ -62,31 +65,26 @@ impl GroupSettings {
 
 /// Returns the settings that were given to `group`.
 pub(crate) async fn given(session: &Session, group: &str) -> Result<Table> {
-    Ok(session.own_table(&Name::new(group)?.coordinated()).await?)
+    session.own_table(&Name::new(group)?.coordinated()).await.map_err(group_fault)
 }
 
 /// Makes all `changes`, or none. A change without a value restores the default.
 pub(crate) async fn change(
     session: &Session,
     group: &str,
-    changes: Vec<(String, Option<String>)>,
+    changes: &[(&str, Option<&str>)],
     is_dry_run: bool,
 ) -> Result<()> {
     let name = Name::new(group)?;
     let mut table = TableChange::default();
-    for (key, value) in changes {
-        check(&key, value.as_deref())?;
+    for &(key, value) in changes {
+        check(key, value)?;
         if !is_dry_run {
-            table.set(key, value);
+            table.set(key, value.map(str::to_owned));
         }
     }
     // An empty change still needs the right to change.
-    match session.update_own_table(&name.coordinated(), table).await {
-        Err(error @ BrokerError::Forbidden(_)) => {
-            Err(Fault::new(ResponseError::GroupAuthorizationFailed, error.to_string()))
-        }
-        changed => Ok(changed.map(drop)?),
-    }
+    session.update_own_table(&name.coordinated(), table).await.map(drop).map_err(group_fault)
 }
 
 fn check(key: &str, value: Option<&str>) -> Result<()> {
@@ -95,8 +93,8 @@ fn check(key: &str, value: Option<&str>) -> Result<()> {
             format!("{RESET} is latest, earliest, or a time such as by_duration:PT1H; not \"{value}\"")
         }
         (LOCK, Some(value)) if parse_lock(value).is_none() => {
-            let range = [SHORTEST_LEASE, LONGEST_LEASE].map(|length| length.as_millis());
-            format!("{LOCK} is {} to {}; not \"{value}\"", range[0], range[1])
+            let [least, most] = [SHORTEST_LEASE, LONGEST_LEASE].map(|length| length.as_millis());
+            format!("{LOCK} is {least} to {most}; not \"{value}\"")
         }
         (RESET | LOCK, _) => return Ok(()),
         _ => format!("a group has only the settings {RESET} and {LOCK}; not {key}"),

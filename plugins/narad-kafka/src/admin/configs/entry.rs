@@ -20,6 +20,7 @@ pub(crate) enum Source {
     /// The configuration of the broker. Clients cannot change it.
     Broker = 4,
     Default = 5,
+    Group = 8,
 }
 
 /// The type of a value, with Kafka's numbers.

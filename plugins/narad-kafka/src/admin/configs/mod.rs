@@ -1,7 +1,8 @@
-//! Kafka's settings of topics and brokers, and the requests that read and change them.
+//! Kafka's settings of topics, brokers and groups, and the requests that read and change them.
 
 mod broker;
 mod entry;
+mod group;
 mod keys;
 mod policies;
 mod requests;

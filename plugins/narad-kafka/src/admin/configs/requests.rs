@@ -18,6 +18,7 @@ use narad_broker::{BrokerError, Session, TableRefusal, TopicEdit};
 use super::{
     broker,
     entry::{Change, Changes, Entry, Source},
+    group,
     topic::TopicConfigs,
 };
 use crate::{
@@ -30,6 +31,7 @@ use crate::{
 /// The types of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 
 /// How often a change of a topic is tried while other changes come first.
 const ATTEMPTS: usize = 8;
@@ -40,6 +42,7 @@ async fn entries(context: &Context, resource_type: i8, name: &str) -> Result<Vec
     match resource_type {
         TOPIC => Ok(TopicConfigs::of(&session.topic(name).await?, session).entries().collect()),
         BROKER => broker::entries(context, name),
+        GROUP => group::entries(session, name).await,
         other => Err(unknown_type(other)),
     }
 }
@@ -61,6 +64,7 @@ async fn alter(
     }
     match resource_type {
         TOPIC => alter_topic(&context.session, name, changes, validate_only).await,
+        GROUP => group::alter(&context.session, name, changes, validate_only).await,
         BROKER => Err(Fault::new(ResponseError::InvalidRequest, "a broker's settings can only be read")),
         other => Err(unknown_type(other)),
     }
