@@ -84,11 +84,11 @@ class Confluent(Client):
 
     def write(self, topic: str, records: list[Record], compression: str = "none") -> None:
         producer = confluent_kafka.Producer({**librdkafka(self.target), "compression.type": compression, "enable.idempotence": True})
-        errors: list[Any] = []
+        errors: list[str] = []
         for key, value, writer in records:
-            producer.produce(topic, value, key, headers={HEADER: writer}, on_delivery=lambda error, _: errors.append(error))
+            producer.produce(topic, value, key, headers={HEADER: writer}, on_delivery=lambda error, _: errors.append(str(error or "")))
         producer.flush(PATIENCE)
-        require(errors == [None] * len(records), f"each record is acknowledged: {set(map(str, errors))}")
+        require(errors == [""] * len(records), f"each record is acknowledged: {set(errors)}")
 
     def consumer(self, group: str, more: dict[str, Any] | None = None) -> Any:
         settings = {"group.id": group, "group.protocol": self.protocol, "auto.offset.reset": "earliest"}

@@ -158,7 +158,7 @@ def require_refusal(settings: dict[str, Any], code: str) -> None:
     producer.produce(Confluent.name, "refused", on_delivery=lambda error, _: errors.append(error))
     for _ in while_waiting(f"the producer gets {code}"):
         producer.poll(0.1)
-        require(None not in errors, "the record is refused")
+        require(all(error is not None for error in errors), "the record is refused")
         if code in [error.name() for error in errors]:
             break
     producer.purge()
