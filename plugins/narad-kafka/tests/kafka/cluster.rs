@@ -26,21 +26,27 @@ use crate::rig::{Client, Listening, PATIENCE, name, registry, until};
 
 const PARTITIONS: i32 = 6;
 
-struct Surroundings {
+pub(crate) struct Surroundings {
     bucket: SimBucket,
     etcd: SimEtcd,
     network: SimNetwork,
 }
 
-struct Member {
+pub(crate) struct Member {
     node: Node,
-    broker: Broker,
-    kafka: Listening,
+    pub(crate) broker: Broker,
+    pub(crate) kafka: Listening,
 }
 
 impl Surroundings {
+    pub(crate) fn new() -> Self {
+        let etcd = SimEtcd::default();
+        etcd.keep_leases();
+        Self { bucket: SimBucket::new(seed(), Faults::default()), etcd, network: SimNetwork::default() }
+    }
+
     /// Starts a node. The others do not know its listener until it is advertised.
-    async fn join(&self, name: &str) -> Member {
+    pub(crate) async fn join(&self, name: &str) -> Member {
         let disk = Arc::new(SimDisk::new(seed()).process());
         let mut options = Options::default();
         options.shards = 2;
@@ -96,9 +102,7 @@ impl Member {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ka_81_each_node_names_all_nodes_and_the_owners_and_follows_a_hand_over() {
-    let bucket = SimBucket::new(seed(), Faults::default());
-    let cluster = Surroundings { bucket, etcd: SimEtcd::default(), network: SimNetwork::default() };
-    cluster.etcd.keep_leases();
+    let cluster = Surroundings::new();
     let mut a = cluster.join("a").await;
     let b = cluster.join("b").await;
     b.advertise();

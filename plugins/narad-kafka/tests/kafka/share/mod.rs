@@ -1,6 +1,7 @@
 //! Share groups: KA-60 to KA-66.
 
 mod acks;
+mod cluster;
 mod groups;
 mod reader;
 mod sessions;

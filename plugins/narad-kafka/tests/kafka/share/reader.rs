@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
     ShareGroupHeartbeatRequest,
     share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch},
     share_fetch_request::{FetchPartition, FetchTopic},
+    share_group_heartbeat_response::TopicPartitions,
 };
 use narad_broker::{Consume, Delivery, GroupStart, Message, PartitionId};
 use uuid::Uuid;
@@ -78,7 +79,10 @@ impl Reader {
     pub(super) async fn join_as(mut client: Client, group: &str, topics: &[&str]) -> Self {
         let joined = client.call(1, join(group, "m", topics)).await;
         assert_eq!(joined.error_code, 0, "{joined:?}");
-        let assigned = joined.assignment.unwrap().topic_partitions;
+        Self::new(client, group, joined.assignment.unwrap().topic_partitions)
+    }
+
+    pub(super) fn new(client: Client, group: &str, assigned: Vec<TopicPartitions>) -> Self {
         let assigned = assigned.into_iter().map(|topic| (topic.topic_id, topic.partitions)).collect();
         Self { client, group: group.to_owned(), assigned, epoch: 0 }
     }
