@@ -99,6 +99,7 @@ groups:
         expr: >-
           narad_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
           or narad_sqs_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          or narad_kafka_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
           or narad_cluster_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 15m
         labels: {severity: warning}

@@ -40,6 +40,8 @@ mod field_descriptors;
 #[cfg(target_os = "linux")]
 mod fsync_budget;
 mod hung_fsync;
+#[cfg(all(feature = "bucket", feature = "kafka"))]
+mod kafka_standby;
 #[cfg(feature = "bucket")]
 mod local_topics;
 mod lone_message;

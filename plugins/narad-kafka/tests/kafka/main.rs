@@ -5,6 +5,7 @@
 mod admin;
 mod batches;
 mod cluster;
+mod conformance;
 mod connections;
 mod fetch;
 mod fuzz;
@@ -15,3 +16,4 @@ mod security;
 mod sequence_histories;
 mod sequences;
 mod share;
+mod spans;
