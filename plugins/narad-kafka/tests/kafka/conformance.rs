@@ -37,7 +37,13 @@ async fn connect(addr: SocketAddr, login: Option<&Login>) -> Result<Client, Fail
 }
 
 impl conformance::Client for KafkaClient {
-    async fn produce(&self, addr: SocketAddr, login: Option<&Login>, topic: &str, text: &str) -> Result<(), Failure> {
+    async fn produce(
+        &self,
+        addr: SocketAddr,
+        login: Option<&Login>,
+        topic: &str,
+        text: &str,
+    ) -> Result<(), Failure> {
         let request = produce_request(topic, &[(0, Batch::of_values(&[text]))]);
         let answer = connect(addr, login).await?.try_call(9, request).await.ok_or(CLOSED)?;
         check(answer.responses[0].partition_responses[0].error_code)
@@ -51,17 +57,23 @@ impl conformance::Client for KafkaClient {
         check(topic.error_code)?;
 
         let group = Some(GroupId(text("$default")));
-        let partitions = topic.partitions.iter().map(|one| FetchPartition::default().with_partition_index(one.partition_index));
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|one| FetchPartition::default().with_partition_index(one.partition_index));
         let fetch = ShareFetchRequest::default()
             .with_group_id(group.clone())
             .with_member_id(Some(text("m")))
             .with_max_wait_ms(60_000)
             .with_max_records(1)
-            .with_topics(vec![FetchTopic::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())]);
+            .with_topics(vec![
+                FetchTopic::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect()),
+            ]);
         let answer = client.call(1, fetch).await;
         check(answer.error_code)?;
         let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        let partition = partitions.find(|partition| !partition.acquired_records.is_empty()).ok_or("no record")?;
+        let partition =
+            partitions.find(|partition| !partition.acquired_records.is_empty()).ok_or("no record")?;
         let found = fetched(&partition.records);
 
         let batch = AcknowledgementBatch::default()
@@ -75,7 +87,9 @@ impl conformance::Client for KafkaClient {
             .with_group_id(group)
             .with_member_id(Some(text("m")))
             .with_share_session_epoch(1)
-            .with_topics(vec![AcknowledgeTopic::default().with_topic_id(topic.topic_id).with_partitions(vec![partition])]);
+            .with_topics(vec![
+                AcknowledgeTopic::default().with_topic_id(topic.topic_id).with_partitions(vec![partition]),
+            ]);
         check(client.call(1, ack).await.responses[0].partitions[0].error_code)?;
         Ok(found.values()[0].to_owned())
     }
