@@ -23,6 +23,7 @@ mod first_messages;
 mod fitness;
 mod hooks;
 mod joining;
+mod kafka_groups;
 mod keys;
 mod late_calls;
 mod leases_here;
