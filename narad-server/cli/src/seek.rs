@@ -78,14 +78,13 @@ async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), C
     let SeekArgs { topic, group, to, offset, partition, dry_run } = args;
     let body =
         json!({ "group": group, "to": to, "offset": offset, "partition": partition, "dry_run": dry_run });
-    let sought = client.seek(&topic, &body).await.map_err(|mut error| {
-        if let ClientError::Refused { message, .. } = &mut error
-            && message.ends_with("no consumer group default")
-        {
-            message.push_str("; omit --group to move the default group");
-        }
-        error
-    })?;
+    let mut sought = client.seek(&topic, &body).await;
+    if let (Err(ClientError::Refused { message, .. }), Some(group)) = (&mut sought, &group)
+        && message.ends_with(&format!("no consumer group {group}"))
+    {
+        message.extend(hint(client, &topic, group).await);
+    }
+    let sought = sought?;
     if out.is_json() {
         return Ok(out.object(&sought)?);
     }
@@ -97,6 +96,16 @@ async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), C
         sought.repeated_messages,
         counted(sought.ended_leases, "lease"),
     ))?)
+}
+
+/// Says what the user may have meant by a `group` that does not exist.
+async fn hint(client: &Client, topic: &str, group: &str) -> Option<String> {
+    let listed = client.groups(topic).await.map(|listed| listed.offset_groups).unwrap_or_default();
+    let is_meant = |name: &String| name.split_once(':').is_some_and(|(_, own)| own == group);
+    match listed.into_iter().map(|listed| listed.name).find(is_meant) {
+        Some(name) => Some(format!("; use --group {name}")),
+        None => (group == "default").then(|| "; omit --group to move the default group".to_owned()),
+    }
 }
 
 fn place(text: &str) -> Result<Value, String> {
