@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::{
     coordinators::{coordinator_after, name_at},
     sim_cluster::simulate,
-    support::{calm, create, message, series, start, until},
+    support::{calm, create, message, partition_at, series, start, until},
 };
 
 #[test]
@@ -17,7 +17,7 @@ fn cl_32_any_node_shows_moves_and_deletes_an_offset_group_also_after_a_hand_over
     simulate(async {
         let mut cluster = start(calm()).await;
         let other = cluster.session("c");
-        create(&cluster.session("a"), "t", json!({})).await;
+        let topic = create(&cluster.session("a"), "t", json!({})).await;
         let (name, coordinator) = name_at(&cluster, "b").await;
         let group = name.replace('.', ":");
         for partition in (0..3).map(PartitionId) {
@@ -38,6 +38,10 @@ fn cl_32_any_node_shows_moves_and_deletes_an_offset_group_also_after_a_hand_over
         let lag = format!("narad_group_lag_messages{{topic=\"t\",group=\"{group}\"}} 3\n");
         until("the coordinator reports the lag", async || series(&cluster, "b").await.contains(&lag)).await;
         assert!(!series(&cluster, "c").await.contains(&group));
+        let at_c = partition_at(&cluster, &topic, "c");
+        let lag = format!("narad_consumer_lag_messages{{topic=\"t\",partition=\"{at_c}\"}} 1\n");
+        until("the group stands in for the default one", async || series(&cluster, "c").await.contains(&lag))
+            .await;
         assert_eq!(seek(&other, "t", rewind.clone()).await.unwrap_err().kind(), ErrorKind::Conflict);
 
         cluster.stop("b").await;

@@ -129,6 +129,7 @@ calls!(
     offset_groups::moves::ChangeOffsetGroup,
     offset_groups::reports::ListOffsetGroups,
     offset_groups::reports::KeptOffsets,
+    offset_groups::slowest::FindLowest,
     writes::IsStored,
     writes::WantRoom,
     leases::Lease,

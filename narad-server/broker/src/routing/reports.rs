@@ -131,8 +131,11 @@ impl Shards {
     }
 
     /// See [`crate::shard::Shard::partition_gauges`].
-    pub(crate) async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges> {
-        let look = async |shard: Arc<crate::shard::Shard>| shard.partition_gauges(reading).await;
+    pub(crate) async fn partition_gauges(self: &Arc<Self>, reading: Duration) -> Vec<PartitionGauges> {
+        let lowest = &Arc::new(self.lowest_positions().await);
+        let look = |shard: Arc<crate::shard::Shard>| async move {
+            shard.partition_gauges(reading, Arc::clone(lowest)).await
+        };
         let mut all: Vec<_> =
             join_all(self.here().into_iter().map(look)).await.into_iter().flatten().collect();
         all.sort_by(|one, other| one.topic.cmp(&other.topic));

@@ -73,7 +73,7 @@ pub(crate) use self::{
         shares::{Bookmark, Share, Travelling},
     },
     reports::{
-        partition_gauges::{GroupGauges, PartitionGauges},
+        partition_gauges::{GroupGauges, LowestPositions, PartitionGauges},
         stats::{Usage, total_lag},
     },
     running_calls::RunningCalls,

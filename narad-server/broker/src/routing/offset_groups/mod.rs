@@ -5,6 +5,7 @@
 
 pub(super) mod moves;
 pub(super) mod reports;
+pub(super) mod slowest;
 mod upkeep;
 
 pub use self::reports::{GroupPartition, OffsetGroup};

@@ -202,7 +202,7 @@ impl Call for KeptOffsets {
     type Answer = Vec<(String, PartitionId, Range<Offset>)>;
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        let all = at.shard().partition_gauges(Duration::ZERO).await.into_iter();
+        let all = at.shard().partition_gauges(Duration::ZERO, Arc::default()).await.into_iter();
         let wanted = all.filter(|one| self.topics.contains(&*one.topic));
         Ok(wanted.filter_map(|one| Some((one.topic.to_string(), one.partition, one.kept?))).collect())
     }

@@ -4,7 +4,7 @@
 //! change until the log is reopened. This never opens a log, and never keeps an idle one open.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     ops::Range,
     sync::Arc,
     time::{Duration, Instant},
@@ -29,6 +29,12 @@ use crate::shard::{
 /// The timeout of a scan. After a timeout, the partition series are omitted.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// The id under which the slowest offset group counts among the named groups. Their own ids count up.
+const OFFSET_GROUPS: u64 = u64::MAX;
+
+/// The lowest position that an offset group has in each partition, by topic.
+pub(crate) type LowestPositions = BTreeMap<String, BTreeMap<PartitionId, Offset>>;
+
 /// The series of one partition.
 #[derive(Debug)]
 pub(crate) struct PartitionGauges {
@@ -41,7 +47,7 @@ pub(crate) struct PartitionGauges {
     pub(crate) segments: usize,
     /// Accepted messages that are not acked; `None` when the files do not say where the log ends.
     pub(crate) lag: Option<u64>,
-    /// The named groups, by id.
+    /// The named groups, by id, and the slowest offset group.
     pub(crate) groups: HashMap<u64, GroupGauges>,
     /// True if the default group has consumed from any partition of the topic, or if there is no other group.
     pub(crate) uses_default_group: bool,
@@ -125,7 +131,12 @@ struct Seen {
 impl PartitionGaugeCache {
     /// Scans every partition. Reads records for up to `reading` to find their age. Returns nothing if the disk does not
     /// respond.
-    pub(in crate::shard) async fn look(&self, shard: &Shard, reading: Duration) -> Vec<PartitionGauges> {
+    pub(in crate::shard) async fn look(
+        &self,
+        shard: &Shard,
+        reading: Duration,
+        lowest: Arc<LowestPositions>,
+    ) -> Vec<PartitionGauges> {
         let waiting = shard.produce_logs.waiting(None).await;
         let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
         let opens = logs.iter().filter_map(|log| {
@@ -138,8 +149,16 @@ impl PartitionGaugeCache {
         let now_ms = shard.runtime.clock().unix_ms();
         let look = move |known: &mut Known| {
             let until = Instant::now() + reading;
-            let mut look =
-                Look { store: &store, queues: &queues, groups: &groups, waiting, now_ms, opens, until };
+            let mut look = Look {
+                store: &store,
+                queues: &queues,
+                groups: &groups,
+                lowest: &lowest,
+                waiting,
+                now_ms,
+                opens,
+                until,
+            };
             let before = std::mem::take(known);
             let mut found = Vec::new();
             for entry in &entries {
@@ -163,6 +182,7 @@ struct Look<'a> {
     store: &'a Store,
     queues: &'a Queues,
     groups: &'a Groups,
+    lowest: &'a LowestPositions,
     waiting: Waiting,
     now_ms: i64,
     opens: HashMap<(Incarnation, PartitionId), u64>,
@@ -248,7 +268,13 @@ impl Look<'_> {
             (Some(end.since(head) + on_their_way), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
         let (lag, oldest_age) = behind(frontier);
-        let uses_default_group = groups.is_empty()
+        let lowest = self.lowest.get(&**name);
+        // An offset group is not behind in a partition in which it has never committed.
+        let of_offset_groups = lowest.map(|lowest| match lowest.get(&partition) {
+            Some(next) => behind(Some(next.get().checked_sub(1).and_then(Offset::new))),
+            None => (Some(0), Some(Duration::ZERO)),
+        });
+        let uses_default_group = (groups.is_empty() && lowest.is_none())
             || queue.is_some()
             || expects_default_group(&entry.topic)
             || frontier.flatten().is_some()
@@ -275,7 +301,10 @@ impl Look<'_> {
                 queue.map_or((0, 0, 0), |queue| (queue.in_flight, queue.waiting, queue.skipped));
             (group.id, GroupGauges { lag, oldest_age, lost, in_flight, waiting, skipped })
         };
-        let groups = groups.iter().map(of_group).collect();
+        let mut groups: HashMap<_, _> = groups.iter().map(of_group).collect();
+        if let Some((lag, oldest_age)) = of_offset_groups {
+            groups.insert(OFFSET_GROUPS, GroupGauges { lag, oldest_age, ..GroupGauges::UNKNOWN });
+        }
         let number = || Labels::new([("topic", &**name), ("partition", &partition.to_string())]);
         let labels = seen.labels.get_or_insert_with(number).clone();
         let (bytes, segments) = (stats.bytes, stats.segments);

@@ -20,7 +20,7 @@ use super::data_dir::Seen;
 use crate::{
     BrokerError,
     cluster::Member,
-    shard::{Hosted, PartitionGauges, Shard, demand::reading, leases},
+    shard::{Hosted, LowestPositions, PartitionGauges, Shard, demand::reading, leases},
 };
 
 /// How long a measurement waits for the disk.
@@ -260,8 +260,12 @@ impl Shard {
 
     /// Reports every partition, sorted by topic. Reads records for up to `reading` to find their age. Returns nothing if
     /// the disk does not answer.
-    pub(crate) async fn partition_gauges(&self, reading: Duration) -> Vec<PartitionGauges> {
-        self.partition_gauges.look(self, reading).await
+    pub(crate) async fn partition_gauges(
+        &self,
+        reading: Duration,
+        lowest: Arc<LowestPositions>,
+    ) -> Vec<PartitionGauges> {
+        self.partition_gauges.look(self, reading, lowest).await
     }
 
     /// Reports the shard as a whole. Answers within seconds, even if the disk hangs.

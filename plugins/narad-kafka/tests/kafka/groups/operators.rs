@@ -41,6 +41,22 @@ async fn ka_54_metrics_and_reports_have_the_lag_and_the_members() {
 }
 
 #[tokio::test]
+async fn ka_54_the_lag_of_a_topic_that_only_kafka_reads_is_that_of_its_slowest_group() {
+    let bed = start().await;
+    let mut client = bed.client().await;
+    let lag = |partition, count| {
+        format!("narad_consumer_lag_messages{{topic=\"t\",partition=\"{partition}\"}} {count}\n")
+    };
+    assert!(bed.metrics().await.contains(&lag(0, 5)));
+
+    client.commit(commit("fast", &[("t", 0, 5)])).await;
+    client.commit(commit("slow", &[("t", 0, 3)])).await;
+
+    let metrics = bed.metrics().await;
+    assert!(metrics.contains(&lag(0, 2)) && metrics.contains(&lag(1, 0)), "{metrics}");
+}
+
+#[tokio::test]
 async fn ka_54_a_group_is_moved_only_without_members() {
     let bed = start().await;
     let mut client = bed.client().await;
