@@ -57,7 +57,7 @@ pub use narad_security::quotas::{Exceeded, Identity, Scope};
 // Re-exports the argument and return types of broker calls, so that a front end needs no other crate.
 pub use narad_core::{
     format::{Headers, Offset, Record},
-    identity::PartitionId,
+    identity::{Incarnation, PartitionId},
     log::{Compacted, OffsetAt},
     metrics::series,
     store::TopicDirectory,
@@ -73,15 +73,21 @@ pub use self::{
     broker::Broker,
     error::{BrokerError, ErrorKind},
     messages::{
-        DeliverTime, Envelope, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_HEADER_BYTES, MAX_HEADERS,
-        MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message, SHORTEST_LEASE, check_headers,
+        DeliverTime, Envelope, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_BATCH_RECORD_BYTES, MAX_BATCH_RECORDS,
+        MAX_HEADER_BYTES, MAX_HEADERS, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, MAX_RECORD_HEADERS, Message,
+        NewRecord, ReadFrom, ReadLimits, RecordBatch, SHORTEST_LEASE, check_headers,
     },
     node::{Leave, ShardHost},
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
-    session::{Consumer, Coordinator, OwnerWatch, Producer, Received, Session},
+    routing::{GroupPartition, OffsetGroup},
+    session::{
+        Appender, Appending, Consumed, Consumer, Coordinator, FailedPartitions, OwnerWatch, Producer,
+        Received, Session,
+    },
     shard::{
-        Gauges, IdempotencyKey, Once, PartitionReport, PartitionStatus, ReadRun, Readiness, Replayed, Run,
-        check_plugins,
+        Appended, Attendance, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey, Once, PartitionReport,
+        PartitionRun, PartitionStatus, Position, RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run,
+        Sequence, check_plugins,
     },
     topics::{Child, ChildOf, ConsumerGroup, Description, MAX_SCHEMA_VERSIONS, NewTopic, Page, TopicEdit},
     users::{NewToken, NewUser},

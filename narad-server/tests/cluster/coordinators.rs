@@ -38,7 +38,7 @@ async fn value(session: &Session, name: &str, key: &str) -> Option<String> {
 }
 
 /// Returns a name that `node` coordinates, and its coordinator.
-async fn name_at(cluster: &SimCluster, node: &str) -> (String, Coordinator) {
+pub(crate) async fn name_at(cluster: &SimCluster, node: &str) -> (String, Coordinator) {
     for name in (0..100).map(|number| format!("test.{number}")) {
         if let Ok(coordinator) = cluster.session(node).coordinate(&name).await {
             return (name, coordinator);
@@ -48,7 +48,7 @@ async fn name_at(cluster: &SimCluster, node: &str) -> (String, Coordinator) {
 }
 
 /// Waits until the node `a` names a coordinator other than `not`, and returns that.
-async fn coordinator_after(cluster: &SimCluster, name: &str, not: &str) -> Session {
+pub(crate) async fn coordinator_after(cluster: &SimCluster, name: &str, not: &str) -> Session {
     let (session, found) = (cluster.session("a"), std::sync::Mutex::new(None));
     until("the name has another coordinator", async || {
         let owner = session.coordinator_of(name).await.unwrap().filter(|owner| *owner.member.id != *not);
@@ -92,6 +92,22 @@ fn cl_32_a_table_follows_its_shard_and_the_old_coordinator_hears_of_it() {
         assert_eq!(value(&next, &name, "at").await.unwrap(), "b");
         assert_eq!(value(&next, &name, "after the move").await.unwrap(), "1");
         assert_eq!(next.coordinated_names().await.unwrap(), [name]);
+    });
+}
+
+#[test]
+fn cl_32_any_node_reads_and_changes_the_own_table_of_a_name() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let (name, coordinator) = name_at(&cluster, "b").await;
+
+        let changed = cluster.session("c").update_own_table(&name, set("lock", 5)).await.unwrap();
+
+        assert_eq!(changed["lock"], "5");
+        assert_eq!(coordinator.table(None).await.unwrap(), changed);
+        for node in NODES {
+            assert_eq!(cluster.session(node).own_table(&name).await.unwrap(), changed);
+        }
     });
 }
 
@@ -206,6 +222,7 @@ fn cl_32_a_table_needs_the_grant_to_consume_its_topic_and_ends_with_it() {
             of_ann.table(Some("secret")).await.unwrap_err(),
             of_ann.update_table(Some("secret"), set("0", 0)).await.unwrap_err(),
             of_ann.update_table(None, set("0", 0)).await.unwrap_err(),
+            ann.update_own_table("g", set("0", 0)).await.unwrap_err(),
             ann.owners("secret").await.unwrap_err(),
         ] {
             assert_eq!(refusal.kind(), ErrorKind::Forbidden);

@@ -56,6 +56,8 @@ impl BrokerError {
             | Self::SchemaConflict(_)
             | Self::Meta(MetaError::SchemaMoved { .. } | MetaError::TooManyGroups { .. })
             | Self::GroupExists { .. }
+            | Self::GroupHasMembers(_)
+            | Self::TooManyOffsetGroups(_)
             | Self::NoDeadLetter(_)
             | Self::DeadLetterGone { .. }
             | Self::DeadLetterRoute(_)
@@ -69,6 +71,8 @@ impl BrokerError {
             | Self::RedriveToCompacted(_)
             | Self::BackupRuns(_)
             | Self::WrongOffset { .. }
+            | Self::OutOfSequence { .. }
+            | Self::OldEpoch { .. }
             | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,

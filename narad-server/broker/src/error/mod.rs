@@ -1,6 +1,7 @@
 //! The broker's errors.
 
 mod kind;
+mod shared;
 
 use std::sync::Arc;
 
@@ -145,6 +146,12 @@ pub enum BrokerError {
         /// The group.
         group: String,
     },
+    /// The offset group has members, so it cannot be moved or deleted.
+    #[error("group {0} has members, which would store their own positions again: stop them first")]
+    GroupHasMembers(String),
+    /// This node coordinates so many offset groups, and takes no more.
+    #[error("this node has {0} offset groups: delete some first")]
+    TooManyOffsetGroups(usize),
     /// The topic has no dead-letter topic.
     #[error("topic {0} has no dead-letter topic: set one with `narad topic edit {0} --dead-letter NAME`")]
     NoDeadLetter(Arc<str>),
@@ -218,6 +225,20 @@ pub enum BrokerError {
         expected: Offset,
         /// The offset that the first message would have got.
         next: Offset,
+    },
+    /// The batch does not follow the last one of its producer. Nothing was kept. Send the missing batches first.
+    #[error("the batch begins at sequence {found}, but {}", continues(*expected))]
+    OutOfSequence {
+        /// The number at which the producer's next batch must begin. `None` if none of its batches is stored.
+        expected: Option<u32>,
+        /// The number at which this batch begins.
+        found: u32,
+    },
+    /// The producer has sent a batch of a higher epoch. Nothing was kept.
+    #[error("the epoch of the batch is too old: its producer has reached epoch {current}")]
+    OldEpoch {
+        /// The highest epoch of the producer.
+        current: u16,
     },
     /// Retention or a trim has deleted the record.
     #[error("offset {offset} is no longer kept; the oldest is {oldest}")]
@@ -364,6 +385,13 @@ fn without_path(error: &narad_core::Error) -> String {
     match error {
         narad_core::Error::Corrupt { reason, .. } => format!("it is corrupt: {reason}"),
         other => other.to_string(),
+    }
+}
+
+fn continues(expected: Option<u32>) -> String {
+    match expected {
+        Some(expected) => format!("its producer continues at {expected}"),
+        None => "an earlier batch of its producer is not stored".to_owned(),
     }
 }
 

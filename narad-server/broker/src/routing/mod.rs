@@ -12,15 +12,19 @@ mod compaction;
 mod coordinators;
 mod default_group;
 mod gather;
+mod here;
 mod holds;
 mod home;
 mod keys;
 mod leader;
 mod leases;
+mod leases_here;
 pub(crate) mod local;
 mod looks;
 mod metadata;
+mod offset_groups;
 mod old_changes;
+mod own_tables;
 mod owners;
 mod places;
 mod queues;
@@ -38,13 +42,14 @@ mod totals;
 mod trim;
 mod writes;
 
-pub use self::restores::{NewRestore, RestoreReport};
 pub(crate) use self::{
     answer::{answer_named, calls},
     call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
+    here::Here,
     holds::{Held, Lock},
     leader::Sessions,
     metadata::Following,
+    offset_groups::is_offset_group,
     places::planned_places,
     restores::Restorer,
     served::{COPIES_WAIT, Served, Tenure},
@@ -53,4 +58,8 @@ pub(crate) use self::{
     summary::Summary,
     totals::{Counts, TopicTotals},
     writes::{KeyState, Origin},
+};
+pub use self::{
+    offset_groups::{GroupPartition, OffsetGroup},
+    restores::{NewRestore, RestoreReport},
 };

@@ -10,10 +10,15 @@ mod cluster;
 mod compaction;
 mod consumer;
 mod coordinator;
+mod ids;
+mod leases_here;
 mod local_partitions;
+mod offset_groups;
 mod owners;
 mod producer;
 mod queues;
+mod records;
+mod rehearsal;
 mod requests;
 mod seek;
 mod table;
@@ -28,8 +33,10 @@ pub use self::{
     compaction::{create_topic, read_run},
     consumer::Consumer,
     coordinator::Coordinator,
+    leases_here::{Consumed, FailedPartitions},
     owners::OwnerWatch,
     producer::Producer,
     queues::{Received, ack_dead_letter},
+    records::{Appender, Appending},
     seek::{purge_topic, seek},
 };

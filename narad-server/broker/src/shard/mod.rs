@@ -9,12 +9,16 @@
 //!
 //! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
 
+mod anchor;
+mod appends;
 mod bucket;
 mod compaction;
+mod create_times;
 mod demand;
 mod files;
 mod leases;
 mod metadata;
+mod offset_groups;
 mod open;
 mod others;
 mod parcel;
@@ -30,12 +34,16 @@ mod startup;
 mod state;
 mod table_file;
 mod tables;
+mod tails;
 mod topics;
 mod trim;
 mod writes;
 
 pub use self::{
+    appends::{Appended, Sequence},
+    create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
+    offset_groups::{Attendance, GroupMember, Position},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
     repeats::{key::IdempotencyKey, once::Once},
@@ -44,14 +52,17 @@ pub use self::{
         stats::{Gauges, PartitionReport, PartitionStatus},
     },
     seek::{Seek, SeekTo},
+    tails::{PartitionRun, RECORD_OVERHEAD_BYTES},
 };
 pub(crate) use self::{
+    appends::{Offered, Placed},
     files::{
         staging::{BackedUp, Prepared},
         transfer::{Listed, ShardFiles},
     },
     leases::Outcomes,
     metadata::{Metadata, Seen},
+    offset_groups::{Positions, change_of, sweep_pause},
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
@@ -62,11 +73,13 @@ pub(crate) use self::{
         shares::{Bookmark, Share, Travelling},
     },
     reports::{
-        partition_gauges::{GroupGauges, PartitionGauges},
+        partition_gauges::{GroupGauges, LowestPositions, PartitionGauges},
         stats::{Usage, total_lag},
     },
     running_calls::RunningCalls,
+    seek::no_such_offset,
     state::Shard,
     tables::{Scope, Tables},
+    tails::{News, counted_bytes},
     topics::hosted::Hosted,
 };

@@ -1,0 +1,25 @@
+//! Reads and writes record batches of magic 2.
+//!
+//! kafka-protocol has code for batches too, but it loses repeated headers and decompresses without a limit.
+//!
+//! Keys and values are not copied when a batch is read: they share the buffer of the request, or of the decompressed
+//! batch. They are copied once when a batch is written.
+
+mod compression;
+mod header;
+mod read;
+mod records;
+#[cfg(test)]
+mod tests;
+mod varint;
+mod write;
+
+pub(crate) use self::{
+    header::{Sequence, claimed_sequence},
+    read::read,
+    records::Refusal,
+    write::Writer,
+};
+
+/// The largest batch as it is sent, in bytes: Kafka's default of `max.message.bytes`.
+pub(crate) const MAX_BATCH_BYTES: usize = 1_048_588;

@@ -1,0 +1,19 @@
+//! Tests of the Kafka front end, on a broker in this process. A test's name has the rule that it shows.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
+
+mod admin;
+mod batches;
+mod cluster;
+mod conformance;
+mod connections;
+mod fetch;
+mod fuzz;
+mod groups;
+mod produce;
+mod rig;
+mod security;
+mod sequence_histories;
+mod sequences;
+mod share;
+mod spans;
