@@ -268,18 +268,21 @@ async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
     )
     .await;
     let mut client = bed.client().await;
-    for base_timestamp in [30, 10, 50, 20] {
+    for base_timestamp in [30, 10, 35, 15, 20, 50, 25, 5] {
         client.put("t", Batch { base_timestamp, ..large() }).await.unwrap();
     }
     client.put("t", at_times(&[5])).await.unwrap();
+    // A restart empties the cache.
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
     assert_eq!(list(&mut client, 7, "t", 0).await, (0, 0, 30));
     bed.disk.take_calls();
 
-    assert_eq!(list(&mut client, 7, "t", 40).await, (0, 2, 50));
+    assert_eq!(list(&mut client, 7, "t", 40).await, (0, 5, 50));
 
     let reads = |offset: u64| bed.disk.count_on(CallKind::Read, &format!("p00000/*0{offset}.log"));
-    assert_eq!([0, 1, 3].map(reads), [0; 3]);
-    assert!(reads(2) > 0);
+    assert_eq!([0, 2, 6].map(reads), [0; 3]);
+    assert!(reads(4) > 0);
 }
 
 #[tokio::test]

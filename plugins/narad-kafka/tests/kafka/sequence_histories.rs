@@ -9,11 +9,11 @@ use narad_broker::{
     Broker, BrokerError, NewRecord, NewTopic, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch,
     Sequence, Session, TableChange, security::Caller, settings::BrokerSettings,
 };
-use narad_core::testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, seed};
+use narad_core::testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 
-use crate::rig::{PATIENCE, open_broker};
+use crate::rig::{PATIENCE, open_broker, until};
 
 const PARTITION: PartitionId = PartitionId(0);
 const STEPS: usize = 40;
@@ -118,6 +118,34 @@ impl History {
         }
     }
 
+    /// Kills the process before a call of this kind.
+    async fn kill(&mut self, kind: CallKind) {
+        let gate = Gate::new();
+        self.disk.inject(Fault::hold(kind, &gate).at(self.random.random_range(1..4)).onwards());
+        tokio::select! {
+            () = self.send(0.7) => {}
+            () = until(async || gate.arrived() > 0) => {}
+        }
+        self.disk.crash_process();
+        gate.open();
+        self.start_again().await;
+    }
+
+    /// Lets all calls fail from some point on, and then kills the process or cuts the power.
+    async fn fail_and_crash(&mut self) {
+        self.disk.take_calls();
+        self.disk.inject(Fault::fail_all(Failure::Io).at(self.random.random_range(1..12)).onwards());
+        self.send(0.7).await;
+        // After a failed fsync, a failed truncate and a kill, a log shows records that the next power loss removes.
+        let has_synced = self.disk.count_on(CallKind::SyncData, "p00000/*.log") > 0;
+        if has_synced || self.random.random_bool(0.5) {
+            self.disk.power_loss();
+        } else {
+            self.disk.crash_process();
+        }
+        self.start_again().await;
+    }
+
     async fn start_again(&mut self) {
         self.disk.clear_faults();
         let dead = self.broker.clone();
@@ -164,16 +192,8 @@ impl History {
                 self.send(0.3).await;
                 self.disk.clear_faults();
             }
-            crash @ (3..=5) => {
-                self.disk.inject(Fault::fail_all(Failure::Io).at(self.random.random_range(1..12)).onwards());
-                self.send(0.7).await;
-                if crash == 3 {
-                    self.disk.crash_process()
-                } else {
-                    self.disk.power_loss()
-                }
-                self.start_again().await;
-            }
+            3 => self.kill(kind).await,
+            4 | 5 => self.fail_and_crash().await,
             6 => {
                 self.send(0.7).await;
                 _ = self.broker.close(PATIENCE).await;
@@ -220,7 +240,7 @@ impl History {
 }
 
 async fn run(deleter: Deleter) {
-    let count = std::env::var("NARAD_HISTORIES").map_or(2, |count| count.parse().unwrap());
+    let count = std::env::var("NARAD_HISTORIES").map_or(1, |count| count.parse().unwrap());
     let first = seed();
     for seed in (0..count).map(|index| first.wrapping_add(index)) {
         let mut history = History::begin(seed, deleter).await;

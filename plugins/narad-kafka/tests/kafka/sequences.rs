@@ -24,9 +24,9 @@ fn pair(producer: i64, first: i32) -> Batch {
     Batch::of(&[keyed("k", "a"), keyed("k", "b")]).by(producer, 0, first)
 }
 
-/// Returns a batch that fills the smallest segment, however it is compressed.
+/// Returns a batch that fills more than half of the smallest segment, however it is compressed.
 pub(crate) fn large() -> Batch {
-    let value: Vec<u8> = (0..37_000).flat_map(|_| rand::random::<u64>().to_le_bytes()).collect();
+    let value: Vec<u8> = (0..18_000).flat_map(|_| rand::random::<u64>().to_le_bytes()).collect();
     Batch::of(&[Rec { value: Some(value.into()), ..keyed("large", "") }])
 }
 
@@ -120,10 +120,10 @@ async fn ka_24_a_start_does_not_read_the_sealed_segments() {
     .await;
     let mut client = bed.client().await;
     client.put("t", pair(7, 0)).await.unwrap();
-    for first in 0..3 {
+    for first in 0..6 {
         client.put("t", large().by(8, 0, first)).await.unwrap();
     }
-    client.put("t", pair(8, 3)).await.unwrap();
+    client.put("t", pair(8, 6)).await.unwrap();
     let first_segment = segment(&bed).file_name().unwrap().to_str().unwrap().to_owned();
     let bed = bed.crash().await;
     bed.disk.take_calls();
