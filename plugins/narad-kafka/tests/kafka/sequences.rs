@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError::{self, *};
-use narad_broker::{ChildOf, Consume, NewTopic, Offset, PartitionId, ReadRun};
+use narad_broker::{ChildOf, Consume, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Runs};
 use narad_core::testkit::{CallKind, Failure, Fault};
 use serde_json::json;
 
 use crate::{
     produce::{create_compacted, keyed},
-    rig::{Batch, Bed, Rec, produce_request, until},
+    rig::{Batch, Bed, PATIENCE, Rec, produce_request, until},
 };
 
 const SUMMARY: &str = "/data/topics/t/p00000/producers";
@@ -254,6 +254,11 @@ async fn ka_24_no_consumer_and_no_copy_gets_the_header_of_the_sequence() {
     let leased =
         consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
     assert_eq!(leased[0].record.headers.iter().count(), 1);
+    // SQS makes this call.
+    let group = bed.session.consumer("t").unwrap().in_group("other", GroupStart::Earliest);
+    let received =
+        group.receive(Consume { wait: PATIENCE, ..Consume::default() }, Runs::default()).await.unwrap();
+    assert_eq!(received.deliveries[0].record.headers.iter().count(), 1);
     consumer.reject(leased[0].receipt, None).await.unwrap();
     // A partition that had the header would know the producer, and take this for a repeat.
     for copy in ["child", "dead"] {
