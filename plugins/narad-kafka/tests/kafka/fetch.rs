@@ -10,7 +10,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, Consume, DeliverTime, Message, Offset, PartitionId, Settle};
-use narad_core::testkit::CallKind;
+use narad_core::testkit::{CallKind, Failure, Fault};
 use serde_json::json;
 
 use crate::{
@@ -276,13 +276,16 @@ async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
     let bed = bed.restart().await;
     let mut client = bed.client().await;
     assert_eq!(list(&mut client, 7, "t", 0).await, (0, 0, 30));
-    bed.disk.take_calls();
+    let break_segment = |offset: u64| {
+        bed.disk.inject(
+            Fault::fail(CallKind::Read, Failure::Io).named(format!("p00000/*0{offset}.log")).onwards(),
+        );
+    };
+
+    [0, 2, 6].into_iter().for_each(break_segment);
 
     assert_eq!(list(&mut client, 7, "t", 40).await, (0, 5, 50));
-
-    let reads = |offset: u64| bed.disk.count_on(CallKind::Read, &format!("p00000/*0{offset}.log"));
-    assert_eq!([0, 2, 6].map(reads), [0; 3]);
-    assert!(reads(4) > 0);
+    assert_eq!(list(&mut client, 7, "t", 35).await.0, KafkaStorageError.code(), "its segment is read");
 }
 
 #[tokio::test]

@@ -126,10 +126,12 @@ async fn ka_24_a_start_does_not_read_the_sealed_segments() {
     client.put("t", pair(8, 6)).await.unwrap();
     let first_segment = segment(&bed).file_name().unwrap().to_str().unwrap().to_owned();
     let bed = bed.crash().await;
-    bed.disk.take_calls();
+
+    // Counting reads would not do: retention reads the first frame of each segment, in the background.
+    bed.disk
+        .inject(Fault::fail(CallKind::Read, Failure::Io).named(format!("p00000/{first_segment}")).onwards());
 
     assert_eq!(bed.client().await.put("t", pair(7, 0)).await, Ok(0));
-    assert_eq!(bed.disk.count_on(CallKind::Read, &format!("p00000/{first_segment}")), 0);
 }
 
 #[tokio::test]
