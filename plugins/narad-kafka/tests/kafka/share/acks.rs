@@ -54,6 +54,19 @@ async fn ka_62_without_a_dead_letter_topic_a_reject_is_an_ack_and_deliveries_hav
 }
 
 #[tokio::test]
+async fn ka_62_a_reject_keeps_the_record_if_the_dead_letter_topic_was_deleted() {
+    let bed = Bed::start().await;
+    bed.create_topic("dead", 1).await;
+    let mut reader = holding(&bed, json!({ "dead_letter": "dead" }), &["v"]).await;
+    bed.session.delete_topic(&bed.session.topic("dead").await.unwrap()).await.unwrap();
+
+    assert_eq!(reader.ack(&[(0, 0, &[REJECT])]).await, ResponseError::PolicyViolation.code());
+
+    assert_eq!(reader.ack(&[(0, 0, &[RELEASE])]).await, 0);
+    assert_eq!(reader.poll().await, ["v#2"]);
+}
+
+#[tokio::test]
 async fn ka_62_max_deliveries_moves_a_released_record_to_the_dead_letters() {
     let bed = Bed::start().await;
     bed.create_topic("dead", 1).await;
