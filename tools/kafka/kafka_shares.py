@@ -22,7 +22,7 @@ def configure(broker: Broker, group: str, settings: dict[str, str]) -> None:
 
 @contextlib.contextmanager
 def share_consumer(broker: Broker, group: str, topic: str, more: dict[str, Any]) -> Iterator[Any]:
-    with confluent_kafka.ShareConsumer({**librdkafka(broker.target), "group.id": group, **more}) as consumer:
+    with confluent_kafka.ShareConsumer({**librdkafka(broker.target), "group.id": group, "log_level": 3, **more}) as consumer:
         consumer.subscribe([topic])
         yield consumer
 
@@ -37,7 +37,7 @@ def commit(consumer: Any) -> None:
 
 
 def lag(broker: Broker, topic: str, group: str) -> int:
-    return int(next(one["lag"] for one in broker.v1("GET", f"topics/{topic}/groups")["groups"] if one["name"] == group))
+    return int(next(one["lag_messages"] for one in broker.v1("GET", f"topics/{topic}/groups")["groups"] if one["name"] == group))
 
 
 def shares(broker: Broker) -> None:

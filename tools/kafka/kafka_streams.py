@@ -129,7 +129,7 @@ def protocols(broker: Broker) -> None:
 
 def transactions(broker: Broker) -> None:
     """A transactional producer fails at once, and says why."""
-    producer = confluent_kafka.Producer({**librdkafka(broker.target), "transactional.id": "payments", "log_level": 0})
+    producer = confluent_kafka.Producer({**librdkafka(broker.target), "transactional.id": "payments", "log.queue": True})
     try:
         producer.init_transactions(PATIENCE)
     except confluent_kafka.KafkaException as refusal:
