@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError::{self, *};
-use narad_broker::{ChildOf, Consume, NewTopic, Offset, PartitionId, ReadRun};
+use narad_broker::{ChildOf, Consume, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Runs};
 use narad_core::testkit::{CallKind, Failure, Fault};
 use serde_json::json;
 
 use crate::{
     produce::{create_compacted, keyed},
-    rig::{Batch, Bed, Rec, produce_request, until},
+    rig::{Batch, Bed, PATIENCE, Rec, produce_request, until},
 };
 
 const SUMMARY: &str = "/data/topics/t/p00000/producers";
@@ -24,9 +24,9 @@ fn pair(producer: i64, first: i32) -> Batch {
     Batch::of(&[keyed("k", "a"), keyed("k", "b")]).by(producer, 0, first)
 }
 
-/// Returns a batch that fills the smallest segment, however it is compressed.
+/// Returns a batch that fills more than half of the smallest segment, however it is compressed.
 pub(crate) fn large() -> Batch {
-    let value: Vec<u8> = (0..37_000).flat_map(|_| rand::random::<u64>().to_le_bytes()).collect();
+    let value: Vec<u8> = (0..18_000).flat_map(|_| rand::random::<u64>().to_le_bytes()).collect();
     Batch::of(&[Rec { value: Some(value.into()), ..keyed("large", "") }])
 }
 
@@ -120,16 +120,18 @@ async fn ka_24_a_start_does_not_read_the_sealed_segments() {
     .await;
     let mut client = bed.client().await;
     client.put("t", pair(7, 0)).await.unwrap();
-    for first in 0..3 {
+    for first in 0..6 {
         client.put("t", large().by(8, 0, first)).await.unwrap();
     }
-    client.put("t", pair(8, 3)).await.unwrap();
+    client.put("t", pair(8, 6)).await.unwrap();
     let first_segment = segment(&bed).file_name().unwrap().to_str().unwrap().to_owned();
     let bed = bed.crash().await;
-    bed.disk.take_calls();
+
+    // Counting reads would not do: retention reads the first frame of each segment, in the background.
+    bed.disk
+        .inject(Fault::fail(CallKind::Read, Failure::Io).named(format!("p00000/{first_segment}")).onwards());
 
     assert_eq!(bed.client().await.put("t", pair(7, 0)).await, Ok(0));
-    assert_eq!(bed.disk.count_on(CallKind::Read, &format!("p00000/{first_segment}")), 0);
 }
 
 #[tokio::test]
@@ -254,6 +256,11 @@ async fn ka_24_no_consumer_and_no_copy_gets_the_header_of_the_sequence() {
     let leased =
         consumer.consume(Consume { wait: Duration::from_secs(60), ..Consume::default() }).await.unwrap();
     assert_eq!(leased[0].record.headers.iter().count(), 1);
+    // SQS makes this call.
+    let group = bed.session.consumer("t").unwrap().in_group("other", GroupStart::Earliest);
+    let received =
+        group.receive(Consume { wait: PATIENCE, ..Consume::default() }, Runs::default()).await.unwrap();
+    assert_eq!(received.deliveries[0].record.headers.iter().count(), 1);
     consumer.reject(leased[0].receipt, None).await.unwrap();
     // A partition that had the header would know the producer, and take this for a repeat.
     for copy in ["child", "dead"] {
