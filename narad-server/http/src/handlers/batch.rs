@@ -163,16 +163,16 @@ fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
         Some(messages) => Parsed { messages, expected: None },
         None => read_each(&body)?,
     };
-    Ok(parsed.compacted(&body))
+    Ok(parsed.detached_from(&body))
 }
 
 fn parse_binary(body: &Bytes) -> Result<Parsed, ApiError> {
-    Ok(binary::read(body)?.compacted(body))
+    Ok(binary::read(body)?.detached_from(body))
 }
 
 impl Parsed {
     /// Copies the messages out of `body` if they are only a small part of it. A view keeps the whole body in memory.
-    fn compacted(mut self, body: &Bytes) -> Self {
+    fn detached_from(mut self, body: &Bytes) -> Self {
         let kept: usize = self.messages.iter().map(|message| message.payload.len()).sum();
         if kept < body.len() / 2 {
             for message in &mut self.messages {

@@ -36,12 +36,7 @@ pub(super) fn read(body: &Bytes) -> Result<Parsed, ApiError> {
     let mut messages = Vec::with_capacity(count.min(unread.0.len() / SMALLEST_MESSAGE));
     for index in 0..count {
         let refused = |reason| ApiError::bad_request(format!("message {index}: {reason}"));
-        match unread.plain_payload() {
-            Some(payload) => {
-                messages.push(Message { payload: body.slice_ref(payload), ..Message::default() })
-            }
-            None => messages.push(message(body, unread).map_err(refused)?),
-        }
+        messages.push(message(body, unread).map_err(refused)?);
     }
     match unread.0.len() {
         0 => Ok(Parsed { messages, expected }),
@@ -91,15 +86,6 @@ fn headers(unread: &mut Unread<'_>) -> Result<Headers, String> {
 struct Unread<'a>(&'a [u8]);
 
 impl<'a> Unread<'a> {
-    /// Takes the next message if it is complete and has only a payload. That needs none of the work for other fields.
-    #[inline]
-    fn plain_payload(&mut self) -> Option<&'a [u8]> {
-        let (&[0, length @ ..], rest) = self.0.split_first_chunk::<SMALLEST_MESSAGE>()? else { return None };
-        let (payload, rest) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
-        self.0 = rest;
-        Some(payload)
-    }
-
     fn fixed<const N: usize>(&mut self, field: &str) -> Result<[u8; N], String> {
         let (bytes, rest) =
             self.0.split_first_chunk().ok_or_else(|| format!("{field}: the body ends early"))?;
