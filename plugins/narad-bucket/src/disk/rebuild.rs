@@ -21,7 +21,7 @@ use super::{
     manifest,
     note::Note,
     reconcile::walk_all,
-    tree::{FileState, Name, Tree},
+    tree::{FileState, Name, Tree, is_index},
 };
 use crate::{Error, Position, SharedLog, entry, error::MISSING_ENTRY, store, take_over::list_log};
 
@@ -126,7 +126,7 @@ impl Remains {
         if tree.sum_of_absent() != inventory.absent || stored.excluded().any(has_lost_marker) {
             return Err(io::Error::other("it does not tell which directories stay out of the bucket"));
         }
-        for (_, file) in stored.files().filter(|(_, file)| file.is_segment()) {
+        for (_, file) in stored.files().filter(|(_, file)| file.is_segment() && !is_index(&file.path)) {
             if matches!(tree.get(&file.path), Some(Name::File(_))) {
                 check_segment(disk, root, file, inventory.trusted_from == 0)?;
             } else {

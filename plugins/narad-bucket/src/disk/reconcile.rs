@@ -8,7 +8,7 @@ use super::{
     copy::complete,
     excluded,
     state::{SET_ASIDE, is_local_only, is_of_file_system},
-    tree::{FileState, Name, Tree, below, is_segment},
+    tree::{FileState, Name, Tree, below, is_index, is_segment},
 };
 
 /// Which local copies a start keeps. It drops those that can differ from the bucket without being damaged.
@@ -119,7 +119,7 @@ fn reconcile_dir(
             }
             continue;
         }
-        if may_be_ahead && is_segment(&name) {
+        if may_be_ahead && is_segment(&name) && !is_index(&name) {
             let known = if let Some(Name::File(file)) = tree.get(&name) { tree.file(file) } else { None };
             if disk.metadata(&path)?.len > known.map_or(0, |file| file.len) {
                 set_aside(disk, root, &path)?;

@@ -207,6 +207,7 @@ async fn sh_13_a_start_that_cannot_tell_how_far_the_bucket_was_sets_newer_segmen
     let earlier = objects_of(&bucket).await;
     owned.open(&path("old.log"), OpenMode::ReadWrite).unwrap().write_all_at(b", more", 7).unwrap();
     put(&owned, "new.log").await.unwrap();
+    put(&owned, "00000000000000000000.index").await.unwrap();
     drop(owned);
     disk.crash_process();
     // Older programs write only the first line.
@@ -220,6 +221,7 @@ async fn sh_13_a_start_that_cannot_tell_how_far_the_bucket_was_sets_newer_segmen
 
     assert_eq!(disk.contents(path("set-aside/old.log")).unwrap(), b"old.log, more");
     assert_eq!(disk.contents(path("set-aside/new.log")).unwrap(), b"new.log");
+    assert_eq!(disk.list(&path("set-aside")).unwrap().len(), 2, "an index holds no message");
 }
 
 #[tokio::test(start_paused = true)]

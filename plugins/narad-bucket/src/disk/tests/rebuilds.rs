@@ -374,6 +374,24 @@ async fn sh_13_no_repair_from_local_files_that_were_deleted_or_damaged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sh_13_a_damaged_index_does_not_prevent_the_repair() {
+    const INDEX: &str = "00000000000000000000.index";
+    let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
+    let owned = with_files(&disk, &bucket).await;
+    for name in [INDEX, "4.log", "5.log"] {
+        put(&owned, name).await.unwrap();
+    }
+    kill(owned, &disk);
+    lose_an_entry(&bucket).await;
+    disk.alter(path(INDEX), |bytes| bytes[0] ^= 1);
+
+    open(&disk, &bucket).await.unwrap();
+
+    let elsewhere = open(&machine(1), &bucket).await.unwrap();
+    assert!(elsewhere.metadata(&path("4.log")).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn sh_13_changes_that_the_bucket_never_got_do_not_prevent_the_repair() {
     let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
     let owned = with_files(&disk, &bucket).await;
