@@ -61,3 +61,20 @@ def test_a_repeat_that_meets_an_old_node_stores_nothing_twice(
             producer.flush()
     producer.flush()
     assert stored(client, topic) == [1]
+
+
+@pytest.mark.parametrize("payload", [b"NaN", b"[-Infinity]", b"null", b'"\\ud800"', b'{"a": [1e999]}', b"\xef\xbb\xbf1", b" 1"])
+def test_an_old_broker_stores_the_same_payload(relay: Relay, relayed: narad.Client, topic: str, payload: bytes) -> None:
+    relay.answer = lambda request: as_old_broker(relay, request)
+
+    relayed.producer(topic).send(payload).result()
+
+    assert [message.payload for message in relayed.replay(topic)] == [payload]
+
+
+def test_json_does_not_grow_for_an_old_broker(relay: Relay, relayed: narad.Client, topic: str) -> None:
+    relay.answer = lambda request: as_old_broker(relay, request)
+
+    relayed.producer(topic).send(["x" * 800_000]).result()
+
+    assert max(len(request.body) for request in relay.requests) < 801_000

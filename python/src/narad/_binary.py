@@ -48,7 +48,7 @@ def write_batch(contents: list[bytes]) -> bytes:
 
 def batch_as_json(batch: bytes) -> bytes:
     """Returns the JSON that stores the same messages as the result of `write_batch`."""
-    messages, at = list[dict[str, object]](), _BATCH_HEAD.size
+    messages, at = list[bytes](), _BATCH_HEAD.size
     while at < len(batch):
         flags = batch[at]
         key, headers, at = _read_key_and_headers(batch, at)
@@ -61,9 +61,23 @@ def batch_as_json(batch: bytes) -> bytes:
             if flags & flag:
                 fields[name], at = number.unpack_from(batch, at)[0], at + number.size
         payload, at = _read_sized(batch, at)
-        fields |= {"payload": None, "tombstone": True} if payload is None else {"payload": _base64(payload), "payload_encoding": "base64"}
-        messages.append(fields)
-    return json.dumps({"messages": messages}, separators=(",", ":")).encode()
+        if payload is None:
+            payload, fields["tombstone"] = b"null", True
+        elif not _is_bare_json(payload):
+            payload, fields["payload_encoding"] = b'"%b"' % base64.b64encode(payload), "base64"
+        others = json.dumps(fields, separators=(",", ":")).encode()
+        messages.append(b'{"payload":%b%b%b' % (payload, b"," if fields else b"", others[1:]))
+    return b'{"messages":[%b]}' % b",".join(messages)
+
+
+def _is_bare_json(payload: bytes) -> bool:
+    """Returns true for one JSON value without white space around it. In base64, it could exceed the limit of a proxy."""
+    try:
+        # `int` refuses NaN and Infinity, which are not JSON.
+        json.loads(payload.decode(), parse_constant=int)
+    except (ValueError, RecursionError):
+        return False
+    return payload == payload.strip()
 
 
 def _base64(data: bytes) -> str:
