@@ -20,6 +20,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     Settings,
+    budget::Payer,
     groups::{Groups, Registry},
     metrics::Counts,
     produce::Unconfirmed,
@@ -37,6 +38,8 @@ pub(crate) struct Shared {
     pub(crate) registry: Registry,
     pub(crate) share: share::Groups,
     pub(crate) unconfirmed: Unconfirmed,
+    /// The budget of members and share sessions. It is as large as that of requests.
+    member_memory: Memory,
     /// `None` once the front end has ended.
     tasks: Mutex<Option<JoinSet<()>>>,
 }
@@ -66,6 +69,8 @@ pub(crate) struct Context {
     pub(crate) version: i16,
     /// Empty if the client has sent none.
     pub(crate) client_id: StrBytes,
+    /// The memory of the request's buffer. Clone it to keep that buffer beyond the answer.
+    pub(crate) held: Arc<Held>,
     /// True once the request has waited for memory in vain.
     pub(crate) is_starved: AtomicBool,
 }
@@ -74,6 +79,7 @@ impl Shared {
     pub(crate) fn new(broker: Broker, stop: Stop, settings: Settings) -> Self {
         let counts = Counts::publish(&broker);
         Self {
+            member_memory: Memory::new(broker.memory().bytes()),
             broker,
             stop,
             settings,
@@ -143,6 +149,11 @@ impl Connection {
 }
 
 impl Context {
+    /// Returns the caller's access to the budget of members.
+    pub(crate) fn payer(&self) -> Payer {
+        Payer::new(self.shared.member_memory.clone(), self.session.identity())
+    }
+
     /// Counts `bytes` against the memory budget of requests, until the result is dropped.
     ///
     /// Waits briefly for memory, but only once in a request: it can have thousands of partitions.

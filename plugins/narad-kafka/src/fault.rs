@@ -5,6 +5,8 @@ use narad_broker::{BrokerError, ErrorKind, Exceeded, front_end::NoMemory};
 
 /// The longest message, in bytes. A message can repeat a client's input, and old versions limit strings to 32 KiB.
 const MAX_MESSAGE_BYTES: usize = 1024;
+/// The most bytes of all messages for the partitions of one answer.
+const MAX_MESSAGES_BYTES: usize = 64 << 10;
 
 pub(crate) type Result<T, E = Fault> = std::result::Result<T, E>;
 
@@ -19,6 +21,7 @@ impl Fault {
     pub(crate) fn new(error: ResponseError, reason: impl Into<String>) -> Self {
         let mut reason = reason.into();
         reason.truncate(reason.floor_char_boundary(MAX_MESSAGE_BYTES));
+        reason.shrink_to_fit();
         Self { error, reason }
     }
 
@@ -29,7 +32,21 @@ impl Fault {
 
     /// Returns the value of a field `error_message`.
     pub(crate) fn message(&self) -> Option<StrBytes> {
-        Some(self.reason.clone().into())
+        (!self.reason.is_empty()).then(|| self.reason.clone().into())
+    }
+}
+
+/// Limits the messages for the partitions of one answer. A request names a partition with a few bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Reasons {
+    bytes: usize,
+}
+
+impl Reasons {
+    /// Returns `fault`, without its reason if the answer has no room for that.
+    pub(crate) fn limit(&mut self, fault: &Fault) -> Fault {
+        self.bytes = self.bytes.saturating_add(fault.reason.len());
+        if self.bytes <= MAX_MESSAGES_BYTES { fault.clone() } else { Fault::new(fault.error, "") }
     }
 }
 

@@ -13,6 +13,7 @@
 //! | `produce`, `fetch` | append batches and read by offset; `partitions` has what they share |
 //! | `share` | share groups: their members, and the sessions that hold their leases |
 //! | `batch` | reads and writes record batches |
+//! | `budget` | limits the memory of members and share sessions |
 //! | `context` | what a handler gets |
 //! | `metrics` | counts requests |
 //! | `wire` | reads and writes requests and answers, within limits |
@@ -20,6 +21,7 @@
 
 mod admin;
 mod batch;
+mod budget;
 mod connection;
 mod context;
 mod fault;

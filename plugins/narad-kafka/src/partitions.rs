@@ -1,9 +1,36 @@
 //! What the requests for records share: the numbers of partitions, and the errors of a partition.
 
+use std::collections::{HashMap, HashSet};
+
 use kafka_protocol::ResponseError;
 use narad_broker::{BrokerError, ErrorKind, Exceeded, PartitionId};
 
 use crate::{context::Context, fault::Fault};
+
+/// More bytes than the name of any topic has.
+const TOO_LONG_NAME_BYTES: usize = 256;
+
+/// Cuts a name that no topic can have, so that the work and the error for each of its partitions stay small.
+pub(crate) fn short_name(topic: &str) -> &str {
+    topic.get(..topic.floor_char_boundary(TOO_LONG_NAME_BYTES)).unwrap_or(topic)
+}
+
+/// Returns each topic once, with each of its partitions once. Both keep the order of their first mention.
+pub(crate) fn merged<'a>(asked: impl IntoIterator<Item = (&'a str, &'a [i32])>) -> Vec<(&'a str, Vec<i32>)> {
+    let mut places = HashMap::new();
+    let mut seen = HashSet::new();
+    let mut topics: Vec<(&str, Vec<i32>)> = Vec::new();
+    for (topic, partitions) in asked {
+        let place = *places.entry(topic).or_insert_with(|| {
+            topics.push((topic, Vec::new()));
+            topics.len() - 1
+        });
+        if let Some((_, known)) = topics.get_mut(place) {
+            known.extend(partitions.iter().filter(|&&index| seen.insert((place, index))));
+        }
+    }
+    topics
+}
 
 /// Returns the partition with this index. No topic has that of a negative one.
 pub(crate) fn partition_id(index: i32) -> PartitionId {

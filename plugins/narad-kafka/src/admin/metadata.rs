@@ -11,6 +11,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, BrokerError, NewTopic, Topic};
+use uuid::Uuid;
 
 use super::{
     cluster::{Nodes, cluster_id, cluster_operations, topic_operations},
@@ -27,6 +28,22 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__sha
 /// From this version on, a topic can be named by its id alone.
 const BY_ID: i16 = 12;
 
+/// The field that names a topic. The other field of the request does not make it another topic.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Wanted<'a> {
+    Name(&'a str),
+    Id(Uuid),
+}
+
+impl<'a> Wanted<'a> {
+    fn of(asked: &'a MetadataRequestTopic, version: i16) -> Self {
+        match &asked.name {
+            Some(name) if asked.topic_id.is_nil() || version < BY_ID => Self::Name(name.as_str()),
+            _ => Self::Id(asked.topic_id),
+        }
+    }
+}
+
 pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> MetadataResponse {
     let nodes = Nodes::of(context);
     let describe = async |topic: &Topic| {
@@ -42,10 +59,11 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
         Some(topics) => {
             let mut seen = HashSet::new();
             for asked in topics {
-                if !seen.insert((&asked.name, asked.topic_id)) {
+                let wanted = Wanted::of(asked, context.version);
+                if !seen.insert(wanted) {
                     continue;
                 }
-                let described = match find(context, asked, request.allow_auto_topic_creation).await {
+                let described = match find(context, wanted, request.allow_auto_topic_creation).await {
                     Ok(topic) => describe(&topic).await,
                     Err(fault) => Err(fault),
                 };
@@ -72,11 +90,11 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
     response.with_controller_id(nodes.controller).with_brokers(nodes.all.into_iter().map(broker).collect())
 }
 
-async fn find(context: &Context, asked: &MetadataRequestTopic, may_create: bool) -> Result<Topic> {
+async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool) -> Result<Topic> {
     let session = &context.session;
-    let name = match &asked.name {
-        Some(name) if asked.topic_id.is_nil() || context.version < BY_ID => name.as_str(),
-        _ => return with_id(session, asked.topic_id).await,
+    let name = match wanted {
+        Wanted::Name(name) => name,
+        Wanted::Id(id) => return with_id(session, id).await,
     };
     let missing = match session.topic(name).await {
         Err(missing @ BrokerError::NoTopic(_)) => missing,

@@ -3,7 +3,7 @@
 use std::{future::ready, pin::pin, sync::Arc};
 
 use kafka_protocol::messages::{ApiKey, RequestHeader};
-use narad_broker::front_end::Section;
+use narad_broker::front_end::{Held, Section};
 use narad_http::spans::CallSpan;
 use tokio::{
     io::AsyncRead,
@@ -84,8 +84,10 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
 
     async fn start(&mut self, frame: Frame) -> Result<(), Closed> {
         let Frame { mut bytes, held } = frame;
+        let held = Arc::new(held);
         let started = self.started.clone();
         let pass_on = |name, span, turn, running| {
+            let held = Arc::clone(&held);
             // The writer takes requests until the reader has ended, or refuses them after its last answer.
             started.send(Started { name, span, running, turn, held }).map_err(|_| Closed::Quietly)
         };
@@ -107,8 +109,10 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
         let begin = async {
             match api.handler {
                 Handler::Login => Box::pin(self.login.answer(api.key, head, bytes)).await.map(done),
-                Handler::InTurn(handler) => handler(self.context(api, header).await?, head, bytes),
-                Handler::Pipelined(handler) => handler(self.context(api, header).await?, head, bytes).await,
+                Handler::InTurn(handler) => handler(self.context(api, header, &held).await?, head, bytes),
+                Handler::Pipelined(handler) => {
+                    handler(self.context(api, header, &held).await?, head, bytes).await
+                }
             }
         };
         let running = span.run(pin!(begin)).await?;
@@ -133,13 +137,19 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
         turn.ok().filter(|_| !self.started.is_closed()).ok_or(Closed::Quietly)
     }
 
-    async fn context(&mut self, api: &Api, header: RequestHeader) -> Result<Context, Closed> {
+    async fn context(
+        &mut self,
+        api: &Api,
+        header: RequestHeader,
+        held: &Arc<Held>,
+    ) -> Result<Context, Closed> {
         Ok(Context {
             shared: Arc::clone(self.shared),
             connection: Arc::clone(self.connection),
             session: self.login.session(api.key).await?,
             version: header.request_api_version,
             client_id: header.client_id.unwrap_or_default(),
+            held: Arc::clone(held),
             is_starved: false.into(),
         })
     }

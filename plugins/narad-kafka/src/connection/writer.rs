@@ -1,6 +1,6 @@
 //! Runs the started requests of a connection to their end, and writes their answers in order.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesOrdered};
 use narad_broker::front_end::Held;
@@ -27,7 +27,7 @@ pub(super) struct Started {
     pub(super) span: CallSpan,
     pub(super) running: Running,
     pub(super) turn: OwnedSemaphorePermit,
-    pub(super) held: Held,
+    pub(super) held: Arc<Held>,
 }
 
 /// An answer that waits to be written.

@@ -15,7 +15,7 @@ use narad_broker::{BrokerError, Created};
 
 use crate::{
     context::Context,
-    partitions::{fault_of, is_node, partition_id},
+    partitions::{fault_of, is_node, partition_id, short_name},
 };
 
 /// The timestamps that stand for a question.
@@ -31,12 +31,12 @@ pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest)
     let mut seen = HashSet::new();
     let mut repeated = HashSet::new();
     for topic in &request.topics {
-        let keys = topic.partitions.iter().map(|asked| (topic.name.as_str(), asked.partition_index));
+        let keys = topic.partitions.iter().map(|asked| (short_name(&topic.name), asked.partition_index));
         repeated.extend(keys.filter(|key| !seen.insert(*key)));
     }
     let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
-        let name = topic.name.as_str();
+        let name = short_name(&topic.name);
         let mut answered = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
         for some in topic.partitions.chunks(AT_ONCE) {
             let answers = some

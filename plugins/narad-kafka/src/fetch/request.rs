@@ -1,6 +1,9 @@
 //! Fetch. There are no fetch sessions: each request names all its partitions.
 
-use std::time::Duration;
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use kafka_protocol::{
     ResponseError,
@@ -15,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     batch::Writer,
     context::Context,
-    partitions::{code_of, fault_of, is_node, millis, partition_id},
+    partitions::{code_of, fault_of, is_node, millis, partition_id, short_name},
 };
 
 const MAX_ANSWER_BYTES: usize = 16 << 20;
@@ -26,10 +29,11 @@ const KNOWS_STORAGE_ERROR: i16 = 6;
 /// The session epochs of a request that is whole: it asks for a new session, or for none.
 const WHOLE: [i32; 2] = [0, -1];
 
-pub(crate) async fn fetch(context: &Context, request: FetchRequest) -> FetchResponse {
+pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> FetchResponse {
     if !WHOLE.contains(&request.session_epoch) {
         return FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code());
     }
+    drop_repeats(&mut request);
     let wanted = wanted(&request);
     let fields: usize = request
         .topics
@@ -45,7 +49,9 @@ pub(crate) async fn fetch(context: &Context, request: FetchRequest) -> FetchResp
     // Kafka, too, names no partition in an answer that a quota has emptied.
     let Some(runs) = runs else { return response };
 
-    let mut answer = Answer { context, max_bytes: limits.max_bytes, bytes: 0 };
+    // Other answers may have taken room during the wait. Nothing awaits from here until this answer is counted.
+    let max_bytes = limits.max_bytes.min(context.session.response_room());
+    let mut answer = Answer { context, max_bytes, bytes: 0 };
     let mut runs = wanted.iter().zip(runs);
     for topic in &request.topics {
         let partitions = topic.partitions.iter().zip(runs.by_ref());
@@ -61,13 +67,22 @@ fn size(bytes: i32) -> usize {
     bytes.try_into().unwrap_or(0)
 }
 
+/// Keeps the first mention of each partition.
+fn drop_repeats(request: &mut FetchRequest) {
+    let mut seen: HashMap<&str, HashSet<i32>> = HashMap::new();
+    for topic in &mut request.topics {
+        let seen = seen.entry(topic.topic.as_str()).or_default();
+        topic.partitions.retain(|asked| seen.insert(asked.partition));
+    }
+}
+
 fn wanted(request: &FetchRequest) -> Vec<ReadFrom<'_>> {
     let mut wanted = Vec::new();
     for topic in &request.topics {
         for asked in &topic.partitions {
             // A negative offset is out of range too.
             let from = Offset::from_i64(asked.fetch_offset).unwrap_or(Offset::MAX);
-            let mut one = ReadFrom::new(&topic.topic, partition_id(asked.partition), from);
+            let mut one = ReadFrom::new(short_name(&topic.topic), partition_id(asked.partition), from);
             one.max_bytes = size(asked.partition_max_bytes);
             wanted.push(one);
         }

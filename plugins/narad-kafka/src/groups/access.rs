@@ -62,7 +62,7 @@ impl<'a> Access<'a> {
 
     pub(super) fn client(&self) -> Client {
         let host = self.context.connection.peer.ip().to_canonical().to_string();
-        Client { id: self.context.client_id.to_string(), host }
+        Client { id: self.context.client_id.to_string(), host, payer: self.context.payer() }
     }
 
     /// Checks the grants for all topics of the group, and for those that a member brings as its `own`.

@@ -1,5 +1,7 @@
 //! What members of both protocols have in common.
 
+use crate::budget::Payer;
+
 /// The most members of a group (KA-56).
 pub(super) const MAX_MEMBERS: usize = 1000;
 /// The most bytes that the coordinator keeps of one request of a member, or of one assignment.
@@ -15,6 +17,8 @@ pub(super) struct Client {
     pub(super) id: String,
     /// The address that it has connected from.
     pub(super) host: String,
+    /// Pays for what the coordinator keeps of its requests.
+    pub(super) payer: Payer,
 }
 
 /// How a request names its sender.

@@ -19,9 +19,9 @@ use super::unconfirmed::Key;
 use crate::{
     batch::{self, Refusal},
     context::{Context, Shared},
-    fault::Fault,
+    fault::{Fault, Reasons},
     ids::topic_name,
-    partitions::{code_of, fault_of, is_node, millis, partition_id},
+    partitions::{code_of, fault_of, is_node, millis, partition_id, short_name},
     wire::{Later, Reply},
 };
 
@@ -40,13 +40,16 @@ struct Request {
     timeout: Duration,
     /// How long rate limits have delayed it, and how long the client should pause in addition.
     throttled: Duration,
+    reasons: Reasons,
+    /// The memory of its buffer, which uncompressed records share.
+    held: Arc<Held>,
 }
 
 /// A batch that has its place.
 struct Placed {
     appending: Appending,
     producer: Option<Key>,
-    _held: Held,
+    held: Held,
 }
 
 pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<ProduceResponse> {
@@ -57,6 +60,8 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
         is_node: is_node(context),
         timeout: given.map_or(DEFAULT_TIMEOUT, Duration::from_millis).max(SHORTEST_TIMEOUT),
         throttled: Duration::ZERO,
+        reasons: Reasons::default(),
+        held: Arc::clone(&context.held),
     };
     let appender = match sent.acks {
         -1..=1 => context.session.appender().map_err(Fault::from),
@@ -68,8 +73,9 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
     for topic in sent.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
-            partitions
-                .push((partition.index, request.place(context, &appender, &topic.name, partition).await));
+            let index = partition.index;
+            let placed = request.place(context, &appender, short_name(&topic.name), partition).await;
+            partitions.push((index, placed.map_err(|refusal| request.limit(&refusal))));
         }
         topics.push((topic_name(&topic.name), partitions));
     }
@@ -80,7 +86,12 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
         for (name, partitions) in topics {
             let mut topic = TopicProduceResponse::default().with_name(name);
             for (index, placed) in partitions {
-                let outcome = request.outcome(placed, until).await;
+                let outcome = match placed {
+                    Ok(placed) => {
+                        request.outcome(placed, until).await.map_err(|refusal| request.limit(&refusal))
+                    }
+                    Err(refusal) => Err(refusal),
+                };
                 topic.partition_responses.push(request.answer(outcome).with_index(index));
             }
             response.responses.push(topic);
@@ -111,16 +122,19 @@ impl Request {
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
         self.throttled += appending.throttled();
-        Ok(Placed { appending, producer, _held: read.held })
+        Ok(Placed { appending, producer, held: read.held })
     }
 
-    async fn outcome(
-        &mut self,
-        placed: Result<Placed, Refusal>,
-        until: Instant,
-    ) -> Result<Appended, Refusal> {
-        let Placed { appending, producer, _held } = placed?;
-        let Ok(stored) = timeout_at(until, appending.stored()).await else {
+    async fn outcome(&mut self, placed: Placed, until: Instant) -> Result<Appended, Refusal> {
+        let Placed { appending, producer, held } = placed;
+        let mut commit = Box::pin(appending.stored());
+        let Ok(stored) = timeout_at(until, &mut commit).await else {
+            // The records stay in their partition's line, so their memory counts until the commit ends.
+            let buffer = Arc::clone(&self.held);
+            self.shared.spawn(async move {
+                _ = commit.await;
+                drop((held, buffer));
+            });
             let reason =
                 format!("the batch was not stored within {:?}, and may be stored later", self.timeout);
             return Err(Refusal { fault: Fault::new(ResponseError::RequestTimedOut, reason), record: None });
@@ -128,6 +142,10 @@ impl Request {
         let appended = stored.map_err(|error| self.refusal(error))?;
         producer.into_iter().for_each(|producer| self.shared.unconfirmed.confirm(producer));
         Ok(appended)
+    }
+
+    fn limit(&mut self, refusal: &Refusal) -> Refusal {
+        Refusal { fault: self.reasons.limit(&refusal.fault), record: refusal.record }
     }
 
     fn refusal(&mut self, error: BrokerError) -> Refusal {

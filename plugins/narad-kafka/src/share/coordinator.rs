@@ -80,6 +80,7 @@ impl Groups {
                     .unwrap_or_default()
                     .to_owned(),
                 host: format!("/{}", context.connection.peer.ip().to_canonical()),
+                payer: context.payer(),
                 ..Profile::default()
             }
         } else {

@@ -11,7 +11,7 @@ use kafka_protocol::{
         },
     },
 };
-use narad_broker::{BrokerError, Consume, Delivery, PartitionId, Topic};
+use narad_broker::{BrokerError, Consume, Delivery, GroupStart, PartitionId, Settle, Topic};
 use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ use super::{
 use crate::{
     batch::Writer,
     context::Context,
-    fault::{Fault, Result},
+    fault::{Fault, Reasons, Result},
     ids,
     partitions::{fault_of, is_node, millis, partition_id},
 };
@@ -45,6 +45,7 @@ struct Answer {
     partitions: BTreeMap<Place, PartitionData>,
     lock_ms: i32,
     throttle: Duration,
+    reasons: Reasons,
 }
 
 /// The records that a fetch has leased.
@@ -81,11 +82,12 @@ async fn answer(context: &Context, request: &ShareFetchRequest) -> Result<Answer
         .forgotten_topics_data
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|&partition| (topic.topic_id, partition)));
-    handle.lock().update(added, forgotten)?;
+    handle.lock().update(added, forgotten, &context.payer())?;
 
     let settled = acknowledge::settle(context, &handle, &acks, request.is_renew_ack).await;
     let mut answer = Answer { lock_ms: settled.lock_ms, ..Answer::default() };
     for (place, outcome) in settled.outcomes {
+        let outcome = outcome.map_err(|fault| answer.reasons.limit(&fault));
         let partition = answer.partition(place);
         if let Err(fault) = outcome {
             partition.acknowledge_error_code = fault.code();
@@ -100,7 +102,10 @@ async fn answer(context: &Context, request: &ShareFetchRequest) -> Result<Answer
             () = context.connection.ended() => None,
             leased = lease_or_pause(context, &handle, consume_of(context, request), &mut answer) => leased,
         };
-        leased.into_iter().for_each(|leased| answer.add(&handle, leased));
+        if let Some(mut leased) = leased {
+            give_back_beyond_room(context, &handle, &mut leased).await;
+            answer.add(&handle, leased);
+        }
     }
     Ok(answer)
 }
@@ -189,6 +194,30 @@ async fn lease(
     Ok((!deliveries.is_empty()).then(|| Leased { topic: Arc::clone(topic), deliveries, lock }))
 }
 
+/// Keeps the records that fit into the caller's room for answers, and at least one.
+///
+/// Other answers may take room during each wait. So this looks again until it has nothing to give back.
+async fn give_back_beyond_room(context: &Context, handle: &Handle, leased: &mut Leased) {
+    loop {
+        let room = context.session.response_room();
+        let mut bytes = 0;
+        let fits = |one: &&Delivery| {
+            bytes += one.record.size();
+            bytes <= room
+        };
+        let kept = leased.deliveries.iter().take_while(fits).count().max(1);
+        if kept >= leased.deliveries.len() {
+            return;
+        }
+        let receipts = Vec::from_iter(leased.deliveries.drain(kept..).map(|one| one.receipt));
+        let group = handle.lock().group.clone();
+        // If this fails, the leases run out.
+        if let Ok(consumer) = group.consumer(&context.session, &leased.topic.name, GroupStart::Latest) {
+            _ = Box::pin(consumer.settle_each(&receipts, Settle::Undelivered)).await;
+        }
+    }
+}
+
 /// Returns the group's settings. While their coordinator is away, a session goes on with those that it has.
 async fn settings_of(context: &Context, handle: &Handle) -> Result<GroupSettings, BrokerError> {
     let known = handle.lock().settings;
@@ -241,11 +270,11 @@ impl Answer {
     }
 
     fn fail(&mut self, places: impl Iterator<Item = Place>, fault: &Fault) {
-        let message = fault.message();
         for place in places {
+            let message = self.reasons.limit(fault).message();
             let partition = self.partition(place);
             partition.error_code = fault.code();
-            partition.error_message.clone_from(&message);
+            partition.error_message = message;
         }
     }
 

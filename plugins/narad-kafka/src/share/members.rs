@@ -10,7 +10,10 @@ use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::fault::{Fault, Result};
+use crate::{
+    budget::{Charge, FULL_REASON, MEMBER_BYTES, Payer, size_of_texts},
+    fault::{Fault, Result},
+};
 
 /// The epoch of a heartbeat that joins.
 pub(super) const JOIN: i32 = 0;
@@ -39,6 +42,7 @@ pub(super) struct Member {
     previous_epoch: i32,
     expires_at: Instant,
     pub(super) profile: Profile,
+    charge: Charge,
 }
 
 /// What the coordinator knows of a member after a heartbeat.
@@ -49,6 +53,16 @@ pub(super) struct Profile {
     pub(super) rack: Option<String>,
     pub(super) topics: BTreeSet<String>,
     pub(super) assignment: Assignment,
+    pub(super) payer: Payer,
+}
+
+impl Profile {
+    /// Returns about how many bytes the member `id` takes.
+    fn size(&self, id: &str) -> usize {
+        let texts = [id, &self.client_id, &self.host].into_iter().chain(self.rack.as_deref());
+        // The assignment and the registry name the topics again.
+        MEMBER_BYTES + size_of_texts(texts) + 3 * size_of_texts(&self.topics)
+    }
 }
 
 impl Members {
@@ -64,8 +78,10 @@ impl Members {
 
     /// Takes a heartbeat, which may join. Returns the member's epoch from now on.
     pub(super) fn beat(&mut self, id: &str, epoch: i32, profile: Profile, now: Instant) -> Result<i32> {
-        let mut member = Member { epoch, previous_epoch: epoch, expires_at: now + SESSION, profile };
         let known = if epoch == JOIN { None } else { Some(self.get(id, epoch)?) };
+        let paid = profile.payer.pay(profile.size(id), self.by_id.get(id).map(|former| &former.charge));
+        let charge = paid.map_err(|error| Fault::new(error, FULL_REASON))?;
+        let mut member = Member { epoch, previous_epoch: epoch, expires_at: now + SESSION, profile, charge };
         if let Some(known) = known.filter(|known| known.profile.assignment == member.profile.assignment) {
             member.epoch = known.epoch;
         } else if self.by_id.len() < MAX_MEMBERS || self.by_id.contains_key(id) {
@@ -75,6 +91,7 @@ impl Members {
             return Err(Fault::new(ResponseError::GroupMaxSizeReached, reason));
         }
         let epoch = member.epoch;
+        member.charge.add(self.by_id.remove(id).map(|former| former.charge).unwrap_or_default());
         self.by_id.insert(id.to_owned(), member);
         Ok(epoch)
     }

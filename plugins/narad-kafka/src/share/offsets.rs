@@ -19,8 +19,9 @@ use narad_broker::{BrokerError, Description, PartitionReport};
 use super::name::Name;
 use crate::{
     context::Context,
-    fault::{Fault, Result},
+    fault::{Fault, Reasons, Result},
     ids,
+    partitions::merged,
 };
 
 pub(crate) async fn describe_offsets(
@@ -29,8 +30,9 @@ pub(crate) async fn describe_offsets(
 ) -> DescribeShareGroupOffsetsResponse {
     let wanted = BTreeMap::from_iter(request.groups.into_iter().map(|group| (group.group_id, group.topics)));
     let mut groups = Vec::new();
+    let mut reasons = Reasons::default();
     for (id, topics) in wanted {
-        let answer = match topics_of(context, &id, topics).await {
+        let answer = match topics_of(context, &id, topics, &mut reasons).await {
             Ok(topics) => GroupAnswer::default().with_topics(topics),
             Err(fault) => {
                 GroupAnswer::default().with_error_code(fault.code()).with_error_message(fault.message())
@@ -45,11 +47,13 @@ async fn topics_of(
     context: &Context,
     id: &str,
     wanted: Option<Vec<WantedTopic>>,
+    reasons: &mut Reasons,
 ) -> Result<Vec<TopicAnswer>> {
     let group = Name::new(id)?;
     let wanted: Vec<(Arc<str>, Option<Vec<i32>>)> = match wanted {
         Some(topics) => {
-            topics.into_iter().map(|one| (one.topic_name.as_str().into(), Some(one.partitions))).collect()
+            let asked = topics.iter().map(|one| (one.topic_name.as_str(), &*one.partitions));
+            merged(asked).into_iter().map(|(name, partitions)| (name.into(), Some(partitions))).collect()
         }
         None => group.topics(&context.session).await?.into_iter().map(|topic| (topic, None)).collect(),
     };
@@ -62,8 +66,8 @@ async fn topics_of(
             partitions.unwrap_or_else(|| reports.iter().map(|one| one.partition.0.cast_signed()).collect());
         let partitions = indexes.into_iter().map(|index| {
             let report = reports.binary_search_by_key(&index, |one| one.partition.0.cast_signed()).ok();
-            let outcome = found.as_ref().map(|_| report.and_then(|at| reports.get(at))).map_err(Fault::clone);
-            partition_answer(outcome, context.version).with_partition_index(index)
+            let outcome = found.as_ref().map(|_| report.and_then(|at| reports.get(at)));
+            partition_answer(outcome, context.version, reasons).with_partition_index(index)
         });
         let id = description.map(|description| ids::topic_id(&description.topic)).unwrap_or_default();
         let topic = TopicAnswer::default().with_topic_name(ids::topic_name(&name)).with_topic_id(id);
@@ -82,7 +86,11 @@ async fn positions(context: &Context, group: &Name, topic: &str) -> Result<Optio
 }
 
 /// As in Kafka, a partition that the group has never read has the offset -1, and no error.
-fn partition_answer(report: Result<Option<&PartitionReport>>, version: i16) -> PartitionAnswer {
+fn partition_answer(
+    report: Result<Option<&PartitionReport>, &Fault>,
+    version: i16,
+    reasons: &mut Reasons,
+) -> PartitionAnswer {
     let unknown = PartitionAnswer::default().with_start_offset(-1).with_leader_epoch(-1);
     let fault = match report {
         Ok(None) => return unknown,
@@ -92,9 +100,9 @@ fn partition_answer(report: Result<Option<&PartitionReport>>, version: i16) -> P
         }
         Ok(Some(report)) => {
             let reason = report.reason.as_deref().unwrap_or("the partition cannot be read now");
-            Fault::new(ResponseError::KafkaStorageError, reason)
+            reasons.limit(&Fault::new(ResponseError::KafkaStorageError, reason))
         }
-        Err(fault) => fault,
+        Err(fault) => reasons.limit(fault),
     };
     unknown.with_error_code(fault.code()).with_error_message(fault.message())
 }

@@ -12,7 +12,10 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{name::Name, settings::GroupSettings};
-use crate::fault::{Fault, Result};
+use crate::{
+    budget::{Charge, FULL_REASON, Payer},
+    fault::{Fault, Result},
+};
 
 /// The epoch of a request that opens a session.
 pub(super) const OPEN: i32 = 0;
@@ -20,6 +23,8 @@ pub(super) const OPEN: i32 = 0;
 pub(super) const CLOSE: i32 = -1;
 /// The most partitions of a session.
 const MAX_PARTITIONS: usize = 50_000;
+/// About what each of them takes in memory, in bytes.
+const PLACE_BYTES: usize = 2 * size_of::<Place>();
 /// How often receipts are dropped whose leases have run out. Each stays this much longer than its lease.
 const SWEEP: Duration = Duration::from_secs(30);
 
@@ -34,6 +39,8 @@ pub(super) struct ShareSession {
     /// The epoch of the next request.
     epoch: i32,
     pub(super) wanted: BTreeSet<Place>,
+    /// The memory of `wanted`.
+    charge: Charge,
     /// The names of the topics that were found.
     pub(super) names: BTreeMap<Uuid, Arc<str>>,
     /// With the time at which they were read.
@@ -63,8 +70,18 @@ struct Lease {
 
 impl ShareSession {
     pub(super) fn new(group: Name, member: &str, caller: Session) -> Self {
-        let (wanted, names, settings, leases) = Default::default();
-        Self { group, member: member.to_owned(), caller, epoch: OPEN, wanted, names, settings, leases }
+        let (wanted, charge, names, settings, leases) = Default::default();
+        Self {
+            group,
+            member: member.to_owned(),
+            caller,
+            epoch: OPEN,
+            wanted,
+            charge,
+            names,
+            settings,
+            leases,
+        }
     }
 
     /// Takes the epoch of a request.
@@ -82,12 +99,19 @@ impl ShareSession {
         &mut self,
         added: impl Iterator<Item = Place>,
         forgotten: impl Iterator<Item = Place>,
+        payer: &Payer,
     ) -> Result<()> {
         for place in added {
-            if self.wanted.len() >= MAX_PARTITIONS && !self.wanted.contains(&place) {
+            if self.wanted.contains(&place) {
+                continue;
+            }
+            if self.wanted.len() >= MAX_PARTITIONS {
                 let reason = format!("a share session has at most {MAX_PARTITIONS} partitions");
                 return Err(Fault::new(ResponseError::InvalidRequest, reason));
             }
+            let more = payer.pay((self.wanted.len() + 1) * PLACE_BYTES, Some(&self.charge));
+            self.charge
+                .add(more.map_err(|_| Fault::new(ResponseError::ShareSessionLimitReached, FULL_REASON))?);
             self.wanted.insert(place);
         }
         for place in forgotten {

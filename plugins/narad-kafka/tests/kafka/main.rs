@@ -10,6 +10,7 @@ mod connections;
 mod fetch;
 mod fuzz;
 mod groups;
+mod memory;
 mod produce;
 mod rig;
 mod security;

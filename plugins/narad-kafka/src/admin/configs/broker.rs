@@ -16,6 +16,8 @@ pub(super) fn entries(context: &Context, name: &str) -> Result<Vec<Entry>> {
         return Ok(Vec::new());
     }
     let id = name.parse().ok().and_then(|number| Nodes::of(context).id_of(number));
+    // Other spellings, such as `00`, would let a request repeat a broker.
+    let id = id.filter(|id| id.0.to_string() == name);
     let id =
         id.ok_or_else(|| Fault::new(ResponseError::InvalidRequest, format!("there is no broker {name}")))?;
     let settings = &context.shared.settings;

@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
 use super::Member;
-use crate::groups::member::Sender;
+use crate::{budget::Charge, groups::member::Sender};
 
 /// How far a rebalance has come.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(in crate::groups) struct Group {
     pub(super) generation: i32,
     pub(super) leader: String,
     /// The ids that were given out and have not joined yet, each with the time at which it ends.
-    pub(super) offered: BTreeMap<String, Instant>,
+    pub(super) offered: BTreeMap<String, (Instant, Charge)>,
 }
 
 impl Group {
@@ -38,12 +38,12 @@ impl Group {
     pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
         let members = self.members.values().filter_map(Member::deadline);
         let joining = if let Phase::Joining(until) = self.phase { Some(until) } else { None };
-        members.chain(self.offered.values().copied()).chain(joining).min()
+        members.chain(self.offered.values().map(|(until, _)| *until)).chain(joining).min()
     }
 
     /// Removes the members whose time is over, and ends a rebalance that has timed out.
     pub(in crate::groups) fn expire(&mut self, now: Instant) {
-        self.offered.retain(|_, until| *until > now);
+        self.offered.retain(|_, (until, _)| *until > now);
         let count = self.members.len();
         self.members.retain(|_, member| member.deadline().is_none_or(|deadline| deadline > now));
         if self.members.len() < count {

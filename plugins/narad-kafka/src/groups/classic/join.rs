@@ -13,7 +13,10 @@ use super::{
     Answer, Group, Member, Phase, Protocol,
     member::{Waiting, ready},
 };
-use crate::groups::member::{Client, MAX_MEMBERS, next_epoch};
+use crate::{
+    budget::{Charge, MEMBER_BYTES, size_of_texts},
+    groups::member::{Client, MAX_MEMBERS, next_epoch},
+};
 
 /// A request to join.
 #[derive(Debug, Clone)]
@@ -31,6 +34,18 @@ pub(in crate::groups) struct Join {
     pub(in crate::groups) topics: BTreeSet<String>,
     /// The version of JoinGroup.
     pub(in crate::groups) version: i16,
+}
+
+impl Join {
+    /// Returns about how many bytes the group keeps of it.
+    fn size(&self) -> usize {
+        let id = if self.member_id.is_empty() { &self.new_id } else { &self.member_id };
+        let texts = [id, &self.client.id, &self.client.host, &self.protocol_type];
+        let names = self.protocols.iter().map(|protocol| &protocol.name);
+        let texts = texts.into_iter().chain(&self.instance_id).chain(names).chain(&self.topics);
+        let metadata: usize = self.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
+        MEMBER_BYTES + size_of_texts(texts) + metadata
+    }
 }
 
 /// What a member learns when it has joined.
@@ -71,9 +86,14 @@ impl Group {
             return Err(ResponseError::GroupMaxSizeReached.into());
         }
         if join.member_id.is_empty() && join.instance_id.is_none() && join.version >= 4 {
-            self.offer(join.new_id.clone(), now + join.session_timeout);
+            let charge = join.client.payer.pay(MEMBER_BYTES + join.new_id.len(), None)?;
+            self.offer(join.new_id.clone(), now + join.session_timeout, charge);
             return Err(JoinRefusal::IdRequired(join.new_id));
         }
+        let size = join.size();
+        let known = former_id.as_ref().and_then(|id| self.members.get(id));
+        let bytes = size + known.map_or(0, |known| known.assignment.len());
+        let mut charge = join.client.payer.pay(bytes, known.map(|known| &known.charge))?;
         let is_restart = former_id.is_some() && join.member_id.is_empty();
         let id = if join.member_id.is_empty() { join.new_id } else { join.member_id };
         let mut former = former_id.as_ref().and_then(|id| self.members.remove(id));
@@ -81,6 +101,7 @@ impl Group {
             let error =
                 if is_restart { ResponseError::FencedInstanceId } else { ResponseError::RebalanceInProgress };
             former.refuse(now, error);
+            charge.add(std::mem::take(&mut former.charge));
         }
         let member = Member {
             instance_id: join.instance_id.or_else(|| former.as_ref()?.instance_id.clone()),
@@ -93,6 +114,8 @@ impl Group {
             heard_at: now,
             sync_by: former.as_ref().and_then(|former| former.sync_by),
             waiting: Waiting::No,
+            size,
+            charge,
         };
         let has_same_topics = former.as_ref().is_some_and(|former| former.topics == member.topics);
         let is_unchanged = former.as_ref().is_some_and(|former| former.protocols == member.protocols);
@@ -152,14 +175,14 @@ impl Group {
         Err(ResponseError::InconsistentGroupProtocol)
     }
 
-    fn offer(&mut self, id: String, until: Instant) {
+    fn offer(&mut self, id: String, until: Instant, charge: Charge) {
         if self.offered.len() >= MAX_MEMBERS
             && let Some(first) =
-                self.offered.iter().min_by_key(|(_, until)| **until).map(|(id, _)| id.clone())
+                self.offered.iter().min_by_key(|(_, (until, _))| *until).map(|(id, _)| id.clone())
         {
             self.offered.remove(&first);
         }
-        self.offered.insert(id, until);
+        self.offered.insert(id, (until, charge));
     }
 
     /// Returns the protocol that most members prefer, among those that all offer.

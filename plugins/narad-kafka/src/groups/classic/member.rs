@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{JoinRefusal, Joined, Synced};
-use crate::groups::member::Client;
+use crate::{budget::Charge, groups::member::Client};
 
 /// The answer to a request that may have to wait for other members. It fails if the group is dropped.
 pub(in crate::groups) type Answer<T, E> = oneshot::Receiver<Result<T, E>>;
@@ -52,6 +52,10 @@ pub(in crate::groups) struct Member {
     /// It is removed unless it syncs by this time, even if it sends heartbeats.
     pub(super) sync_by: Option<Instant>,
     pub(super) waiting: Waiting,
+    /// About how many bytes it takes without its assignment.
+    pub(super) size: usize,
+    /// Covers `size` and the assignment.
+    pub(super) charge: Charge,
 }
 
 impl Member {

@@ -1,5 +1,7 @@
 //! The second step of a rebalance: the leader brings the assignment, and each member gets its part.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use tokio::{sync::oneshot, time::Instant};
@@ -8,7 +10,7 @@ use super::{
     Answer, Group, Phase,
     member::{Waiting, ready},
 };
-use crate::groups::member::Sender;
+use crate::{budget::Payer, groups::member::Sender};
 
 /// What a member gets at the end of a rebalance.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,31 +33,45 @@ impl Group {
         let phase = self.phase;
         let is_expected = expected.0.is_none_or(|name| name == self.protocol_type)
             && expected.1.is_none_or(|name| name == self.protocol);
-        let member = match self.current(sender) {
+        let payer = match self.current(sender) {
             Ok(_) if !is_expected => return ready(Err(ResponseError::InconsistentGroupProtocol)),
             Ok(_) if matches!(phase, Phase::Joining(_)) => {
                 return ready(Err(ResponseError::RebalanceInProgress));
             }
-            Ok(member) => member,
+            Ok(member) => member.client.payer.clone(),
             Err(error) => return ready(Err(error)),
         };
+        if phase == Phase::Syncing
+            && sender.member_id == self.leader
+            && let Err(error) = self.assign(&assignments.collect(), &payer)
+        {
+            return ready(Err(error));
+        }
         let (waiting, answer) = oneshot::channel();
-        member.refuse(now, ResponseError::RebalanceInProgress);
-        member.waiting = Waiting::Sync(waiting);
-        member.sync_by = None;
-        if phase == Phase::Syncing && sender.member_id == self.leader {
-            for (id, assignment) in assignments {
-                if let Some(member) = self.members.get_mut(id) {
-                    // A copy, so that the member does not keep the whole request in memory.
-                    member.assignment = Bytes::copy_from_slice(assignment);
-                }
-            }
-            self.phase = Phase::Stable;
+        if let Some(member) = self.members.get_mut(sender.member_id) {
+            member.refuse(now, ResponseError::RebalanceInProgress);
+            member.waiting = Waiting::Sync(waiting);
+            member.sync_by = None;
         }
         if self.phase == Phase::Stable {
             self.answer_syncs(now);
         }
         answer
+    }
+
+    /// Gives each member its part and ends the rebalance. Changes nothing unless the leader can pay for all parts.
+    fn assign(&mut self, parts: &BTreeMap<&str, &[u8]>, leader: &Payer) -> Result<(), ResponseError> {
+        let part_of = |id: &str| parts.get(id).copied().unwrap_or_default();
+        let charges =
+            self.members.iter().map(|(id, one)| leader.pay(one.size + part_of(id).len(), Some(&one.charge)));
+        let charges: Vec<_> = charges.collect::<Result<_, _>>()?;
+        for ((id, member), charge) in self.members.iter_mut().zip(charges) {
+            member.charge.add(charge);
+            // A copy, so that the member does not keep the whole request in memory.
+            member.assignment = Bytes::copy_from_slice(part_of(id));
+        }
+        self.phase = Phase::Stable;
+        Ok(())
     }
 
     fn answer_syncs(&mut self, now: Instant) {

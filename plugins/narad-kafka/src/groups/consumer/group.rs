@@ -6,12 +6,17 @@ use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
 use super::{Assignor, Member, Partitions, Subscription, assign::Wish, member::AWAY};
-use crate::groups::member::{Client, MAX_MEMBERS, Sender, next_epoch};
+use crate::{
+    budget::{Charge, MEMBER_BYTES, size_of_texts},
+    groups::member::{Client, MAX_MEMBERS, Sender, next_epoch},
+};
 
 /// The pause between two heartbeats.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// The same while partitions change hands.
 const SHORT_INTERVAL: Duration = Duration::from_millis(500);
+/// About what a partition takes in the sets of its group and its members, in bytes.
+const PARTITION_BYTES: usize = 96;
 
 /// A heartbeat. `None` means that a value is as before.
 #[derive(Debug, Clone)]
@@ -43,6 +48,8 @@ pub(in crate::groups) struct Group {
     pub(in crate::groups) epoch: i32,
     /// The partitions that a member may be reading. Each is assigned to one member, or revoked from it.
     pub(super) held: Partitions,
+    /// Covers the partitions of all subscribed topics.
+    charge: Charge,
 }
 
 impl Group {
@@ -89,11 +96,14 @@ impl Group {
         beat: Heartbeat<'_>,
     ) -> Result<Reply, ResponseError> {
         let sender = beat.sender;
-        let is_new = match sender.epoch {
+        match sender.epoch {
             ..0 => return self.leave(now, sender),
-            0 => self.admit(now, sender)?,
-            1.. => false,
-        };
+            0 => {}
+            1.. => _ = self.known(sender)?,
+        }
+        let for_member = self.pay_for_member(&beat)?;
+        let for_partitions = self.pay_for_partitions(&beat)?;
+        let is_new = sender.epoch == 0 && self.admit(now, sender)?;
         let assignor = beat.assignor.map(|_| self.assignor());
         let member = self.known(sender)?;
         // A member that joins has nothing, whatever it had before.
@@ -112,6 +122,8 @@ impl Group {
         if let Some(subscription) = beat.subscription {
             member.subscription = subscription;
         }
+        member.charge.add(for_member);
+        self.charge.add(for_partitions);
         if is_new || has_other_topics || assignor.is_some_and(|before| before != self.assignor()) {
             self.assign();
         }
@@ -128,6 +140,34 @@ impl Group {
         let assignment = (!member.has_confirmed || epoch != sender.epoch).then(|| member.assigned.clone());
         let is_calm = self.members.values().all(|member| member.is_away() || member.is_settled());
         Ok(Reply { epoch, interval: if is_calm { INTERVAL } else { SHORT_INTERVAL }, assignment })
+    }
+
+    /// Takes the memory that the sender needs in addition after `beat`.
+    fn pay_for_member(&self, beat: &Heartbeat<'_>) -> Result<Charge, ResponseError> {
+        let Heartbeat { sender, client, .. } = beat;
+        let known = self.of_instance(*sender).map(|(_, member)| member);
+        let known = known.or_else(|| self.members.get(sender.member_id));
+        let instance_id = sender.instance_id.or_else(|| known?.instance_id.as_deref());
+        let rack_id = beat.rack_id.or_else(|| known?.rack_id.as_deref());
+        let texts =
+            [sender.member_id, &client.id, &client.host].into_iter().chain(instance_id).chain(rack_id);
+        let subscription = beat.subscription.as_ref().or(known.map(|known| &known.subscription));
+        let bytes = MEMBER_BYTES + size_of_texts(texts) + subscription.map_or(0, Subscription::size);
+        client.payer.pay(bytes, known.map(|known| &known.charge))
+    }
+
+    /// Takes the memory for the partitions that `beat` brings into the group.
+    fn pay_for_partitions(&self, beat: &Heartbeat<'_>) -> Result<Charge, ResponseError> {
+        let known = self.members.get(beat.sender.member_id).map(|member| &member.subscription.topics);
+        let Some(new) = beat.subscription.as_ref().filter(|new| Some(&new.topics) != known) else {
+            return Ok(Charge::default());
+        };
+        let mut counts = BTreeMap::new();
+        for subscription in self.members.values().map(|member| &member.subscription).chain([new]) {
+            counts.extend(subscription.topics.iter().map(|(id, topic)| (id, topic.partitions)));
+        }
+        let partitions: usize = counts.into_values().map(|count| usize::try_from(count).unwrap_or(0)).sum();
+        beat.client.payer.pay(partitions * PARTITION_BYTES, Some(&self.charge))
     }
 
     /// Makes the sender a member. Returns true unless it was one, or takes the place of a static member.

@@ -9,7 +9,10 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Assignor;
-use crate::groups::member::Client;
+use crate::{
+    budget::{Charge, size_of_texts},
+    groups::member::Client,
+};
 
 /// A member is removed after this long without a heartbeat.
 pub(super) const SESSION: Duration = Duration::from_secs(45);
@@ -39,6 +42,11 @@ pub(in crate::groups) struct Subscription {
 }
 
 impl Subscription {
+    /// Returns about how many bytes it takes.
+    pub(super) fn size(&self) -> usize {
+        self.regex.len() + size_of_texts(self.topic_names())
+    }
+
     /// Returns the topics that are named, and those that the regular expression matches. Some may come twice.
     pub(in crate::groups) fn topic_names(&self) -> impl Iterator<Item = &String> {
         self.names.iter().chain(self.topics.values().map(|topic| &topic.name))
@@ -76,6 +84,8 @@ pub(in crate::groups) struct Member {
     pub(super) assignor: Option<Assignor>,
     pub(super) rebalance_timeout: Duration,
     pub(super) heard_at: Instant,
+    /// Covers all but its partitions, which the group's charge covers.
+    pub(super) charge: Charge,
 }
 
 impl Member {
@@ -95,6 +105,7 @@ impl Member {
             assignor: None,
             rebalance_timeout: Duration::ZERO,
             heard_at: now,
+            charge: Charge::default(),
         }
     }
 

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::subscription;
 use crate::{
+    budget::{FULL, FULL_REASON},
     context::Context,
     fault::{Fault, Result},
     groups::{
@@ -128,6 +129,7 @@ fn reason_of(error: ResponseError) -> &'static str {
         ResponseError::FencedInstanceId => "another member has taken this instance id",
         ResponseError::UnreleasedInstanceId => "a member with this instance id is still in the group",
         ResponseError::GroupMaxSizeReached => "a group has at most 1000 members",
+        FULL => FULL_REASON,
         _ => "the heartbeat is refused",
     }
 }

@@ -23,6 +23,7 @@ use crate::{
         protocol::Group,
     },
     ids::{text, topic_name},
+    partitions::merged,
 };
 
 /// The topics of a request with their partitions, in its order.
@@ -107,14 +108,9 @@ async fn fetch(
         }
         return Ok(topics);
     };
-    let mut seen = BTreeSet::new();
-    for (topic, partitions) in asked {
+    for (topic, partitions) in merged(asked) {
         let positions = positions(&access, topic).await?;
-        topics.push(answer(
-            topic,
-            partitions.iter().copied().filter(|&one| seen.insert((topic, one))),
-            &positions,
-        ));
+        topics.push(answer(topic, partitions.into_iter(), &positions));
     }
     Ok(topics)
 }

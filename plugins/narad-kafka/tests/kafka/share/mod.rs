@@ -3,6 +3,7 @@
 mod acks;
 mod cluster;
 mod groups;
+mod memory;
 mod reader;
 mod sessions;
 mod settings;
