@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 
 import aiokafka  # type: ignore[import-not-found]
 import confluent_kafka  # type: ignore[import-not-found]
-import kafka  # type: ignore[import-untyped]
+from kafka.consumer import KafkaConsumer  # type: ignore[import-not-found]
+from kafka.producer import KafkaProducer  # type: ignore[import-not-found]
 from kafka_broker import PATIENCE, Failure, Target, require
 
 HEADER = "written-by"
@@ -118,14 +119,14 @@ class KafkaPython(Client):
 
     def write(self, topic: str, records: list[Record], compression: str = "none") -> None:
         settings = {"compression_type": None if compression == "none" else compression, "linger_ms": 20}
-        with contextlib.closing(kafka.KafkaProducer(**pure_python(self.target), **settings)) as producer:
+        with contextlib.closing(KafkaProducer(**pure_python(self.target), **settings)) as producer:
             sent = [producer.send(topic, value.encode(), key.encode(), [(HEADER, writer.encode())]) for key, value, writer in records]
             for one in sent:
                 one.get(PATIENCE)
 
     def read(self, topic: str, group: str, count: int) -> list[Record]:
         records: list[Record] = []
-        consumer = kafka.KafkaConsumer(topic, **pure_python(self.target), group_id=group, auto_offset_reset="earliest")
+        consumer = KafkaConsumer(topic, **pure_python(self.target), group_id=group, auto_offset_reset="earliest")
         with contextlib.closing(consumer):
             for _ in while_waiting(f"{self.name} has read {count} records"):
                 records += [decoded(one.key, one.value, one.headers) for batch in consumer.poll(500).values() for one in batch]
