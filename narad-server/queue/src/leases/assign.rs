@@ -23,6 +23,8 @@ use super::{
 const RUNS: usize = 4;
 /// With more active partitions, a batch is one run. Their frames may not fit into the cache, so most runs need the file.
 const MANY_ACTIVE: usize = 64;
+/// One of that many partitions then gives up to this many batches in a row, while its frame is still in the cache.
+const BATCHES_IN_TURN: usize = 10;
 /// How often the store hears of consumers. Otherwise it would close quiet logs, and the next consume would scan them.
 const KEEP_OPEN: Duration = Duration::from_secs(1);
 
@@ -79,7 +81,12 @@ impl State {
                 again.push_back(partition);
             }
         }
-        self.turn = grants.last().map_or(self.turn, |last| after(last.partition));
+        if let Some((first, last)) = grants.first().zip(grants.last()) {
+            let is_one_run = run > 1 && grants.len() == run && first.partition == last.partition;
+            let stays = is_one_run && run == max && self.batches_in_turn + 1 < BATCHES_IN_TURN;
+            self.batches_in_turn = if stays { self.batches_in_turn + 1 } else { 0 };
+            self.turn = if stays { last.partition } else { after(last.partition) };
+        }
         grants
     }
 

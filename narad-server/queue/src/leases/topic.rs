@@ -55,6 +55,8 @@ pub(super) struct State {
     pub(super) readers: BTreeMap<PartitionId, Ticket>,
     /// The partition that is next to give out a record.
     pub(super) turn: PartitionId,
+    /// How many whole batches the current turn has given out.
+    pub(super) batches_in_turn: usize,
     /// The topic was deleted.
     pub(super) deleted: bool,
     /// When the pump will look at this queue: a lease ends, or a message is due.
@@ -117,6 +119,7 @@ impl TopicQueue {
             waiters: Waiters::default(),
             readers: BTreeMap::new(),
             turn: PartitionId(0),
+            batches_in_turn: 0,
             deleted: false,
             alarm: None,
             retry_at: Duration::ZERO,

@@ -96,19 +96,24 @@ async fn a_batch_takes_from_the_partitions_in_turn_and_the_next_one_goes_on_ther
 }
 
 #[tokio::test]
-async fn with_many_active_partitions_each_batch_is_one_run_of_the_next() {
+async fn with_many_active_partitions_each_gives_ten_whole_batches_or_one_single_record() {
     let mut bed = Bed::open(&SimDisk::new(seed()));
     Arc::make_mut(&mut bed.topic.spec).partitions = 65;
     for partition in 0..65 {
-        bed.put(partition, &["a"; 10]);
+        bed.put(partition, &["a"; 50]);
         // A partition that is still opening gets no turn.
         bed.consume(pinned(partition, BOUND)).await.unwrap();
     }
+    let partitions = async |max| {
+        let batch = bed.consume(Consume { max, ..wait(BOUND) }).await.unwrap();
+        Vec::from_iter(batch.iter().map(|one| one.partition.0))
+    };
 
-    for partition in 0..2 {
-        let batch = bed.consume(Consume { max: 8, ..wait(BOUND) }).await.unwrap();
-
-        assert_eq!(Vec::from_iter(batch.iter().map(|one| one.partition.0)), [partition; 8]);
+    for number in 0..20 {
+        assert_eq!(partitions(4).await, [number / 10; 4]);
+    }
+    for partition in 2..4 {
+        assert_eq!(partitions(1).await, [partition]);
     }
 }
 
