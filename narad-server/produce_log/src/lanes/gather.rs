@@ -63,16 +63,27 @@ impl Lanes {
             return front.now_or_never().flatten();
         }
         let needed = async {
-            let front = front.await;
-            if let Some(needed) = self.partitions.busy_until(&route.topic, route.id) {
-                needed.await;
+            let mut front = front.await?;
+            self.until_needed(route).await;
+            let leads = self.slots.leads(route.id);
+            front.lead = Arc::clone(&leads).try_acquire_owned().ok();
+            if front.lead.is_none() {
+                front.lead = timeout(pace::HEAD_START, leads.acquire_owned()).await.ok().and_then(Result::ok);
+                // The leading lanes may have served the consumer.
+                self.until_needed(route).await;
             }
-            front
+            Some(front)
         };
         tokio::select! {
             biased;
             front = needed => front,
             _ = timeout(longest, hurried) => None,
+        }
+    }
+
+    async fn until_needed(&self, route: &Route) {
+        if let Some(needed) = self.partitions.busy_until(&route.topic, route.id) {
+            needed.await;
         }
     }
 }

@@ -20,12 +20,17 @@ pub(super) struct Slots {
     /// For each topic, the line of the drivers that may defer their commits. It is apart from `shares`, so that a driver
     /// in a hurry never waits behind them.
     lines: OfTopics,
+    /// For each topic, one permit for each driver at the front of the line that commits before the others.
+    leads: OfTopics,
 }
 
 type OfTopics = Mutex<HashMap<Incarnation, Arc<Semaphore>>>;
 
 /// A place at the front of a topic's line. A driver keeps it until its commit has ended.
-pub(super) type Front = OwnedSemaphorePermit;
+pub(super) struct Front {
+    _place: OwnedSemaphorePermit,
+    pub(super) lead: Option<OwnedSemaphorePermit>,
+}
 
 impl Slots {
     pub(super) fn new(count: usize) -> Self {
@@ -36,26 +41,27 @@ impl Slots {
             closed: Semaphore::new(count),
             shares: Mutex::default(),
             lines: Mutex::default(),
+            leads: Mutex::default(),
         }
     }
 
     /// Waits for a slot. Dropping the result frees it.
     pub(super) async fn take(&self, topic: Incarnation, is_open: bool) -> impl Sized {
-        let share = self.of_topic(&self.shares, topic);
+        let share = of_topic(&self.shares, topic, pace::topic_share(self.count));
         let slots = if is_open { &self.open } else { &self.closed };
         (share.acquire_owned().await, slots.acquire().await)
     }
 
     /// Returns how many places at the front of a topic's line are taken, and a future that waits for one.
     pub(super) fn line(&self, topic: Incarnation) -> (usize, impl Future<Output = Option<Front>>) {
-        let line = self.of_topic(&self.lines, topic);
+        let line = of_topic(&self.lines, topic, pace::topic_share(self.count));
         let taken = pace::topic_share(self.count).saturating_sub(line.available_permits());
-        (taken, async { line.acquire_owned().await.ok() })
+        (taken, async { Some(Front { _place: line.acquire_owned().await.ok()?, lead: None }) })
     }
 
-    fn of_topic(&self, all: &OfTopics, topic: Incarnation) -> Arc<Semaphore> {
-        let new = || Semaphore::new(pace::topic_share(self.count)).into();
-        Arc::clone(all.lock().entry(topic).or_insert_with(new))
+    /// Returns the permits to commit before the other drivers at the front of a topic's line.
+    pub(super) fn leads(&self, topic: Incarnation) -> Arc<Semaphore> {
+        of_topic(&self.leads, topic, pace::leads(self.count))
     }
 
     pub(super) fn is_any_taken(&self) -> bool {
@@ -63,8 +69,12 @@ impl Slots {
     }
 
     pub(super) fn forget_idle_topics(&self) {
-        for all in [&self.shares, &self.lines] {
+        for all in [&self.shares, &self.lines, &self.leads] {
             all.lock().retain(|_, permits| Arc::strong_count(permits) > 1);
         }
     }
+}
+
+fn of_topic(all: &OfTopics, topic: Incarnation, permits: usize) -> Arc<Semaphore> {
+    Arc::clone(all.lock().entry(topic).or_insert_with(|| Semaphore::new(permits).into()))
 }

@@ -7,6 +7,14 @@ use std::time::Duration;
 
 use crate::ProduceLogOptions;
 
+/// How long the front of a line waits for the commits that lead it. So a slow disk still gets the topic's whole share.
+pub(crate) const HEAD_START: Duration = Duration::from_millis(10);
+
+/// Returns how many lanes at the front of a line commit first. Their messages often keep the consumers busy.
+pub(crate) fn leads(slots: usize) -> usize {
+    (slots / 4).max(1)
+}
+
 /// Returns how many commits the lanes of one topic may run at one time. A topic whose partitions are slow leaves a slot
 /// to the others.
 pub(crate) fn topic_share(slots: usize) -> usize {

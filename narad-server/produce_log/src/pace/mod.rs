@@ -27,8 +27,9 @@
 //!    waits for the messages.
 //!
 //! If the topic is read, the lane may *defer* its commit in place of the leisure (`deferral.rs`). It does so if the topic's
-//! other lanes already fill its share of the commits, which is 15. It then stands in line with them. The first 15 of the
-//! line commit as soon as a consumer waits. A lane leaves the line after 250 ms, or for whatever would end its leisure.
+//! other lanes already fill its share of the commits, which is 15. It then stands in line with them. The first 4 of the
+//! line commit as soon as a consumer waits. The next 11 follow as those end, or after 10 ms, if a consumer still waits.
+//! A lane leaves the line after 250 ms, or for whatever would end its leisure.
 
 mod arrivals;
 mod deferral;
@@ -41,7 +42,7 @@ mod wait_budget;
 mod way;
 
 pub(crate) use arrivals::Arrivals;
-pub(crate) use deferral::{deferral, topic_share};
+pub(crate) use deferral::{HEAD_START, deferral, leads, topic_share};
 pub(crate) use held::{Held, LANE_SHARE};
 pub(crate) use rest::Rest;
 pub(crate) use wait::{Company, wait};

@@ -14,7 +14,7 @@ use tokio::{sync::Notify, time::timeout};
 
 use crate::{
     leisure::Gathers,
-    support::{BOUND, Fake, ID, SEGMENT, message, open, quick, until},
+    support::{BOUND, Fake, ID, message, open, quick, until},
 };
 
 const FOR_EVER: Duration = Duration::from_secs(3600);
@@ -25,30 +25,42 @@ struct Line {
     produce_log: ProduceLog,
     fake: Arc<Fake>,
     consumers: Arc<Notify>,
+    disk: SimDisk,
 }
 
 impl Line {
     async fn new(defer_for: Duration) -> Self {
+        Self::with_share(1, defer_for).await
+    }
+
+    /// Like `new`, but the first `share` partitions have got their messages, and the next two stand in line.
+    async fn with_share(share: u32, defer_for: Duration) -> Self {
         let disk = SimDisk::new(seed());
         let mut options = quick();
         options.sync = Some(Arc::new(Gathers));
         options.direct = false;
-        options.parallel_commits = 2;
+        options.parallel_commits = share as usize + 1;
         options.defer_for = defer_for;
         let (produce_log, fake) = open(&disk, options).await;
         let consumers = Arc::new(Notify::new());
         *fake.busy_consumers.lock() = Some(Arc::clone(&consumers));
-        fake.log("orders", ID, 0);
+        for partition in 0..share + 2 {
+            fake.log("orders", ID, partition);
+        }
         let gate = Gate::new();
-        disk.inject(Fault::hold(CallKind::SyncData, &gate).named(SEGMENT));
-        for partition in 0..3 {
+        for partition in 0..share {
+            disk.inject(Fault::hold(CallKind::SyncData, &gate).named(format!("p{partition:05}/*.log")));
+        }
+        for partition in 0..share + 2 {
             produce_log.produce(vec![message(partition, "first")]).await.unwrap();
             until("the end of the linger", || fake.asked_for_leisure.load(Ordering::SeqCst) > partition)
                 .await;
         }
         gate.open();
-        fake.wait_for("orders", ID, 0, 1).await;
-        Self { produce_log, fake, consumers }
+        for partition in 0..share {
+            fake.wait_for("orders", ID, partition, 1).await;
+        }
+        Self { produce_log, fake, consumers, disk }
     }
 
     /// Waits until one lane waits for the consumers, and so many messages are left.
@@ -81,6 +93,34 @@ async fn the_whole_line_commits_while_a_consumer_keeps_waiting() {
     line.consumers.notify_waiters();
 
     assert_eq!(line.fake.wait_for("orders", ID, 2, 1).await.len(), 1);
+}
+
+#[tokio::test]
+async fn the_rest_of_the_front_stays_if_the_leading_lane_serves_the_consumer() {
+    let line = Line::with_share(2, FOR_EVER).await;
+    until("two deferrals", || Arc::strong_count(&line.consumers) == 4).await;
+
+    line.consumers.notify_waiters();
+
+    line.defers(1).await;
+    assert_eq!(line.fake.lookups(2) + line.fake.lookups(3), 1);
+}
+
+#[tokio::test]
+async fn a_slow_leading_lane_does_not_hold_up_the_front() {
+    let line = Line::with_share(2, FOR_EVER).await;
+    until("two deferrals", || Arc::strong_count(&line.consumers) == 4).await;
+    let gate = Gate::new();
+    for segment in ["p00002/*.log", "p00003/*.log"] {
+        line.disk.inject(Fault::hold(CallKind::SyncData, &gate).named(segment));
+    }
+
+    *line.fake.busy_consumers.lock() = None;
+    line.consumers.notify_waiters();
+
+    until("both commits", || line.fake.lookups(2) > 0 && line.fake.lookups(3) > 0).await;
+    gate.open();
+    assert_eq!(line.fake.wait_for("orders", ID, 3, 1).await.len(), 1);
 }
 
 #[tokio::test]
