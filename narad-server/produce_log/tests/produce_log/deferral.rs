@@ -99,8 +99,15 @@ async fn the_whole_line_commits_while_a_consumer_keeps_waiting() {
 async fn the_rest_of_the_front_stays_if_the_leading_lane_serves_the_consumer() {
     let line = Line::with_share(2, FOR_EVER).await;
     until("two deferrals", || Arc::strong_count(&line.consumers) == 4).await;
+    // If the first commit ended before the other lane has woken, that lane would lead too.
+    let gate = Gate::new();
+    for segment in ["p00002/*.log", "p00003/*.log"] {
+        line.disk.inject(Fault::hold(CallKind::SyncData, &gate).named(segment));
+    }
 
     line.consumers.notify_waiters();
+    line.defers(2).await;
+    gate.open();
 
     line.defers(1).await;
     assert_eq!(line.fake.lookups(2) + line.fake.lookups(3), 1);

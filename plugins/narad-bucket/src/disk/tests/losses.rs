@@ -203,11 +203,13 @@ async fn sh_13_a_copy_may_be_removed_only_if_the_bucket_has_all_its_objects() {
 async fn sh_13_a_start_that_cannot_tell_how_far_the_bucket_was_sets_newer_segments_aside() {
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = open(&disk, &bucket).await.unwrap();
+    // In the root, every unknown file is set aside.
+    owned.create_dir(&path("p")).unwrap();
     put(&owned, "old.log").await.unwrap();
     let earlier = objects_of(&bucket).await;
     owned.open(&path("old.log"), OpenMode::ReadWrite).unwrap().write_all_at(b", more", 7).unwrap();
     put(&owned, "new.log").await.unwrap();
-    put(&owned, "00000000000000000000.index").await.unwrap();
+    put(&owned, "p/00000000000000000000.index").await.unwrap();
     drop(owned);
     disk.crash_process();
     // Older programs write only the first line.
