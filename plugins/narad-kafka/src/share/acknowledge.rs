@@ -92,9 +92,9 @@ async fn answer(context: &Context, request: &ShareAcknowledgeRequest) -> Result<
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
     let mut reasons = Reasons::default();
     for ((id, index), outcome) in settled.outcomes {
-        let mut partition = PartitionData::default().with_partition_index(index).with_current_leader(
-            LeaderIdAndEpoch::default().with_leader_id((-1).into()).with_leader_epoch(-1),
-        );
+        let mut partition = PartitionData::default()
+            .with_partition_index(index)
+            .with_current_leader(LeaderIdAndEpoch::default().with_leader_id(-1).with_leader_epoch(-1));
         if let Err(fault) = outcome.map_err(|fault| reasons.limit(&fault)) {
             partition = partition.with_error_code(fault.code()).with_error_message(fault.message());
         }

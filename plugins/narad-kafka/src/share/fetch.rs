@@ -261,9 +261,7 @@ impl Answer {
         self.partitions.entry(place).or_insert_with(|| {
             PartitionData::default()
                 .with_partition_index(place.1)
-                .with_current_leader(
-                    LeaderIdAndEpoch::default().with_leader_id((-1).into()).with_leader_epoch(-1),
-                )
+                .with_current_leader(LeaderIdAndEpoch::default().with_leader_id(-1).with_leader_epoch(-1))
                 // librdkafka cannot read null here.
                 .with_records(Some(bytes::Bytes::new()))
         })
