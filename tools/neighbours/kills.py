@@ -6,6 +6,7 @@ import contextlib
 import json
 import threading
 
+from narad._binary import batch_as_json
 from relay import Answer, Relay, Request
 from rig import Failure, require, wait_until
 from stage import Stage
@@ -20,7 +21,7 @@ STRETCH = 1200
 
 
 def jobs_of(request: Request) -> set[int]:
-    messages = json.loads(request.body)["messages"]
+    messages = json.loads(batch_as_json(request.body))["messages"]
     return {(json.loads(base64.b64decode(one["payload"])) if "payload_encoding" in one else one["payload"])["id"] for one in messages}
 
 
