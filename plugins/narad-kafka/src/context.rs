@@ -18,14 +18,7 @@ use narad_broker::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{
-    Settings,
-    budget::Payer,
-    groups::{Groups, Registry},
-    metrics::Counts,
-    produce::Unconfirmed,
-    share,
-};
+use crate::{Settings, budget::Payer, groups::Groups, metrics::Counts, produce::Unconfirmed, share};
 
 /// The state that all connections share.
 pub(crate) struct Shared {
@@ -34,9 +27,6 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) counts: Counts,
     pub(crate) groups: Groups,
-    /// Which kind of group has members under each name.
-    pub(crate) registry: Registry,
-    pub(crate) share: share::Groups,
     pub(crate) unconfirmed: Unconfirmed,
     /// The budget of members and share sessions. It is as large as that of requests.
     member_memory: Memory,
@@ -85,8 +75,6 @@ impl Shared {
             settings,
             counts,
             groups: Groups::default(),
-            registry: Registry::default(),
-            share: share::Groups::default(),
             unconfirmed: Unconfirmed::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
         }

@@ -114,8 +114,8 @@ static APIS: &[Api] = &[
     in_turn!(ConsumerGroupHeartbeat, 0..=1, groups::consumer_group_heartbeat),
     in_turn!(ConsumerGroupDescribe, 0..=1, groups::consumer_group_describe),
     // Share groups.
-    in_turn!(ShareGroupHeartbeat, 1..=1, crate::share::heartbeat),
-    in_turn!(ShareGroupDescribe, 1..=1, crate::share::describe),
+    in_turn!(ShareGroupHeartbeat, 1..=1, groups::share_group_heartbeat),
+    in_turn!(ShareGroupDescribe, 1..=1, groups::share_group_describe),
     in_turn!(ShareFetch, 1..=2, crate::share::fetch),
     in_turn!(ShareAcknowledge, 1..=2, crate::share::acknowledge),
     in_turn!(DescribeShareGroupOffsets, 0..=1, crate::share::describe_offsets),

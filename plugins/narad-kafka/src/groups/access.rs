@@ -55,11 +55,6 @@ impl<'a> Access<'a> {
         self.coordinator.topics_with_positions().await.map_err(group_fault)
     }
 
-    /// Returns true if a share group with members has the name.
-    pub(super) fn is_share_group(&self) -> bool {
-        self.context.shared.registry.share_topics(self.id).is_some()
-    }
-
     pub(super) fn client(&self) -> Client {
         let host = self.context.connection.peer.ip().to_canonical().to_string();
         Client { id: self.context.client_id.to_string(), host, payer: self.context.payer() }
@@ -73,13 +68,10 @@ impl<'a> Access<'a> {
         }
         let may_consume = |topic: &str| session.consumer(topic).map(drop).map_err(group_fault);
         let has_offsets = !self.stored_topics().await?.is_empty();
-        let shared = self.context.shared.registry.share_topics(self.id);
         self.groups().read(self.id, |group| {
             let mut topics = group.topics();
-            topics.extend(shared.iter().flatten());
             // A newcomer's topics do not open a group that has none.
-            let has_members = group.has_members() || shared.is_some();
-            let is_without_topics = has_members && topics.is_empty();
+            let is_without_topics = group.has_members() && topics.is_empty();
             topics.extend(own.into_iter().flatten());
             if !has_offsets && (is_without_topics || (own.is_some() && topics.is_empty())) {
                 may_consume(self.id)?;

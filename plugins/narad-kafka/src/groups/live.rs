@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::FutureExt;
-use kafka_protocol::ResponseError;
 use narad_broker::{Attendance, Coordinator, OwnerWatch, Session};
 use parking_lot::Mutex;
 use tokio::{
@@ -12,16 +11,12 @@ use tokio::{
 };
 
 use super::{
-    Claim, Kind,
     access::{Access, group_fault},
     protocol::Group,
 };
-use crate::{
-    context::Shared,
-    fault::{Fault, Result},
-};
+use crate::{context::Shared, fault::Result};
 
-/// The consumer groups of this node that have members.
+/// The groups of this node that have members.
 #[derive(Default)]
 pub(crate) struct Groups {
     live: Mutex<BTreeMap<String, Arc<Live>>>,
@@ -42,7 +37,6 @@ struct Open {
     group: Group,
     /// When the timer looks at the group next.
     timer_at: Instant,
-    _claim: Claim,
     _attendance: Attendance,
 }
 
@@ -66,18 +60,16 @@ impl Groups {
         outcome.unwrap_or_else(|change| change(&mut Group::default(), Instant::now()))
     }
 
-    /// Like [`update`](Self::update), for a change that may add a member. Fails with `if_shared` if a share group has the
-    /// name.
+    /// Like [`update`](Self::update), for a change that may add a member.
     pub(super) async fn admit<T>(
         &self,
         access: &Access<'_>,
-        if_shared: ResponseError,
         mut change: impl FnOnce(&mut Group, Instant) -> T,
     ) -> Result<T> {
         loop {
             let (live, is_new) = match self.find(access.id) {
                 Some(live) => (live, false),
-                None => self.begin(access, if_shared).await?,
+                None => self.begin(access).await?,
             };
             let outcome = self.change(&live, change);
             if is_new {
@@ -89,6 +81,11 @@ impl Groups {
                 Err(unused) => change = unused,
             }
         }
+    }
+
+    /// Returns the ids of the groups that have members.
+    pub(super) fn ids(&self) -> Vec<String> {
+        self.live.lock().keys().cloned().collect()
     }
 
     /// Returns a number that changes when topics or grants may have changed.
@@ -112,9 +109,7 @@ impl Groups {
     }
 
     /// Adds an empty group, unless another request was faster. Returns the group, with true if it is new.
-    async fn begin(&self, access: &Access<'_>, if_shared: ResponseError) -> Result<(Arc<Live>, bool)> {
-        let claim = access.context.shared.registry.claim(access.id, Kind::Consumer);
-        let claim = claim.map_err(|_| Fault::new(if_shared, format!("{} is a share group", access.id)))?;
+    async fn begin(&self, access: &Access<'_>) -> Result<(Arc<Live>, bool)> {
         let live = Arc::new(Live {
             id: access.id.to_owned(),
             coordinator: access.coordinator.clone(),
@@ -125,12 +120,8 @@ impl Groups {
         let members = move || Some(weak.upgrade()?.open.lock().as_ref()?.group.members());
         let attendance =
             access.coordinator.attend(move || members().unwrap_or_default()).await.map_err(group_fault)?;
-        *live.open.lock() = Some(Open {
-            group: Group::default(),
-            timer_at: Instant::now(),
-            _claim: claim,
-            _attendance: attendance,
-        });
+        *live.open.lock() =
+            Some(Open { group: Group::default(), timer_at: Instant::now(), _attendance: attendance });
         let listed = Arc::clone(self.live.lock().entry(live.id.clone()).or_insert_with(|| Arc::clone(&live)));
         let is_new = Arc::ptr_eq(&listed, &live);
         Ok((listed, is_new))

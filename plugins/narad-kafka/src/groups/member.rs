@@ -1,4 +1,6 @@
-//! What members of both protocols have in common.
+//! What the members of all kinds of groups have in common.
+
+use kafka_protocol::protocol::StrBytes;
 
 use crate::budget::Payer;
 
@@ -19,6 +21,13 @@ pub(super) struct Client {
     pub(super) host: String,
     /// Pays for what the coordinator keeps of its requests.
     pub(super) payer: Payer,
+}
+
+impl Client {
+    /// Returns its address as Kafka's tools show it.
+    pub(super) fn shown_host(&self) -> StrBytes {
+        format!("/{}", self.host).into()
+    }
 }
 
 /// How a request names its sender.

@@ -1,4 +1,4 @@
-//! A group of either protocol. Only a group without members changes its protocol (KA-93).
+//! A group of any kind. Only a group without members changes its kind (KA-60, KA-93).
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,14 @@ use super::{
     classic::{self, Phase},
     consumer, embedded,
     member::{Client, Sender},
+    share,
 };
 
 #[derive(Debug)]
 pub(super) enum Group {
     Classic(classic::Group),
     Consumer(consumer::Group),
+    Share(share::Group),
 }
 
 impl Default for Group {
@@ -27,7 +29,7 @@ impl Default for Group {
 impl Group {
     /// Returns the classic group. An empty group becomes one.
     pub(super) fn classic(&mut self) -> Option<&mut classic::Group> {
-        if matches!(self, Self::Consumer(group) if group.members.is_empty()) {
+        if !self.has_members() && !matches!(self, Self::Classic(_)) {
             *self = Self::default();
         }
         if let Self::Classic(group) = self { Some(group) } else { None }
@@ -35,16 +37,25 @@ impl Group {
 
     /// Returns the group of KIP-848. An empty group becomes one.
     pub(super) fn consumer(&mut self) -> Option<&mut consumer::Group> {
-        if matches!(self, Self::Classic(group) if group.members.is_empty()) {
+        if !self.has_members() {
             *self = Self::Consumer(consumer::Group::default());
         }
         if let Self::Consumer(group) = self { Some(group) } else { None }
+    }
+
+    /// Returns the share group. An empty group becomes one.
+    pub(super) fn share(&mut self) -> Option<&mut share::Group> {
+        if !self.has_members() {
+            *self = Self::Share(share::Group::default());
+        }
+        if let Self::Share(group) = self { Some(group) } else { None }
     }
 
     pub(super) fn has_members(&self) -> bool {
         match self {
             Self::Classic(group) => !group.members.is_empty(),
             Self::Consumer(group) => !group.members.is_empty(),
+            Self::Share(group) => !group.members.is_empty(),
         }
     }
 
@@ -53,6 +64,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.deadline(),
             Self::Consumer(group) => group.deadline(),
+            Self::Share(group) => group.deadline(),
         }
     }
 
@@ -60,6 +72,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.expire(now),
             Self::Consumer(group) => group.expire(now),
+            Self::Share(group) => group.expire(now),
         }
     }
 
@@ -69,6 +82,7 @@ impl Group {
             _ if sender.epoch < 0 && !self.has_members() => Ok(()),
             Self::Classic(group) => group.check_commit(now, sender),
             Self::Consumer(group) => group.check_epoch(sender),
+            Self::Share(_) => Err(ResponseError::GroupIdNotFound),
         }
     }
 
@@ -79,12 +93,23 @@ impl Group {
             Self::Consumer(group) => {
                 group.members.values().flat_map(|one| one.subscription.topic_names()).collect()
             }
+            Self::Share(group) => group.members.values().flat_map(|one| &one.profile.topics).collect(),
+        }
+    }
+
+    /// Returns its kind as Kafka's tools call it.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Classic(_) => "classic",
+            Self::Consumer(_) => "consumer",
+            Self::Share(_) => "share",
         }
     }
 
     pub(super) fn protocol_type(&self) -> &str {
         match self {
             Self::Classic(group) if !group.members.is_empty() => &group.protocol_type,
+            Self::Share(_) => "share",
             _ => embedded::CONSUMER,
         }
     }
@@ -98,16 +123,17 @@ impl Group {
                 Phase::Syncing => "CompletingRebalance",
                 Phase::Stable => "Stable",
             },
-            Self::Consumer(group) if group.is_stable() => "Stable",
-            Self::Consumer(_) => "Reconciling",
+            Self::Consumer(group) if !group.is_stable() => "Reconciling",
+            Self::Consumer(_) | Self::Share(_) => "Stable",
         }
     }
 
-    /// Lists the members for the broker's reports.
+    /// Lists the members that read by offset, for the broker's reports.
     pub(super) fn members(&self) -> Vec<GroupMember> {
         match self {
             Self::Classic(group) => group.members.iter().map(|(id, one)| of_classic(id, one)).collect(),
             Self::Consumer(group) => group.members.iter().map(|(id, one)| of_consumer(id, one)).collect(),
+            Self::Share(_) => Vec::new(),
         }
     }
 }

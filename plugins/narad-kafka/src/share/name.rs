@@ -5,7 +5,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use narad_broker::{BrokerError, Consumer, GroupStart, Session};
 
+use super::settings::GroupSettings;
 use crate::{
+    context::Context,
     fault::{Fault, Result},
     groups::PREFIX,
 };
@@ -15,10 +17,10 @@ const DEFAULT: &str = "$default";
 
 /// A valid id of a share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Name(Arc<str>);
+pub(crate) struct Name(Arc<str>);
 
 impl Name {
-    pub(super) fn new(id: &str) -> Result<Self> {
+    pub(crate) fn new(id: &str) -> Result<Self> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         let is_of_v1 = (1..=64).contains(&id.len()) && id.bytes().all(is_allowed) && id != "." && id != "..";
         if is_of_v1 || id == DEFAULT {
@@ -30,7 +32,7 @@ impl Name {
         Err(Fault::new(ResponseError::InvalidGroupId, reason))
     }
 
-    pub(super) fn id(&self) -> &str {
+    pub(crate) fn id(&self) -> &str {
         &self.0
     }
 
@@ -59,7 +61,7 @@ impl Name {
     }
 
     /// Returns true if `topic` has the group.
-    pub(super) async fn is_in(&self, session: &Session, topic: &str) -> Result<bool, BrokerError> {
+    async fn is_in(&self, session: &Session, topic: &str) -> Result<bool, BrokerError> {
         let consumer = session.consumer(topic)?;
         match self.in_v1() {
             Some(group) => consumer.has_group(group).await,
@@ -67,8 +69,21 @@ impl Name {
         }
     }
 
+    /// Creates the group in `topic`, unless that has it. This fixes its start.
+    pub(crate) async fn add_to(&self, context: &Context, topic: &str) -> Result<(), BrokerError> {
+        let session = &context.session;
+        if self.is_in(session, topic).await? {
+            return Ok(());
+        }
+        let start = GroupSettings::load(session, self).await?.start(context.shared.broker.unix_ms());
+        match Box::pin(session.consumer(topic)?.create_group(self.id(), start)).await {
+            Err(BrokerError::GroupExists { .. }) => Ok(()),
+            created => created.map(drop),
+        }
+    }
+
     /// Returns the topics that have the group, as far as the caller may consume them.
-    pub(super) async fn topics(&self, session: &Session) -> Result<Vec<Arc<str>>, BrokerError> {
+    pub(crate) async fn topics(&self, session: &Session) -> Result<Vec<Arc<str>>, BrokerError> {
         let mut found = Vec::new();
         let mut after: Option<Arc<str>> = None;
         loop {

@@ -40,7 +40,7 @@ impl Default for Sessions {
     }
 }
 
-pub(super) fn check_member_id(id: &str) -> Result<()> {
+pub(crate) fn check_member_id(id: &str) -> Result<()> {
     if (1..=MAX_MEMBER_ID_BYTES).contains(&id.len()) {
         return Ok(());
     }

@@ -41,7 +41,7 @@ async fn list(context: &Context) -> Result<Vec<ListedGroup>, ResponseError> {
     let stored = context.session.coordinated_names().await.map_err(group_fault)?;
     let mut ids: BTreeSet<_> =
         stored.iter().filter_map(|name| name.strip_prefix(PREFIX)).map(str::to_owned).collect();
-    ids.extend(context.shared.registry.names());
+    ids.extend(context.shared.groups.ids());
     let mut groups = Vec::new();
     for id in &ids {
         match listed(context, id).await {
@@ -57,20 +57,14 @@ async fn list(context: &Context) -> Result<Vec<ListedGroup>, ResponseError> {
 
 async fn listed(context: &Context, id: &str) -> Result<Option<ListedGroup>, ResponseError> {
     let access = Access::open(context, id).await?;
-    let entry = |group_type: &str, protocol_type: &str, state: &str| {
-        ListedGroup::default()
-            .with_group_id(GroupId(text(id)))
-            .with_group_type(text(group_type))
-            .with_protocol_type(text(protocol_type))
-            .with_group_state(text(state))
-    };
-    if access.is_share_group() {
-        return Ok(Some(entry("share", "share", "Stable")));
-    }
     let has_offsets = !access.stored_topics().await?.is_empty();
     Ok(access.groups().read(id, |group| {
-        let group_type = if matches!(group, Group::Consumer(_)) { "consumer" } else { "classic" };
-        (has_offsets || group.has_members()).then(|| entry(group_type, group.protocol_type(), group.state()))
+        let listed = ListedGroup::default()
+            .with_group_id(GroupId(text(id)))
+            .with_group_type(text(group.kind()))
+            .with_protocol_type(text(group.protocol_type()))
+            .with_group_state(text(group.state()));
+        (has_offsets || group.has_members()).then_some(listed)
     }))
 }
 
@@ -85,7 +79,7 @@ pub(crate) async fn delete_groups(context: &Context, request: DeleteGroupsReques
 
 async fn delete(context: &Context, id: &str) -> Result<(), ResponseError> {
     let access = Access::open(context, id).await?;
-    if access.is_share_group() || access.groups().read(id, Group::has_members) {
+    if access.groups().read(id, Group::has_members) {
         return Err(ResponseError::NonEmptyGroup);
     }
     let topics = access.stored_topics().await?;

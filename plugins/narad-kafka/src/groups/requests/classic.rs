@@ -61,10 +61,9 @@ async fn join(context: &Context, request: &JoinGroupRequest) -> Result<Joined, J
     let access = Access::unchecked(context, &request.group_id).await.map_err(ResponseError::from)?;
     let join = join_of(&access, request)?;
     access.check(Some(&join.topics)).await.map_err(ResponseError::from)?;
-    let other_kind = ResponseError::InconsistentGroupProtocol;
-    let joined =
-        access.groups().admit(&access, other_kind, |group, now| Some(group.classic()?.join(now, join)));
-    let answer = joined.await.map_err(ResponseError::from)?.ok_or(other_kind)?;
+    let joined = access.groups().admit(&access, |group, now| Some(group.classic()?.join(now, join)));
+    let answer =
+        joined.await.map_err(ResponseError::from)?.ok_or(ResponseError::InconsistentGroupProtocol)?;
     wait(context, answer).await
 }
 

@@ -45,9 +45,6 @@ async fn open_to_commit<'a>(
     request: &'a OffsetCommitRequest,
 ) -> Result<Access<'a>, ResponseError> {
     let access = Access::open(context, &request.group_id).await?;
-    if access.is_share_group() {
-        return Err(ResponseError::GroupIdNotFound);
-    }
     let sender = Sender::new(
         &request.member_id,
         request.group_instance_id.as_deref(),

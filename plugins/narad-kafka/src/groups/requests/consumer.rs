@@ -79,12 +79,13 @@ async fn heartbeat(
     };
     let run = |group: &mut Group, now: Instant| match group.consumer() {
         Some(group) => group.heartbeat(now, beat).map_err(|error| Fault::new(error, reason_of(error))),
-        None => {
-            Err(Fault::new(ResponseError::GroupIdNotFound, "the group has members of the classic protocol"))
-        }
+        None => Err(Fault::new(
+            ResponseError::GroupIdNotFound,
+            "the group has classic members, or is a share group",
+        )),
     };
     if request.member_epoch == 0 {
-        return access.groups().admit(&access, ResponseError::GroupIdNotFound, run).await?;
+        return access.groups().admit(&access, run).await?;
     }
     access.groups().update(access.id, run)
 }

@@ -1,4 +1,4 @@
-//! DescribeGroups and ConsumerGroupDescribe. Each knows the groups of one protocol, and answers a repeated id once.
+//! DescribeGroups and ConsumerGroupDescribe. Each knows the groups of one protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-        DescribeGroupsResponse, consumer_group_describe_response as of_consumers,
+        DescribeGroupsResponse, GroupId, consumer_group_describe_response as of_consumers,
         describe_groups_response::{DescribedGroup, DescribedGroupMember},
     },
 };
@@ -29,16 +29,18 @@ const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 /// The `member_type` of KIP-848.
 const CONSUMER_MEMBER: i8 = 1;
 
+/// Returns each id once, so that a small request cannot cause a huge answer.
+pub(super) fn distinct(ids: &[GroupId]) -> Vec<&GroupId> {
+    let mut seen = BTreeSet::new();
+    ids.iter().filter(|id| seen.insert(*id)).collect()
+}
+
 pub(crate) async fn describe_groups(
     context: &Context,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let mut seen = BTreeSet::new();
     let mut groups = Vec::new();
-    for id in &request.groups {
-        if !seen.insert(id) {
-            continue;
-        }
+    for id in distinct(&request.groups) {
         let group = match describe_classic(context, id).await {
             Ok(group) if request.include_authorized_operations => {
                 group.with_authorized_operations(ALL_OPERATIONS)
@@ -75,7 +77,7 @@ fn classic_member(id: &str, member: &classic::Member, protocol: Option<&str>) ->
         .with_member_id(text(id))
         .with_group_instance_id(member.instance_id.as_deref().map(text))
         .with_client_id(text(&member.client.id))
-        .with_client_host(format!("/{}", member.client.host).into())
+        .with_client_host(member.client.shown_host())
         .with_member_metadata(
             protocol.and_then(|protocol| member.metadata(protocol)).cloned().unwrap_or_default(),
         )
@@ -86,12 +88,8 @@ pub(crate) async fn consumer_group_describe(
     context: &Context,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let mut seen = BTreeSet::new();
     let mut groups = Vec::new();
-    for id in &request.group_ids {
-        if !seen.insert(id) {
-            continue;
-        }
+    for id in distinct(&request.group_ids) {
         let group = match describe_consumers(context, id).await {
             Ok(group) if request.include_authorized_operations => {
                 group.with_authorized_operations(ALL_OPERATIONS)
@@ -145,7 +143,7 @@ fn consumer_member(
         .with_rack_id(member.rack_id.as_deref().map(text))
         .with_member_epoch(member.epoch)
         .with_client_id(text(&member.client.id))
-        .with_client_host(format!("/{}", member.client.host).into())
+        .with_client_host(member.client.shown_host())
         .with_subscribed_topic_names(subscription.names.iter().map(|name| topic_name(name)).collect())
         .with_subscribed_topic_regex(Some(text(&subscription.regex)).filter(|regex| !regex.is_empty()))
         .with_assignment(assignment(&member.assigned))

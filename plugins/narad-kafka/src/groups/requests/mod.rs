@@ -5,6 +5,8 @@ pub(super) mod classic;
 pub(super) mod commit;
 pub(super) mod consumer;
 pub(super) mod describe;
+pub(super) mod describe_share;
 pub(super) mod fetch;
 pub(super) mod find;
+pub(super) mod share;
 mod subscription;
