@@ -14,7 +14,8 @@ use narad_broker::{BrokerError, Consumer, GroupStart, Receipt, Settle};
 use tokio::time::Instant;
 
 use super::{
-    session::{CLOSE, Leases, OPEN, Place},
+    receipts::Leases,
+    session::{CLOSE, OPEN, Place},
     sessions::{self, Handle},
 };
 use crate::{

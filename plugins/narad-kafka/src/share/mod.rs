@@ -4,9 +4,12 @@
 //! offset, so a connection keeps the receipts of its share sessions. It gives their leases back when it ends.
 
 mod acknowledge;
+mod answer;
 mod fetch;
+mod lease;
 mod name;
 mod offsets;
+mod receipts;
 mod session;
 mod sessions;
 pub(crate) mod settings;

@@ -15,7 +15,8 @@ use uuid::Uuid;
 
 use super::{
     name::Name,
-    session::{Held, OPEN, Place, ShareSession},
+    receipts::Held,
+    session::{OPEN, Place, ShareSession},
 };
 use crate::{
     context::Context,
