@@ -76,12 +76,17 @@ impl Group {
         }
     }
 
-    /// Checks that `sender` may commit. A client that is no member may commit only to an empty group.
-    pub(super) fn check_commit(&mut self, now: Instant, sender: Sender<'_>) -> Result<(), ResponseError> {
+    /// Checks that `sender` may commit for `partitions`. A client that is no member may commit only to an empty group.
+    pub(super) fn check_commit<'a>(
+        &mut self,
+        now: Instant,
+        sender: Sender<'_>,
+        partitions: impl Iterator<Item = (&'a str, i32)>,
+    ) -> Result<(), ResponseError> {
         match self {
             _ if sender.epoch < 0 && !self.has_members() => Ok(()),
             Self::Classic(group) => group.check_commit(now, sender),
-            Self::Consumer(group) => group.check_epoch(sender),
+            Self::Consumer(group) => group.check_commit(sender, partitions),
             Self::Share(_) => Err(ResponseError::GroupIdNotFound),
         }
     }

@@ -5,7 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
-use super::{Assignor, Member, Partitions, Subscription, assign::Wish, member::AWAY};
+use super::{
+    Assignor, Member, Partitions, Subscription,
+    assign::Wish,
+    member::{AWAY, Held},
+};
 use crate::{
     budget::{Charge, MEMBER_BYTES, size_of_texts},
     groups::member::{Client, MAX_MEMBERS, Sender, next_epoch},
@@ -46,8 +50,8 @@ pub(in crate::groups) struct Group {
     pub(in crate::groups) members: BTreeMap<String, Member>,
     /// Grows with each computation of the targets.
     pub(in crate::groups) epoch: i32,
-    /// The partitions that a member may be reading. Each is assigned to one member, or revoked from it.
-    pub(super) held: Partitions,
+    /// Each of these is assigned to one member, or revoked from it.
+    pub(super) held: Held,
     /// Covers the partitions of all subscribed topics.
     charge: Charge,
 }
@@ -80,7 +84,7 @@ impl Group {
         if votes(Assignor::Range) > votes(Assignor::Uniform) { Assignor::Range } else { Assignor::Uniform }
     }
 
-    /// Checks that `sender` may commit or fetch offsets.
+    /// Checks that `sender` is a member that knows its epoch.
     pub(in crate::groups) fn check_epoch(&self, sender: Sender<'_>) -> Result<(), ResponseError> {
         let member = self.members.get(sender.member_id).ok_or(ResponseError::UnknownMemberId)?;
         if sender.epoch == member.epoch && !member.is_away() {
@@ -88,6 +92,29 @@ impl Group {
         } else {
             Err(ResponseError::StaleMemberEpoch)
         }
+    }
+
+    /// Checks that `sender` may commit for `partitions`, each with the name of its topic.
+    ///
+    /// A commit can cross the answer that brings a new epoch, and Java does not repeat it. So an older epoch is enough for
+    /// partitions that the member has held ever since (KIP-1251).
+    pub(in crate::groups) fn check_commit<'a>(
+        &self,
+        sender: Sender<'_>,
+        mut partitions: impl Iterator<Item = (&'a str, i32)>,
+    ) -> Result<(), ResponseError> {
+        if let Some(member) = self.members.get(sender.member_id)
+            && (1..member.epoch).contains(&sender.epoch)
+        {
+            let topics = member.subscription.topics.iter();
+            let ids: BTreeMap<_, _> = topics.map(|(id, topic)| (&*topic.name, *id)).collect();
+            let has_held =
+                |one| member.holds(&one) && self.held.get(&one).is_some_and(|since| *since <= sender.epoch);
+            if partitions.all(|(topic, index)| ids.get(topic).is_some_and(|&id| has_held((id, index)))) {
+                return Ok(());
+            }
+        }
+        self.check_epoch(sender)
     }
 
     pub(in crate::groups) fn heartbeat(
@@ -130,8 +157,8 @@ impl Group {
         let member = self.members.get_mut(sender.member_id).ok_or(ResponseError::UnknownMemberId)?;
         // The epoch stays while the member gives partitions up, so that it can commit their offsets.
         if member.release(now, owned.as_ref(), &mut self.held) {
-            member.acquire(&mut self.held);
             member.epoch = self.epoch;
+            member.acquire(&mut self.held);
         }
         if let Some(owned) = &owned {
             member.has_confirmed = *owned == member.assigned;

@@ -1,7 +1,7 @@
 //! A member of a group of KIP-848, and its way to its target.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     time::Duration,
 };
 
@@ -22,6 +22,8 @@ pub(super) const AWAY: i32 = -2;
 /// The id of a topic, and the number of one of its partitions.
 type Partition = (Uuid, i32);
 pub(in crate::groups) type Partitions = BTreeSet<Partition>;
+/// The partitions that members may be reading, each with the epoch in which its member got it.
+pub(super) type Held = BTreeMap<Partition, i32>;
 pub(in crate::groups) type Topics = BTreeMap<Uuid, Topic>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,21 +126,21 @@ impl Member {
         self.revoke_by.map_or(session_end, |by| by.min(session_end))
     }
 
+    /// Returns true if it may be reading `partition`.
+    pub(super) fn holds(&self, partition: &Partition) -> bool {
+        self.assigned.contains(partition) || self.revoked.contains(partition)
+    }
+
     /// Returns true if it may send `epoch` while it has `owned`.
     pub(super) fn may_send(&self, epoch: i32, owned: Option<&Partitions>) -> bool {
-        let is_own = |one: &Partition| self.assigned.contains(one) || self.revoked.contains(one);
-        let is_repeat = epoch == self.sent_epoch && owned.is_none_or(|owned| owned.iter().all(is_own));
+        let is_repeat =
+            epoch == self.sent_epoch && owned.is_none_or(|owned| owned.iter().all(|one| self.holds(one)));
         !self.is_away() && (epoch == self.epoch || is_repeat)
     }
 
     /// Takes from it what is not in its target. `owned` is what it reports to have, and `held` what all members hold.
     /// Returns true if it has nothing left to give up.
-    pub(super) fn release(
-        &mut self,
-        now: Instant,
-        owned: Option<&Partitions>,
-        held: &mut Partitions,
-    ) -> bool {
+    pub(super) fn release(&mut self, now: Instant, owned: Option<&Partitions>, held: &mut Held) -> bool {
         let has_let_go = |revoked: &Partitions| owned.is_some_and(|owned| owned.is_disjoint(revoked));
         // The running revocation ends before the next one begins.
         for _ in 0..2 {
@@ -163,9 +165,10 @@ impl Member {
     }
 
     /// Gives it the partitions of its target that no member holds.
-    pub(super) fn acquire(&mut self, held: &mut Partitions) {
+    pub(super) fn acquire(&mut self, held: &mut Held) {
         for &one in &self.target {
-            if held.insert(one) {
+            if let Entry::Vacant(free) = held.entry(one) {
+                free.insert(self.epoch);
                 self.assigned.insert(one);
                 self.has_confirmed = false;
             }

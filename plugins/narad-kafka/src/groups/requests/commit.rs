@@ -50,7 +50,11 @@ async fn open_to_commit<'a>(
         request.group_instance_id.as_deref(),
         request.generation_id_or_member_epoch,
     );
-    access.groups().update(access.id, |group, now| group.check_commit(now, sender))?;
+    let partitions = request
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one.partition_index)));
+    access.groups().update(access.id, |group, now| group.check_commit(now, sender, partitions))?;
     Ok(access)
 }
 

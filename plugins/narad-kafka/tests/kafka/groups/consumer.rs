@@ -65,25 +65,44 @@ async fn ka_90_a_wrong_heartbeat_names_its_mistake_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn ka_92_commits_and_fetches_need_the_epoch_of_their_member() {
+async fn ka_92_an_old_epoch_fetches_nothing_and_commits_only_what_its_member_has_held_since() {
     let bed = Bed::start().await;
-    bed.create_topic("t", 1).await;
+    bed.create_topic("t", 2).await;
     let mut client = bed.client().await;
     let member = client.call(0, enter("g", "", "t")).await.member_id.unwrap();
-    let of = |epoch| {
-        commit("g", &[("t", 0, 1)]).with_member_id(member.clone()).with_generation_id_or_member_epoch(epoch)
+    let of = |epoch, partition| {
+        commit("g", &[("t", partition, 1)])
+            .with_member_id(member.clone())
+            .with_generation_id_or_member_epoch(epoch)
     };
     let fetch =
         OffsetFetchRequestGroup::default().with_group_id(id("g")).with_member_id(Some(member.clone()));
-
+    // The member gives partition 1 up in epoch 2, and gets it back in epoch 3.
     client.call(1, enter("g", "other", "t")).await;
-    assert_eq!(client.call(0, beat("g", &member, 1)).await.member_epoch, 2);
+    let given_up = beat("g", &member, 1).with_topic_partitions(Some(Vec::new()));
+    assert_eq!(client.call(0, given_up).await.member_epoch, 2);
+    assert_eq!(client.commit(of(1, 1)).await, [Some(StaleMemberEpoch)]);
+    client.call(1, beat("g", "other", -1)).await;
+    assert_eq!(client.call(0, beat("g", &member, 2)).await.member_epoch, 3);
+
     let stale =
-        client.call(9, OffsetFetchRequest::default().with_groups(vec![fetch.with_member_epoch(1)])).await;
+        client.call(9, OffsetFetchRequest::default().with_groups(vec![fetch.with_member_epoch(2)])).await;
 
     assert_eq!(error(stale.groups[0].error_code), Some(StaleMemberEpoch));
-    assert_eq!(client.commit(of(1)).await, [Some(StaleMemberEpoch)]);
-    assert_eq!(client.commit(of(2)).await, [None]);
+    for (epoch, partition, refusal) in [
+        (1, 0, None),
+        (2, 0, None),
+        (3, 1, None),
+        (2, 1, Some(StaleMemberEpoch)),
+        (4, 0, Some(StaleMemberEpoch)),
+        (-1, 0, Some(StaleMemberEpoch)),
+    ] {
+        assert_eq!(
+            client.commit(of(epoch, partition)).await,
+            [refusal],
+            "epoch {epoch}, partition {partition}"
+        );
+    }
     assert_eq!(client.commit(commit("g", &[("t", 0, 9)])).await, [Some(UnknownMemberId)]);
     assert_eq!(client.committed("g", "t").await, Ok(1));
 }
