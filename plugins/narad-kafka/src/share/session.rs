@@ -31,8 +31,8 @@ pub(super) type Place = (Uuid, i32);
 pub(super) struct ShareSession {
     pub(super) group: Name,
     pub(super) member: String,
-    /// The caller of the last request. It gives the leases back.
-    pub(super) caller: Session,
+    /// Finds the owners of its partitions, and gives its leases back. The caller may have lost its grants by then.
+    pub(super) broker: Session,
     /// The epoch of the next request.
     epoch: i32,
     pub(super) wanted: BTreeSet<Place>,
@@ -46,12 +46,12 @@ pub(super) struct ShareSession {
 }
 
 impl ShareSession {
-    pub(super) fn new(group: Name, member: &str, caller: Session) -> Self {
+    pub(super) fn new(group: Name, member: &str, broker: Session) -> Self {
         let (wanted, charge, names, settings, leases) = Default::default();
         Self {
             group,
             member: member.to_owned(),
-            caller,
+            broker,
             epoch: OPEN,
             wanted,
             charge,

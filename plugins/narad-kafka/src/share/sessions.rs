@@ -9,7 +9,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kafka_protocol::{ResponseError, messages::GroupId, protocol::StrBytes};
-use narad_broker::{Amend, GroupStart, Incarnation, Proof, Session, Topic};
+use narad_broker::{Amend, GroupStart, Incarnation, Proof, Session, Topic, security::Caller};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -67,15 +67,13 @@ pub(super) async fn enter(
         if let Some(old) = &found {
             sessions.end(old).await;
         }
-        found = Some(sessions.add(ShareSession::new(group, member, context.session.clone()))?);
+        let broker = context.shared.broker.session(Caller::anybody());
+        found = Some(sessions.add(ShareSession::new(group, member, broker))?);
         sessions.watched.call_once(|| watch(context));
     }
     let reason = "this connection has no share session of the member";
     let handle = found.ok_or_else(|| Fault::new(ResponseError::ShareSessionNotFound, reason))?;
-    let mut session = handle.lock();
-    session.advance(epoch)?;
-    session.caller = context.session.clone();
-    drop(session);
+    handle.lock().advance(epoch)?;
     Ok(handle)
 }
 
@@ -144,15 +142,15 @@ impl Sessions {
 
     /// Gives back the leases of the partitions that other nodes have by now. Ends a session that has no others.
     async fn follow_owners(&self, handle: &Handle, node: &str) {
-        let (caller, topics) = {
+        let (broker, topics) = {
             let session = handle.lock();
             let topics: BTreeMap<_, _> =
                 session.names.clone().into_iter().chain(session.leases.topics()).collect();
-            (session.caller.clone(), topics)
+            (session.broker.clone(), topics)
         };
         let mut elsewhere = BTreeSet::new();
         for (id, name) in topics {
-            for (partition, owner) in (0..).zip(caller.owners(&name).await.unwrap_or_default()) {
+            for (partition, owner) in (0..).zip(broker.owners(&name).await.unwrap_or_default()) {
                 if owner.is_some_and(|owner| *owner.member.id != *node) {
                     elsewhere.insert((id, partition));
                 }
@@ -171,18 +169,18 @@ impl Sessions {
 }
 
 async fn give_back(handle: &Handle, is_given: impl Fn(&Place) -> bool) {
-    let (caller, group, held) = {
+    let (broker, group, held) = {
         let mut session = handle.lock();
-        (session.caller.clone(), session.group.clone(), session.leases.take(is_given))
+        (session.broker.clone(), session.group.clone(), session.leases.take(is_given))
     };
-    join_all(held.iter().map(|held| release(&caller, &group, held))).await;
+    join_all(held.iter().map(|held| release(&broker, &group, held))).await;
 }
 
 /// Ends the leases of one partition, at whichever node has it.
-async fn release(caller: &Session, group: &Name, held: &Held) {
+async fn release(broker: &Session, group: &Name, held: &Held) {
     let changes = Vec::from_iter(held.receipts().map(|receipt| (receipt, Amend::Renew(Duration::ZERO))));
     let release = async {
-        group.consumer(caller, &held.topic, GroupStart::Latest)?.amend(&changes, Proof::Lease).await
+        group.consumer(broker, &held.topic, GroupStart::Latest)?.amend(&changes, Proof::Lease).await
     };
     if let Err(error) = Box::pin(release).await {
         tracing::debug!(topic = %held.topic, %error, "the leases of a share session stay until they run out");

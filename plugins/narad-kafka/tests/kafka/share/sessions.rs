@@ -1,7 +1,7 @@
 //! What a share session fetches, and how it ends.
 
 use kafka_protocol::{ResponseError, messages::share_fetch_request::ForgottenTopic};
-use narad_broker::{Message, Settle};
+use narad_broker::{Action, Message, Settle};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -145,6 +145,21 @@ async fn ka_63_leases_go_back_when_a_session_is_closed_or_replaced_or_its_connec
     reader.client.send(2, waiting).await;
     drop(reader);
     assert_eq!(next.wait().await, ["b#4"]);
+}
+
+#[tokio::test]
+async fn ka_63_leases_go_back_also_after_their_grant_was_taken_away() {
+    let bed = Bed::start_secure().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join_as(bed.user("ann", &[(Action::Consume, "t")]).await, "g", &["t"]).await;
+    append(&bed, "t", 0, &["v"]).await;
+    reader.wait().await;
+    bed.session.set_grants("ann", Vec::new()).await.unwrap();
+
+    let close = reader.next_ack(&[(0, 0, &[ACCEPT])]).with_share_session_epoch(-1);
+
+    assert_ne!(code_of(&reader.client.call(2, close).await), 0);
+    assert_eq!(consume_and_return(&bed).await, [2]);
 }
 
 /// Returns the delivery counts that a consumer of `/v1` sees now, and gives the messages back uncounted.
