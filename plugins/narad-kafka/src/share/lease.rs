@@ -70,9 +70,11 @@ async fn lease_or_pause(
         Err(error @ BrokerError::Quota(_)) => answer.throttle = error.retry_after().unwrap_or_default(),
         Err(error) => answer.fail(handle.lock().wanted.iter().copied(), &fault_of(error, is_node(context))),
     }
-    let until = begun + request.wait.min(SHORTEST_WAIT.max(answer.throttle));
-    if Instant::now() < until {
-        sleep_until(until).await;
+    let pause = request.wait.min(SHORTEST_WAIT.max(answer.throttle));
+    // The client waits for the rest.
+    answer.throttle = answer.throttle.saturating_sub(pause);
+    if begun.elapsed() < pause {
+        sleep_until(begun + pause).await;
     }
     None
 }

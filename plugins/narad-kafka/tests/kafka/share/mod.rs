@@ -2,6 +2,7 @@
 
 mod acks;
 mod cluster;
+mod features;
 mod groups;
 mod memory;
 mod reader;
