@@ -114,6 +114,48 @@ async fn ka_51_only_the_members_of_this_generation_commit_to_a_group_with_member
 }
 
 #[tokio::test]
+async fn ka_50_a_client_that_leaves_behind_its_waiting_join_and_closes_is_removed_at_once() {
+    let bed = Bed::start().await;
+    let mut leader = bed.client().await;
+    let mut closing = bed.client().await;
+    let first = leader.lead(join("g", "t"), "t").await;
+    let second = closing.call(4, join("g", "t")).await.member_id;
+    closing.send(4, join("g", "t").with_member_id(second.clone())).await;
+    until(async || leader.heartbeat("g", &first, 1).await == Some(RebalanceInProgress)).await;
+
+    closing.send(2, LeaveGroupRequest::default().with_group_id(id("g")).with_member_id(second)).await;
+    drop(closing);
+
+    until(async || leader.describe_group("g").await.members.len() == 1).await;
+}
+
+#[tokio::test]
+async fn ka_52_each_request_of_a_replaced_static_member_is_fenced() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    let instance = || Some(text("one"));
+    let join = || join("g", "t").with_group_instance_id(instance());
+    let old = client.call(5, join()).await.member_id;
+    let sync = SyncGroupRequest::default().with_group_id(id("g")).with_group_instance_id(instance());
+    let sync = sync.with_member_id(old.clone()).with_generation_id(1);
+    client.call(3, sync.clone()).await;
+    let beat = HeartbeatRequest::default().with_group_id(id("g")).with_group_instance_id(instance());
+    let commit = commit("g", &[("t", 0, 1)]).with_group_instance_id(instance());
+
+    let new = client.call(5, join()).await;
+
+    assert_eq!((error(new.error_code), new.generation_id), (None, 1));
+    let refusals = [
+        error(client.call(5, join().with_member_id(old.clone())).await.error_code),
+        error(client.call(3, sync).await.error_code),
+        error(client.call(3, beat.with_member_id(old.clone()).with_generation_id(1)).await.error_code),
+        client.commit(commit.with_member_id(old).with_generation_id_or_member_epoch(1)).await[0],
+    ];
+    assert_eq!(refusals, [Some(FencedInstanceId); 4]);
+}
+
+#[tokio::test]
 async fn ka_55_a_shutdown_ends_a_wait_and_members_join_again_with_new_ids() {
     let bed = Bed::start().await;
     let mut leader = bed.client().await;

@@ -108,6 +108,23 @@ async fn ka_92_an_old_epoch_fetches_nothing_and_commits_only_what_its_member_has
 }
 
 #[tokio::test]
+async fn ka_92_a_static_member_leaves_its_partitions_to_its_successor() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 2).await;
+    let mut client = bed.client().await;
+    let instance = || Some(text("one"));
+    let successor = || enter("g", "new", "t").with_instance_id(instance());
+    let first = client.call(1, enter("g", "old", "t").with_instance_id(instance())).await;
+
+    let early = client.call(1, successor()).await;
+    client.call(1, beat("g", "old", -2).with_instance_id(instance())).await;
+    let later = client.call(1, successor()).await;
+
+    assert_eq!(error(early.error_code), Some(UnreleasedInstanceId));
+    assert_eq!((later.member_epoch, later.assignment), (first.member_epoch, first.assignment));
+}
+
+#[tokio::test]
 async fn ka_93_only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets() {
     let bed = Bed::start().await;
     bed.create_topic("t", 2).await;
