@@ -1,0 +1,40 @@
+//! Makes the errors for requests that the broker refuses.
+
+use std::sync::Arc;
+
+use narad_core::units::time;
+use narad_meta::Topic;
+
+use super::BrokerError;
+
+impl BrokerError {
+    pub(crate) fn invalid(name: &'static str, reason: impl Into<String>) -> Self {
+        Self::Invalid { name, reason: reason.into() }
+    }
+
+    pub(crate) fn forbidden(reason: impl Into<Arc<str>>) -> Self {
+        Self::Forbidden(reason.into())
+    }
+
+    pub(crate) fn no_group(topic: &Topic, name: &str) -> Self {
+        Self::NoGroup { topic: Arc::clone(&topic.name), group: name.to_owned() }
+    }
+
+    /// Makes this the error of a batch whose message `index` is refused.
+    pub(crate) fn at(self, index: usize) -> Self {
+        Self::Message { index, source: Box::new(self) }
+    }
+
+    /// Undoes [`at`](Self::at), for a caller that has sent no batch.
+    pub(crate) fn without_index(self) -> Self {
+        match self {
+            Self::Message { source, .. } => *source,
+            other => other,
+        }
+    }
+}
+
+/// Refuses a time in seconds, which would be read as one in 1970. `name` is the argument that holds it.
+pub(crate) fn check_time(name: &'static str, unix_ms: i64) -> Result<i64, BrokerError> {
+    time::check(unix_ms).map_err(|error| BrokerError::invalid(name, error.to_string()))
+}
