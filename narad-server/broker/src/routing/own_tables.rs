@@ -21,7 +21,7 @@ impl Shards {
         let shard = self.coordinating_shard(name).await?;
         let name = name.to_owned();
         let table = if change.is_empty() {
-            self.call(shard, ReadOwnTable { shard, name }, HAND_OVER).await?
+            self.call(shard, ReadOwnTable { shard, name, change }, HAND_OVER).await?
         } else {
             self.call(shard, ChangeOwnTable { shard, name, change }, HAND_OVER).await?
         };
@@ -29,37 +29,20 @@ impl Shards {
     }
 }
 
+/// A read and a change have different names, because only the read can be repeated.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ReadOwnTable {
-    shard: u32,
-    name: String,
-}
-
-impl Call for ReadOwnTable {
-    const NAME: &'static str = "read_own_table";
-    type Answer = BTreeMap<String, String>;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
-
-    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        let tables = &at.served.tenure.tables;
-        at.shards.check_proof(self.shard)?;
-        tables.get(&self.name, Scope::default()).await.map(Arc::unwrap_or_clone)
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct ChangeOwnTable {
+pub(super) struct OwnTable<const IS_READ: bool> {
     shard: u32,
     name: String,
     change: TableChange,
 }
 
-impl Call for ChangeOwnTable {
-    const NAME: &'static str = "change_own_table";
-    const CAN_REPEAT: bool = false;
+pub(super) type ReadOwnTable = OwnTable<true>;
+pub(super) type ChangeOwnTable = OwnTable<false>;
+
+impl<const IS_READ: bool> Call for OwnTable<IS_READ> {
+    const NAME: &'static str = if IS_READ { "read_own_table" } else { "change_own_table" };
+    const CAN_REPEAT: bool = IS_READ;
     type Answer = BTreeMap<String, String>;
 
     fn needs_partitions(&self) -> bool {
@@ -69,6 +52,11 @@ impl Call for ChangeOwnTable {
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let tables = &at.served.tenure.tables;
         at.shards.check_proof(self.shard)?;
-        tables.change(&self.name, Scope::default(), self.change).await.map(Arc::unwrap_or_clone)
+        let table = if IS_READ {
+            tables.get(&self.name, Scope::default()).await?
+        } else {
+            tables.change(&self.name, Scope::default(), self.change).await?
+        };
+        Ok(Arc::unwrap_or_clone(table))
     }
 }
