@@ -180,14 +180,14 @@ impl Authenticator {
         }))
     }
 
-    /// Returns the caller with its current rights. `None` if it could not log in any more: its user was deleted, or the
-    /// password or the token was changed.
+    /// Returns the caller with its current rights. `None` if it could not log in any more: its user was deleted, the
+    /// password or the token was changed, or the token has expired.
     ///
     /// # Errors
     /// A failure of the metastore.
     pub async fn renew(&self, caller: &Caller) -> Result<Option<Caller>, AuthError> {
         let Some(name) = caller.name() else { return Ok(Some(caller.clone())) };
-        Ok(self.find(name).await?.and_then(|current| caller.with_current(current)))
+        Ok(self.find(name).await?.and_then(|current| caller.with_current(current, self.0.clock.unix_ms())))
     }
 
     /// Caches a user's new password as correct; `user` is the new record. Clients with the new password can then log

@@ -41,13 +41,15 @@ impl Caller {
         self.token.is_some()
     }
 
-    /// Returns the caller with the current record of its user. `None` if this is another user of that name, or if the
-    /// password or the token has changed since the login.
-    pub(crate) fn with_current(&self, current: Arc<User>) -> Option<Self> {
+    /// Returns the caller with the current record of its user. `None` if this is another user of that name, if the
+    /// password or the token has changed since the login, or if the token has expired.
+    pub(crate) fn with_current(&self, current: Arc<User>, now_ms: i64) -> Option<Self> {
         let before = self.user.as_ref()?;
         let is_valid = match &self.token {
             None => current.password == before.password,
-            Some(hash) => current.tokens.iter().any(|token| *token.hash == **hash),
+            Some(hash) => {
+                current.tokens.iter().any(|token| *token.hash == **hash && !token.has_expired(now_ms))
+            }
         };
         is_valid.then(|| Self { user: Some(current), token: self.token.clone(), shown: None })
     }

@@ -149,6 +149,20 @@ async fn ka_71_an_open_connection_follows_the_grants_of_its_user_and_ends_with_i
 }
 
 #[tokio::test]
+async fn ka_71_an_open_connection_ends_when_its_token_expires() {
+    let (bed, _) = with_ann().await;
+    let new = NewToken { expires_in: Some(Duration::from_secs(3600)), ..NewToken::default() };
+    let (token, _) = bed.session.create_token("ann", new).await.unwrap();
+    let mut client = bed.client().await;
+    client.log_in("$token", token.expose_text().unwrap()).await;
+    assert!(is_logged_in(&mut client).await);
+
+    bed.clock.advance(Duration::from_secs(3600));
+
+    assert!(!is_logged_in(&mut client).await);
+}
+
+#[tokio::test]
 async fn ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate_is_found() {
     let bed = Bed::start().await;
     let dir = tempfile::tempdir().unwrap();

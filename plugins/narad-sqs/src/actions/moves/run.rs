@@ -69,7 +69,7 @@ impl Run {
         let session = self
             .session
             .clone()
-            .with_caller(caller.ok_or_else(|| ACCESS_DENIED.says("The key was deleted."))?);
+            .with_caller(caller.ok_or_else(|| ACCESS_DENIED.says("The key was deleted, or has expired."))?);
         let consumer = session.consumer(&self.source.name)?;
         Ok(consumer
             .redrive_unexpired(self.destination.as_deref(), most, Some(self.ends.clone()), self.since_ms)
