@@ -86,10 +86,11 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
         let Frame { mut bytes, held } = frame;
         let held = Arc::new(held);
         let started = self.started.clone();
+        let timeout = if self.login.deadline().is_some() { login::TIMEOUT } else { IDLE };
         let pass_on = |name, span, turn, running| {
             let held = Arc::clone(&held);
             // The writer takes requests until the reader has ended, or refuses them after its last answer.
-            started.send(Started { name, span, running, turn, held }).map_err(|_| Closed::Quietly)
+            started.send(Started { name, span, running, turn, held, timeout }).map_err(|_| Closed::Quietly)
         };
         if self.login.expects_bare_credentials() {
             let name = "SaslAuthenticate";

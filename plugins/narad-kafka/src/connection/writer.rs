@@ -28,12 +28,15 @@ pub(super) struct Started {
     pub(super) running: Running,
     pub(super) turn: OwnedSemaphorePermit,
     pub(super) held: Arc<Held>,
+    /// How long the client may leave the answer unread.
+    pub(super) timeout: Duration,
 }
 
 /// An answer that waits to be written.
 struct Finished {
     answer: Answer,
     turn: OwnedSemaphorePermit,
+    timeout: Duration,
 }
 
 /// Answers requests until the reader has ended and none is left.
@@ -56,7 +59,7 @@ pub(super) async fn run(
             else => return,
         };
         // Produces that have shared an fsync share a write.
-        let Finished { mut answer, mut turn } = first;
+        let Finished { mut answer, mut turn, timeout } = first;
         while !answer.is_last
             && let Some(Some(next)) = running.next().now_or_never()
         {
@@ -66,7 +69,7 @@ pub(super) async fn run(
             answer.is_last = next.answer.is_last;
             turn.merge(next.turn);
         }
-        is_open = is_open && write(&mut out, &answer.bytes).await && !answer.is_last;
+        is_open = is_open && write(&mut out, &answer.bytes, timeout).await && !answer.is_last;
         if !is_open {
             started.close();
             connection.end();
@@ -75,18 +78,18 @@ pub(super) async fn run(
 }
 
 async fn finish(shared: &Shared, request: Started) -> Finished {
-    let Started { name, span, running, turn, held: _held } = request;
+    let Started { name, span, running, turn, held: _held, timeout } = request;
     let answer = span.run(running).await;
     shared.counts.add(name, answer.code);
     span.answered(&code_name(answer.code), is_failure(answer.code));
-    Finished { answer, turn }
+    Finished { answer, turn, timeout }
 }
 
 /// Returns false if the client has left, or does not read.
-async fn write(out: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> bool {
+async fn write(out: &mut (impl AsyncWrite + Unpin), bytes: &[u8], limit: Duration) -> bool {
     let write = async {
         out.write_all(bytes).await?;
         out.flush().await
     };
-    matches!(timeout(IDLE, write).await, Ok(Ok(())))
+    matches!(timeout(limit, write).await, Ok(Ok(())))
 }

@@ -6,7 +6,7 @@ use kafka_protocol::{
     ResponseError::{self, SaslAuthenticationFailed, TopicAuthorizationFailed},
     messages::{ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest},
 };
-use narad_broker::{Action, Grant, NewToken};
+use narad_broker::{Action, Grant, NewToken, security::Access};
 use narad_kafka::Settings;
 use tokio::net::TcpStream;
 use tokio_rustls::{
@@ -122,6 +122,38 @@ async fn ka_70_before_the_login_only_small_api_versions_are_served_and_only_for_
 
     assert!(slow.try_call(3, ApiVersionsRequest::default()).await.is_none());
     assert!(is_logged_in(&mut ann).await);
+}
+
+#[tokio::test]
+async fn ka_70_a_client_that_reads_no_answers_and_does_not_log_in_loses_its_place() {
+    let bed = Bed::start_with(|broker, kafka| {
+        broker.access = Access::Users;
+        kafka.max_connections = 1;
+    })
+    .await;
+    let mut deaf = bed.client().await;
+    let requests = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0".repeat(1000);
+    let _sending = tokio::spawn(async move {
+        for _ in 0..100 {
+            deaf.send_bytes(&requests).await;
+        }
+        deaf
+    });
+    // The broker answers these ApiVersions until the buffers of the connection are full.
+    let mut answered = None;
+    until(async || {
+        let metrics = bed.metrics().await;
+        let now = metrics.lines().find(|line| line.starts_with("narad_kafka_requests")).map(str::to_owned);
+        let before = std::mem::replace(&mut answered, now);
+        before.is_some() && before == answered
+    })
+    .await;
+
+    for _ in 0..2 {
+        skip(Duration::from_secs(10)).await;
+    }
+
+    assert!(bed.client().await.try_call(3, ApiVersionsRequest::default()).await.is_some());
 }
 
 #[tokio::test]
