@@ -42,6 +42,8 @@ pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
     /// The address at which the client has reached the broker.
     pub(crate) local: SocketAddr,
+    /// The host that the client has asked for in its TLS handshake.
+    pub(crate) tls_name: Option<String>,
     pub(crate) share: Arc<share::Sessions>,
     has_ended: watch::Sender<bool>,
     cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
@@ -102,10 +104,11 @@ impl Drop for Tasks<'_> {
 }
 
 impl Connection {
-    pub(crate) fn new(peer: SocketAddr, local: SocketAddr) -> Self {
+    pub(crate) fn new(peer: SocketAddr, local: SocketAddr, tls_name: Option<String>) -> Self {
         Self {
             peer,
             local,
+            tls_name,
             share: Arc::default(),
             has_ended: watch::Sender::new(false),
             cleanups: Mutex::default(),

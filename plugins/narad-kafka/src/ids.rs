@@ -11,7 +11,7 @@ use narad_broker::{
 };
 use uuid::Uuid;
 
-use crate::{Settings, context::Context};
+use crate::{Settings, context::Context, partitions::is_node};
 
 /// The first half of each topic id. It keeps the ids apart from those that Kafka reserves.
 const TOPIC_PREFIX: u64 = u64::from_be_bytes(*b"narad.id");
@@ -58,6 +58,9 @@ impl Node {
             return at(advertise);
         }
         let local = context.connection.local;
-        Some(Self { id, host: local.ip().to_canonical().to_string().into(), port: local.port().into() })
+        // Clients check the certificate against this host. In a cluster, the name they asked for may lead to any node.
+        let name = context.connection.tls_name.clone().filter(|_| !is_node(context));
+        let host = name.unwrap_or_else(|| local.ip().to_canonical().to_string());
+        Some(Self { id, host: host.into(), port: local.port().into() })
     }
 }

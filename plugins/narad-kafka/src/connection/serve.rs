@@ -17,8 +17,12 @@ use crate::{
     wire::{Closed, Frames},
 };
 
-type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
-type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
+/// A connection after its TLS handshake, if it has one.
+struct Halves {
+    read_half: Box<dyn AsyncRead + Send + Unpin>,
+    write_half: Box<dyn AsyncWrite + Send + Unpin>,
+    tls_name: Option<String>,
+}
 
 /// Serves a client until it leaves, breaks the protocol, or the shutdown begins.
 pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, tls: Option<Arc<Tls>>) {
@@ -27,11 +31,11 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAd
         halves = split(stream, tls) => halves,
         _ = shared.stop.begun() => return,
     };
-    let (read_half, mut write_half) = match halves {
+    let Halves { read_half, mut write_half, tls_name } = match halves {
         Ok(halves) => halves,
         Err(error) => return tracing::debug!(%peer, %error, "the TLS handshake of a Kafka client failed"),
     };
-    let connection = Arc::new(Connection::new(peer, local));
+    let connection = Arc::new(Connection::new(peer, local, tls_name));
     let mut frames = Frames::new(read_half);
     let (started, to_answer) = mpsc::unbounded_channel();
     let reading = async {
@@ -49,11 +53,17 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAd
     frames.discard().await;
 }
 
-async fn split(stream: TcpStream, tls: Option<Arc<Tls>>) -> std::io::Result<(ReadHalf, WriteHalf)> {
+async fn split(stream: TcpStream, tls: Option<Arc<Tls>>) -> std::io::Result<Halves> {
     let Some(tls) = tls else {
         let (read_half, write_half) = stream.into_split();
-        return Ok((Box::new(read_half), Box::new(write_half)));
+        return Ok(Halves {
+            read_half: Box::new(read_half),
+            write_half: Box::new(write_half),
+            tls_name: None,
+        });
     };
-    let (read_half, write_half) = tokio::io::split(Box::pin(tls.accept(stream, login::TIMEOUT)).await?);
-    Ok((Box::new(read_half), Box::new(write_half)))
+    let stream = Box::pin(tls.accept(stream, login::TIMEOUT)).await?;
+    let tls_name = stream.get_ref().1.server_name().map(str::to_owned);
+    let (read_half, write_half) = tokio::io::split(stream);
+    Ok(Halves { read_half: Box::new(read_half), write_half: Box::new(write_half), tls_name })
 }

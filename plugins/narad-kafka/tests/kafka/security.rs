@@ -195,7 +195,7 @@ async fn ka_71_an_open_connection_ends_when_its_token_expires() {
 }
 
 #[tokio::test]
-async fn ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate_is_found() {
+async fn ka_01_ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate_is_found() {
     let bed = Bed::start().await;
     let dir = tempfile::tempdir().unwrap();
     let mut settings = Settings::default();
@@ -225,6 +225,7 @@ async fn ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate_is_fo
     skip(Duration::from_secs(2)).await;
 
     assert!(is_logged_in(&mut connect(&new).await.unwrap()).await);
-    assert!(is_logged_in(&mut early).await);
+    let nodes = early.call(12, MetadataRequest::default()).await.brokers;
+    assert_eq!(nodes[0].host.as_str(), "localhost", "the certificate has this name, and no address");
     assert!(bed.metrics().await.contains("narad_kafka_tls_certificate_expiry_timestamp_seconds "));
 }
