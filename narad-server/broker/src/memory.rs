@@ -128,8 +128,25 @@ impl Memory {
         if body.len() <= FREE {
             return body.into();
         }
-        let held = self.hold(body.len().min(self.room(caller)), caller).unwrap_or_default();
+        let mut held = Held::default();
+        self.cover(&mut held, body.len(), caller);
         Bytes::from_owner(Counted { body, _held: held })
+    }
+
+    /// Makes `held` cover a body of `bytes`, as far as there is room. Returns how many bytes it covers. Never waits.
+    pub(crate) fn cover(&self, held: &mut Held, bytes: usize, caller: &Identity) -> usize {
+        *held = Held::default();
+        if bytes <= FREE {
+            return bytes;
+        }
+        loop {
+            let covered = bytes.min(self.room(caller));
+            // This fails if another request has just taken some of the room.
+            if let Ok(more) = self.hold(covered, caller) {
+                *held = more;
+                return covered;
+            }
+        }
     }
 
     fn caller(&self, caller: &Identity) -> Arc<Semaphore> {

@@ -71,11 +71,13 @@ struct Followed<'a> {
 }
 
 impl Messages {
-    /// See [`Session::read_here`](crate::Session::read_here). A request that is an error stays one.
+    /// See [`Session::read_here`](crate::Session::read_here). A request that is an error stays one. `reserve` sets the
+    /// memory for all records, and returns how many of these bytes it has got.
     pub(crate) async fn read_here(
         &self,
         requests: Vec<(ReadFrom<'_>, Result<(), BrokerError>)>,
         limits: ReadLimits,
+        mut reserve: impl FnMut(usize) -> usize,
     ) -> Vec<Result<PartitionRun, BrokerError>> {
         let now = Instant::now();
         let until = now.checked_add(limits.wait).unwrap_or(now);
@@ -89,7 +91,7 @@ impl Messages {
                 entry.map(|entry| (entry, PartitionRun { next: rest.from, ..PartitionRun::default() }));
             all.push(Followed { rest, found });
         }
-        let mut bytes = 0;
+        let mut bytes = 0_usize;
         let mut is_last = false;
         loop {
             let looks: Vec<_> = all.iter_mut().map(|one| self.look(one)).collect();
@@ -97,7 +99,17 @@ impl Messages {
             let news: Vec<_> = news.into_iter().flatten().collect();
             let mut is_full = false;
             for one in &mut all {
-                is_full |= self.read_more(one, &mut bytes, limits.max_bytes).await;
+                if !one.has_more() {
+                    continue;
+                }
+                let wanted = one.rest.max_bytes;
+                let room = reserve(bytes.saturating_add(wanted).min(limits.max_bytes)).saturating_sub(bytes);
+                let is_cut = self.read_more(one, &mut bytes, room).await;
+                is_full |= is_cut;
+                // Each later partition would be read for a record that does not fit.
+                if is_cut && room < wanted {
+                    break;
+                }
             }
             let has_trouble =
                 all.iter().any(|one| !one.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range));
@@ -107,6 +119,7 @@ impl Messages {
                 || bytes >= limits.min_bytes
                 || news.is_empty()
                 || Instant::now() >= until
+                || reserve(bytes) < bytes
             {
                 break;
             }
@@ -147,13 +160,9 @@ impl Messages {
         here.shard.watch(&here.hosted, partition, reach).await
     }
 
-    /// Reads what a partition has, and adds its size to `bytes`. Returns true if it has more than the limits allow.
-    async fn read_more(&self, one: &mut Followed<'_>, bytes: &mut usize, max_bytes: usize) -> bool {
+    /// Reads what a partition has, and adds its size to `bytes`. Returns true if it has more than fits into `room`.
+    async fn read_more(&self, one: &mut Followed<'_>, bytes: &mut usize, room: usize) -> bool {
         let Ok((entry, run)) = &mut one.found else { return false };
-        if run.is_out_of_range || run.next >= run.high_watermark {
-            return false;
-        }
-        let room = one.rest.max_bytes.min(max_bytes.saturating_sub(*bytes));
         if room == 0 && *bytes > 0 {
             return true;
         }
@@ -169,19 +178,11 @@ impl Messages {
             }
         };
         let size: usize = more.records.iter().map(counted_bytes).sum();
-        let is_too_large = size > room && *bytes > 0;
-        let is_full = is_too_large || (size > 0 && more.next < run.high_watermark);
-        // Each later partition would be read for a record that does not fit.
-        *bytes = if is_full && room < one.rest.max_bytes {
-            max_bytes.max(1)
-        } else if is_too_large {
-            *bytes
-        } else {
-            *bytes + size
-        };
-        if is_too_large || (more.is_out_of_range && !run.records.is_empty()) {
+        if (size > room && *bytes > 0) || (more.is_out_of_range && !run.records.is_empty()) {
             return true;
         }
+        let is_full = size > 0 && more.next < run.high_watermark;
+        *bytes += size;
         one.rest.max_bytes = one.rest.max_bytes.saturating_sub(size);
         if !run.records.is_empty() {
             run.records.append(&mut more.records);
@@ -219,6 +220,11 @@ impl Messages {
 }
 
 impl Followed<'_> {
+    /// Returns true if the last look has shown offsets that are not read yet.
+    fn has_more(&self) -> bool {
+        self.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range && run.next < run.high_watermark)
+    }
+
     /// Counts and traces the records, and prepares them for a client.
     fn finish(self) -> Result<PartitionRun, BrokerError> {
         let (entry, mut run) = self.found?;

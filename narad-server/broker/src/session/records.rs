@@ -15,6 +15,7 @@ use narad_security::quotas::{Amount, Slot};
 use super::Session;
 use crate::{
     BrokerError,
+    memory::Held,
     messages::{Answer, ReadFrom, ReadLimits, RecordBatch, request_scope},
     shard::{Appended, Created, CreatedAt, PartitionRun},
 };
@@ -96,7 +97,8 @@ impl Session {
     /// as one consume in flight, and shows every message: also one that is acked or not due.
     ///
     /// It waits until it has `min_bytes`, a partition has more than fits, a partition fails or is out of range, the time
-    /// is over, or consumes are stopped.
+    /// is over, or consumes are stopped. Until it returns, its records count against the caller's memory for responses.
+    /// So it reads less while that is short.
     ///
     /// # Errors
     /// `TooManyInFlight`; `Quota`. For a partition: `Forbidden`; `NoTopic`; `Invalid` if the topic does not have it;
@@ -109,7 +111,10 @@ impl Session {
         Box::pin(async move {
             let requests =
                 partitions.iter().map(|one| (*one, self.check(Action::Consume, one.topic))).collect();
-            let read = Box::pin(async { Ok(self.parts.messages.read_here(requests, limits).await) });
+            let identity = self.identity();
+            let mut held = Held::default();
+            let reserve = |bytes| self.parts.response_memory.cover(&mut held, bytes, &identity);
+            let read = Box::pin(async { Ok(self.parts.messages.read_here(requests, limits, reserve).await) });
             let read = request_scope("read", None).run(read);
             let Some(consumer) = partitions.iter().find_map(|one| self.consumer(one.topic).ok()) else {
                 return read.await;

@@ -40,7 +40,7 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
         .iter()
         .map(|topic| topic.topic.len() + FIELDS_BYTES * (1 + topic.partitions.len()))
         .sum();
-    let most = MAX_ANSWER_BYTES.saturating_sub(fields + FIELDS_BYTES).min(context.session.response_room());
+    let most = MAX_ANSWER_BYTES.saturating_sub(fields + FIELDS_BYTES);
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
     let mut limits = ReadLimits::new(size(request.max_bytes).min(most), wait);
     limits.min_bytes = size(request.min_bytes);
@@ -49,9 +49,8 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     // Kafka, too, names no partition in an answer that a quota has emptied.
     let Some(runs) = runs else { return response };
 
-    // Other answers may have taken room during the wait. Nothing awaits from here until this answer is counted.
-    let max_bytes = limits.max_bytes.min(context.session.response_room());
-    let mut answer = Answer { context, max_bytes, bytes: 0 };
+    // The read has counted the memory of the records. Nothing awaits from here until the answer is counted.
+    let mut answer = Answer { context, max_bytes: limits.max_bytes, bytes: 0 };
     let mut runs = wanted.iter().zip(runs);
     for topic in &request.topics {
         let partitions = topic.partitions.iter().zip(runs.by_ref());

@@ -141,6 +141,25 @@ async fn ka_05_a_fetch_keeps_to_the_room_that_is_left_after_its_wait() {
 
     let answer = reader.receive::<FetchRequest>().await.unwrap();
     assert_eq!(fetched(&answer.responses[0].partitions[0].records).offsets, [0, 1]);
+    let metrics = bed.metrics().await;
+    let read = metrics.lines().find(|line| line.starts_with("narad_messages_consumed_total{")).unwrap();
+    assert!(read.ends_with(" 2"), "{read}");
+}
+
+#[tokio::test]
+async fn ka_05_the_records_of_a_fetch_that_waits_for_more_count_against_the_budget() {
+    let bed = with_small_budgets().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = bed.client().await;
+    reader.put("t", Batch::of_values(&[&"x".repeat(500_000)])).await.unwrap();
+    let room = || as_client(&bed).response_room();
+    let all = room();
+
+    reader.send(12, fetch_request(&[("t", 0, 0)]).with_min_bytes(600_000).with_max_wait_ms(3_600_000)).await;
+
+    until(async || (400_000..500_000).contains(&(all - room()))).await;
+    drop(reader);
+    until(async || room() == all).await;
 }
 
 #[tokio::test]
