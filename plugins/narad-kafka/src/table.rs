@@ -47,7 +47,8 @@ macro_rules! in_turn {
             Handler::InTurn(|context, head, mut body| {
                 let request = decode(&mut body, head.version)?;
                 Ok(Box::pin(async move {
-                    Answer::encode(&$handler(&context, request).await, head).counted(&context.session)
+                    let answer = Answer::encode(&$handler(&context, request).await, head);
+                    answer.counted(ApiKey::$key, &context.session)
                 }))
             })
         )

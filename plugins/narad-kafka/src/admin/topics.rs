@@ -30,6 +30,8 @@ use crate::{
 
 /// From this version on, the answer of CreateTopics lists the settings.
 const LISTS_CONFIGS: i16 = 5;
+/// The most topics or other resources that a request changes, as in Kafka.
+const MAX_RESOURCES: usize = 10_000;
 
 pub(crate) async fn create_topics(context: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
@@ -178,7 +180,16 @@ pub(super) fn refused_change(error: BrokerError) -> Fault {
     Fault::new(code, error.to_string())
 }
 
-/// Returns the first of the items with each key, in order. One whose key is repeated comes with an error.
+/// Refuses too many resources. They need not exist, so a small request could cause much work and a huge answer.
+pub(super) fn check_count(resources: usize) -> Result<()> {
+    if resources <= MAX_RESOURCES {
+        return Ok(());
+    }
+    Err(Fault::new(ResponseError::PolicyViolation, format!("name at most {MAX_RESOURCES}")))
+}
+
+/// Returns the first of the items with each key, in order. It comes with an error if its key is repeated, or if there
+/// are too many items.
 pub(super) fn distinct<T, K: Hash + Eq>(items: &[T], key: impl Fn(&T) -> K) -> Vec<(&T, Result<()>)> {
     let mut places = HashMap::new();
     let mut distinct = Vec::new();
@@ -186,7 +197,7 @@ pub(super) fn distinct<T, K: Hash + Eq>(items: &[T], key: impl Fn(&T) -> K) -> V
         match places.entry(key(item)) {
             Entry::Vacant(place) => {
                 place.insert(distinct.len());
-                distinct.push((item, Ok(())));
+                distinct.push((item, check_count(items.len())));
             }
             Entry::Occupied(place) => {
                 if let Some((_, once)) = distinct.get_mut(*place.get()) {

@@ -3,12 +3,16 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::{
-    messages::ResponseHeader,
+    ResponseError,
+    messages::{ApiKey, ResponseHeader},
     protocol::{Encodable, HeaderVersion},
 };
 use narad_broker::Session;
 
 use super::FirstError;
+
+/// An answer of this size needs no room in the budget. One record of a fetch can be as large.
+const ALWAYS_SENT_BYTES: usize = 1 << 20;
 
 /// The rest of a request that has taken its place. The connection reads on while it runs.
 pub(crate) type Later<R> = BoxFuture<'static, Reply<R>>;
@@ -41,9 +45,28 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Counts the answer against the budget of unsent responses until it is dropped. That budget limits later fetches.
-    pub(crate) fn counted(self, session: &Session) -> Self {
+    /// Counts the answer against the budget of unsent responses until it is dropped. A large one that finds no room
+    /// closes the connection instead, and the client asks again.
+    pub(crate) fn counted(self, key: ApiKey, session: &Session) -> Self {
+        // These two keep to the room themselves.
+        let is_fetch = matches!(key, ApiKey::Fetch | ApiKey::ShareFetch);
+        let bytes = self.bytes.len();
+        if !is_fetch && bytes > ALWAYS_SENT_BYTES && bytes > session.response_room() {
+            let caller = session.identity();
+            tracing::warn!(
+                ?caller,
+                ?key,
+                bytes,
+                "an answer for a Kafka client finds no memory (http.max_body_memory_bytes)"
+            );
+            return Self::failed();
+        }
         Self { bytes: session.count_response(self.bytes.into()), ..self }
+    }
+
+    /// Closes the connection without an answer.
+    fn failed() -> Self {
+        Self { bytes: Bytes::new(), code: ResponseError::UnknownServerError.code(), is_last: true }
     }
 
     pub(crate) fn of<R: Encodable + HeaderVersion + FirstError>(reply: &Reply<R>, head: Head) -> Self {
@@ -72,8 +95,7 @@ impl Answer {
             Err(error) => {
                 let response = std::any::type_name::<R>();
                 tracing::error!(%error, response, version = head.version, "an answer cannot be encoded");
-                let code = kafka_protocol::ResponseError::UnknownServerError.code();
-                Self { bytes: Bytes::new(), code, is_last: true }
+                Self::failed()
             }
         }
     }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use kafka_protocol::{
     ResponseError::*,
     messages::{
-        DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, FetchRequest, MetadataRequest,
-        SyncGroupRequest,
+        CreateTopicsRequest, DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, FetchRequest,
+        MetadataRequest, SyncGroupRequest,
+        create_topics_request::CreatableTopic,
         describe_configs_request::DescribeConfigsResource,
         describe_share_group_offsets_request::{
             DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
@@ -104,6 +105,40 @@ async fn ka_04_the_error_messages_of_an_answer_have_at_most_64_kib() {
         assert_eq!(partitions.iter().filter(|(code, _)| *code != 0).count(), 1000);
         assert!((1..=64 << 10).contains(&bytes), "{bytes}");
     }
+}
+
+#[tokio::test]
+async fn ka_04_a_request_names_at_most_10_000_new_topics_or_groups_with_settings() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let names = || (0..10_001).map(|number| text(&number.to_string()));
+    let topics =
+        names().map(|topic| CreatableTopic::default().with_name(topic.into()).with_num_partitions(1));
+    let groups = names()
+        .map(|group| DescribeConfigsResource::default().with_resource_type(32).with_resource_name(group));
+
+    let check = CreateTopicsRequest::default().with_topics(topics.collect()).with_validate_only(true);
+    let checked = client.call(7, check).await.topics;
+    let described =
+        client.call(4, DescribeConfigsRequest::default().with_resources(groups.collect())).await.results;
+
+    let codes = checked.iter().map(|one| one.error_code).chain(described.iter().map(|one| one.error_code));
+    assert_eq!(codes.filter(|code| *code == PolicyViolation.code()).count(), 20_002);
+}
+
+#[tokio::test]
+async fn ka_05_an_answer_above_1_mib_that_finds_no_room_closes_its_connection() {
+    let bed = Bed::start_with(|broker, _| broker.max_request_memory_bytes = Some(4 << 20)).await;
+    let mut client = bed.client().await;
+    // The answer repeats each name.
+    let topic = |number| MetadataRequestTopic::default().with_name(Some(name(&format!("{number:030000}"))));
+    let ask = |names: u32| MetadataRequest::default().with_topics(Some((0..names).map(topic).collect()));
+    assert!(client.try_call(12, ask(40)).await.is_some());
+
+    let _unsent = as_client(&bed).count_response(vec![0; 4 << 20]);
+
+    assert!(client.try_call(12, ask(30)).await.is_some());
+    assert!(client.try_call(12, ask(40)).await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]

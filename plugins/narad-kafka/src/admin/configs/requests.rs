@@ -22,7 +22,7 @@ use super::{
     topic::TopicConfigs,
 };
 use crate::{
-    admin::topics::{distinct, own_topic, refused_change},
+    admin::topics::{check_count, distinct, own_topic, refused_change},
     context::Context,
     fault::{Fault, Result},
     ids::text,
@@ -107,6 +107,8 @@ pub(crate) async fn describe_configs(
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let mut response = DescribeConfigsResponse::default();
+    // Unlike a topic, a group has settings before it exists.
+    let groups = request.resources.iter().filter(|asked| asked.resource_type == GROUP).count();
     for (asked, _) in distinct(&request.resources, |asked| (asked.resource_type, asked.resource_name.clone()))
     {
         let result = DescribeConfigsResult::default()
@@ -116,7 +118,11 @@ pub(crate) async fn describe_configs(
             None | Some([]) => true,
             Some(keys) => keys.iter().any(|key| key == entry.name),
         };
-        response.results.push(match entries(context, asked.resource_type, &asked.resource_name).await {
+        let found = match check_count(groups) {
+            Err(fault) if asked.resource_type == GROUP => Err(fault),
+            _ => entries(context, asked.resource_type, &asked.resource_name).await,
+        };
+        response.results.push(match found {
             Ok(entries) => {
                 let wanted = entries.into_iter().filter(is_wanted);
                 let configs = wanted.map(|entry| describe(entry, request.include_synonyms)).collect();
