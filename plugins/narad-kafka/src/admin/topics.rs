@@ -36,7 +36,8 @@ const MAX_RESOURCES: usize = 10_000;
 pub(crate) async fn create_topics(context: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
     for (asked, once) in distinct(&request.topics, |topic| topic.name.clone()) {
-        let created = async { create(context, once.map(|()| asked)?, request.validate_only).await }.await;
+        let created =
+            async { create(&context.session, once.map(|()| asked)?, request.validate_only).await }.await;
         let mut result =
             CreatableTopicResult::default().with_name(asked.name.clone()).with_error_message(None);
         match created {
@@ -60,9 +61,19 @@ pub(crate) async fn create_topics(context: &Context, request: CreateTopicsReques
     response
 }
 
-async fn create(context: &Context, asked: &CreatableTopic, validate_only: bool) -> Result<Topic> {
-    let session = &context.session;
+async fn create(session: &Session, asked: &CreatableTopic, validate_only: bool) -> Result<Topic> {
     session.may_create(&asked.name).await?;
+    let created = try_create(session, asked, validate_only).await;
+    // As in Kafka, this error goes before the others. Programs create their topics at each start, and ignore it.
+    if created.as_ref().is_err_and(|fault| fault.error != ResponseError::RequestTimedOut)
+        && let Ok(topic) = session.topic(&asked.name).await
+    {
+        return Err(BrokerError::TopicExists { existing: topic.name }.into());
+    }
+    created
+}
+
+async fn try_create(session: &Session, asked: &CreatableTopic, validate_only: bool) -> Result<Topic> {
     if !asked.assignments.is_empty() {
         return Err(placed_by_hand());
     }

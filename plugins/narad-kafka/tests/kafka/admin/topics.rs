@@ -88,6 +88,25 @@ async fn ka_40_ka_41_a_check_refuses_what_a_create_refuses_and_changes_nothing()
 }
 
 #[tokio::test]
+async fn ka_41_a_topic_that_exists_is_reported_before_a_refused_setting_and_a_quota() {
+    let bed = Bed::start_secure().await;
+    let mut ann = bed.user("ann", &[(Action::Create, "*")]).await;
+    bed.session.set_limits("ann", serde_json::from_value(json!({ "max_topics": 1 })).unwrap()).await.unwrap();
+    assert_eq!(create(&mut ann, new_topic("t", 1, &[])).await.error_code, 0);
+
+    for configs in [&[][..], &[("flush.ms", "1")]] {
+        assert_eq!(
+            error(create(&mut ann, new_topic("t", 1, configs)).await.error_code),
+            Some(TopicAlreadyExists)
+        );
+    }
+    assert_eq!(
+        error(create(&mut ann, new_topic("u", 1, &[])).await.error_code),
+        Some(ResponseError::PolicyViolation)
+    );
+}
+
+#[tokio::test]
 async fn ka_41_partitions_only_grow_and_not_in_an_ordered_topic() {
     let bed = Bed::start().await;
     bed.create_topic("t", 2).await;
