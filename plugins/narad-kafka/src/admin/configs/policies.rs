@@ -59,15 +59,20 @@ impl Retention {
         }
     }
 
-    /// Returns the settings that give a topic this retention.
-    pub(super) fn settings(self) -> Result<GivenSettings> {
-        let too_short =
-            || invalid(RETENTION_MS, format!("Narad keeps records for at least an hour, which is {HOUR_MS}"));
+    /// Returns the settings that give a topic this retention. `sizes` are policies that stand for its bytes already.
+    pub(super) fn settings(self, sizes: &[Value]) -> Result<GivenSettings> {
         if self.ms.is_some_and(|ms| ms < HOUR_MS) {
-            return Err(too_short());
+            return Err(invalid(
+                RETENTION_MS,
+                format!("Narad keeps records for at least an hour, which is {HOUR_MS}"),
+            ));
         }
         let mut settings = GivenSettings::default();
-        let size = json!({ "name": "size", "max": self.bytes });
+        let size = match sizes {
+            [] => json!({ "name": "size", "max": self.bytes }),
+            [size] => size.clone(),
+            _ => json!({ "name": "any", "of": sizes }),
+        };
         match (self.ms, self.bytes) {
             (_, Some(0)) => return Err(invalid(RETENTION_BYTES, "Narad takes -1 or a size, not 0")),
             (ms, None) => {
@@ -82,6 +87,14 @@ impl Retention {
         }
         Ok(settings)
     }
+}
+
+/// Returns the parts of a retention policy that limit the size. They can have a limit for the whole topic.
+pub(super) fn sizes(policy: &Value) -> Vec<Value> {
+    if name(policy) == Some("size") {
+        return vec![policy.clone()];
+    }
+    policy.get("of").and_then(Value::as_array).into_iter().flatten().flat_map(sizes).collect()
 }
 
 /// Returns the name of a policy, which is a text or an object.

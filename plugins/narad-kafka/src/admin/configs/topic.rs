@@ -2,8 +2,9 @@
 //!
 //! The topic's table has each value as a client has set it. `/v1` can change the policies without the table, so a value
 //! from the table is shown only while it agrees with them. A change touches only the policies whose settings it changes.
+//! A client that replaces all settings may not know of `/v1`, so the values from there stay unless it names them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use narad_broker::{GivenSettings, Session, Table, TableChange, Topic};
 use serde_json::{Value, json};
@@ -15,11 +16,18 @@ use super::{
 };
 use crate::fault::Result;
 
+/// The key of a topic's table that lists the settings whose values came from `/v1`.
+const FROM_V1: &str = "kafka.from_v1";
+
 /// Kafka's settings of one topic.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct TopicConfigs {
     /// The values that are not defaults.
     set: BTreeMap<&'static str, String>,
+    /// The settings whose values no client of Kafka has set.
+    from_v1: BTreeSet<&'static str>,
+    /// The topic's retention policies by size.
+    sizes: Vec<Value>,
     /// The default of `retention.ms`.
     default_ms: Option<u64>,
     /// The name of the topic's compaction policy.
@@ -41,7 +49,7 @@ impl TopicConfigs {
     /// Returns the defaults, for a topic that does not exist yet.
     pub(crate) fn of_new(session: &Session) -> Self {
         let default_ms = Retention::by_age(session.topic_defaults().retention_ms).ms;
-        Self { set: BTreeMap::new(), default_ms, compaction: None, has_foreign_retention: false, table: None }
+        Self { default_ms, ..Self::default() }
     }
 
     pub(crate) fn of(topic: &Topic, session: &Session) -> Self {
@@ -51,6 +59,9 @@ impl TopicConfigs {
                 configs.set.insert(key.name, value.clone());
             }
         }
+        let from_v1 = topic.table.get(FROM_V1).into_iter().flat_map(|list| elements(list));
+        configs.from_v1 = from_v1.filter_map(|name| Some(keys::find(name).ok()?.name)).collect();
+        configs.sizes = topic.settings.retention.iter().flat_map(policies::sizes).collect();
         configs.table = Some(topic.table.clone());
         let retention = Retention::of(topic);
         if retention.is_none() {
@@ -108,6 +119,7 @@ impl TopicConfigs {
         self.set.remove(name);
         if self.value(name) != value {
             self.set.insert(name, value);
+            self.from_v1.insert(name);
         }
     }
 
@@ -129,36 +141,41 @@ impl TopicConfigs {
     pub(crate) fn change(&self, changes: &Changes<'_>) -> Result<(GivenSettings, TableChange)> {
         let new = self.changed(changes)?;
         let mut table = TableChange::default();
-        for key in KEYS {
-            let stored = self.table.as_ref().and_then(|table| table.get(&key.in_table()));
-            table.only_if(key.in_table(), stored.cloned());
-            if stored != new.set.get(key.name) {
-                table.set(key.in_table(), new.set.get(key.name).cloned());
+        let values = KEYS.iter().map(|key| (key.in_table(), new.set.get(key.name).cloned()));
+        let from_v1 = Vec::from_iter(new.from_v1.iter().copied()).join(",");
+        for (key, value) in values.chain([(FROM_V1.to_owned(), (!from_v1.is_empty()).then_some(from_v1))]) {
+            let stored = self.table.as_ref().and_then(|table| table.get(&key));
+            table.only_if(key.as_str(), stored.cloned());
+            if stored != value.as_ref() {
+                table.set(key, value);
             }
         }
         let policy = new.policy();
         if policy != self.policy() {
             table.set_compaction(policy.as_ref());
         }
+        let retention = new.retention();
+        if self.has_foreign_retention && (retention != self.retention() || new.only_compacts()) {
+            let reason = "the topic has a retention policy of Narad's own; change it with `narad topic edit`";
+            return Err(invalid(if new.only_compacts() { CLEANUP_POLICY } else { RETENTION_MS }, reason));
+        }
         // A new topic with `latest` would not get the default retention by itself.
-        if new.retention() == self.retention() && (self.table.is_some() || policy.is_none()) {
+        if retention == self.retention() && (self.table.is_some() || policy.is_none()) {
             return Ok((GivenSettings::default(), table));
         }
-        if self.has_foreign_retention {
-            let reason = "the topic has a retention policy of Narad's own; change it with `narad topic edit`";
-            return Err(invalid(RETENTION_MS, reason));
-        }
-        Ok((new.retention().settings()?, table))
+        let sizes = if retention.bytes == self.retention().bytes { self.sizes.as_slice() } else { &[] };
+        Ok((retention.settings(sizes)?, table))
     }
 
     fn changed(&self, changes: &Changes<'_>) -> Result<Self> {
         let mut new = self.clone();
         if changes.replaces_all {
-            new.set.clear();
+            new.set.retain(|name, _| self.from_v1.contains(name));
         }
         for &Change { name, operation } in &changes.list {
             let key = keys::find(name)?;
             let old = new.value(key.name);
+            new.from_v1.remove(key.name);
             let value = match operation {
                 Operation::Delete => {
                     new.set.remove(key.name);
@@ -201,9 +218,14 @@ impl TopicConfigs {
         self.value(name).parse().ok()
     }
 
+    /// Returns true if the settings stand for the policy `latest` without retention.
+    fn only_compacts(&self) -> bool {
+        self.compaction.as_deref() == Some(LATEST) && !self.cleanup().deletes
+    }
+
     /// Returns the retention that the settings stand for.
     fn retention(&self) -> Retention {
-        if self.compaction.as_deref() == Some(LATEST) && !self.cleanup().deletes {
+        if self.only_compacts() {
             return Retention::default();
         }
         Retention {

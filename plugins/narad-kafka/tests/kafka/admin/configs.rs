@@ -234,6 +234,51 @@ async fn ka_44_a_change_in_v1_is_shown_and_survives_a_change_of_another_setting(
 }
 
 #[tokio::test]
+async fn ka_43_a_replacement_of_all_settings_keeps_those_of_v1_until_a_client_names_them() {
+    let (bed, mut client) = start(&[("segment.ms", "5")]).await;
+    edit_in_v1(&bed, json!({ "retention_ms": 0 }), Some(json!({ "name": "latest", "max_delay": "1h" })))
+        .await;
+    let before = policies(&bed).await;
+
+    for configs in [&[("segment.bytes", "5000")][..], &[]] {
+        assert_eq!(replace(&mut client, configs).await, None);
+        assert_eq!(policies(&bed).await, before);
+    }
+    assert_eq!(
+        given(&mut client).await,
+        json!({ "cleanup.policy": "compact", "max.compaction.lag.ms": "3600000" })
+    );
+
+    assert_eq!(replace(&mut client, &[("max.compaction.lag.ms", "5")]).await, None);
+    assert_eq!(replace(&mut client, &[]).await, None);
+    assert_eq!(policies(&bed).await, json!([0, null, { "name": "latest" }]));
+}
+
+#[tokio::test]
+async fn ka_43_a_new_retention_time_keeps_the_limit_of_the_whole_topic() {
+    let (bed, mut client) = start(&[]).await;
+    let size = json!({ "name": "size", "topic_max": "2MiB" });
+    edit_in_v1(&bed, json!({ "retention": size }), None).await;
+
+    assert_eq!(alter(&mut client, &[(SET, "retention.ms", "7200000")]).await, None);
+
+    let both = json!({ "name": "any", "of": [{ "name": "age", "retention_ms": 7_200_000 }, size] });
+    assert_eq!(policies(&bed).await, json!([0, both, null]));
+}
+
+#[tokio::test]
+async fn ka_44_compact_alone_is_refused_while_a_policy_of_v1_would_go_on_deleting() {
+    let (bed, mut client) = start(&[]).await;
+    let all = json!({ "name": "all", "of": [{ "name": "age", "retention_ms": WEEK }] });
+    edit_in_v1(&bed, json!({ "retention": all }), None).await;
+
+    assert_eq!(alter(&mut client, &[(SET, "cleanup.policy", "compact")]).await, Some(InvalidConfig));
+    assert_eq!(alter(&mut client, &[(SET, "cleanup.policy", "compact,delete")]).await, None);
+
+    assert_eq!(policies(&bed).await, json!([0, all, { "name": "latest" }]));
+}
+
+#[tokio::test]
 async fn ka_43_changes_of_two_clients_at_once_both_hold() {
     let (bed, mut one) = start(&[]).await;
     let mut other = bed.client().await;

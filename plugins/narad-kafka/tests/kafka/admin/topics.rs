@@ -107,11 +107,12 @@ async fn ka_41_a_topic_that_exists_is_reported_before_a_refused_setting_and_a_qu
 }
 
 #[tokio::test]
-async fn ka_41_partitions_only_grow_and_not_in_an_ordered_topic() {
+async fn ka_41_partitions_only_grow_and_not_in_an_ordered_or_compacted_topic() {
     let bed = Bed::start().await;
     bed.create_topic("t", 2).await;
     bed.create_topic_with("ordered", json!({ "partitions": 1, "ordered": true })).await;
     let mut client = bed.client().await;
+    create(&mut client, new_topic("compacted", 1, &[("cleanup.policy", "compact")])).await;
     let mut placed = growth("t", 3);
     placed.topics[0].assignments = Some(vec![CreatePartitionsAssignment::default()]);
 
@@ -120,7 +121,7 @@ async fn ka_41_partitions_only_grow_and_not_in_an_ordered_topic() {
     assert_eq!(grow(&mut client, growth("t", 4)).await, None);
 
     assert_eq!(bed.session.topic("t").await.unwrap().settings.partitions, 4);
-    for (topic, count) in [("t", 4), ("t", -1), ("t", 1001), ("ordered", 2)] {
+    for (topic, count) in [("t", 4), ("t", -1), ("t", 1001), ("ordered", 2), ("compacted", 2)] {
         assert_eq!(grow(&mut client, growth(topic, count)).await, Some(InvalidPartitions), "{topic} {count}");
     }
     assert_eq!(grow(&mut client, growth("missing", 2)).await, Some(UnknownTopicOrPartition));
