@@ -5,9 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use kafka_protocol::{
     ResponseError::{LeaderNotAvailable, NotLeaderOrFollower},
     messages::{
-        CreateTopicsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, MetadataRequest, MetadataResponse,
+        CreateTopicsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, ListOffsetsRequest,
+        MetadataRequest, MetadataResponse,
         create_topics_request::CreatableTopic,
         delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     },
 };
 use narad_broker::{Broker, security::Access, settings::BrokerSettings};
@@ -22,7 +24,7 @@ use narad_core::{
 };
 use narad_kafka::Settings;
 
-use crate::rig::{Client, Listening, PATIENCE, name, registry, until};
+use crate::rig::{Batch, Client, Listening, PATIENCE, fetch_request, name, produce_request, registry, until};
 
 const PARTITIONS: i32 = 6;
 
@@ -130,7 +132,7 @@ async fn ka_81_each_node_names_all_nodes_and_the_owners_and_follows_a_hand_over(
         (&of_b.brokers, &of_b.topics, &of_b.cluster_id)
     );
 
-    // DeleteRecords and DescribeLogDirs concern only the partitions of their node.
+    // Requests for records and their sizes concern only the partitions of their node.
     let is_own = |index: i32| of_b.topics[0].partitions[index as usize].leader_id.0 == b.number();
     let all = (0..PARTITIONS).map(|index| DeleteRecordsPartition::default().with_partition_index(index));
     let trim = DeleteRecordsTopic::default().with_name(name("t")).with_partitions(all.collect());
@@ -143,6 +145,18 @@ async fn ka_81_each_node_names_all_nodes_and_the_owners_and_follows_a_hand_over(
         trimmed.topics[0].partitions.iter().map(|partition| partition.error_code).eq(expected.iter().copied())
     })
     .await;
+    let foreign = (0..PARTITIONS).find(|index| !is_own(*index)).unwrap();
+    let produced = at_b.call(9, produce_request("t", &[(foreign, Batch::of_values(&["a"]))])).await;
+    let fetched = at_b.fetch_all(fetch_request(&[("t", foreign, 5)])).await;
+    let end = ListOffsetsPartition::default().with_partition_index(foreign).with_timestamp(-1);
+    let end = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![end]);
+    let listed = at_b.call(7, ListOffsetsRequest::default().with_topics(vec![end])).await;
+    let codes = [
+        produced.responses[0].partition_responses[0].error_code,
+        fetched[0].error_code,
+        listed.topics[0].partitions[0].error_code,
+    ];
+    assert_eq!(codes, [NotLeaderOrFollower.code(); 3]);
     let sizes = at_b.call(4, DescribeLogDirsRequest::default().with_topics(None)).await;
     let shown = sizes.results[0].topics[0].partitions.iter().map(|partition| partition.partition_index);
     assert!(shown.eq((0..PARTITIONS).filter(|index| is_own(*index))), "{sizes:?}");
