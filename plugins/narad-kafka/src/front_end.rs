@@ -120,6 +120,10 @@ impl Kafka {
         Box::pin(async move {
             if let Some(tls) = &self.tls {
                 tls.publish(&broker, TLS_EXPIRY);
+            } else if broker.guest().is_none() && !self.addr.is_loopback() {
+                tracing::warn!(
+                    "passwords of Kafka clients cross the network in clear: set kafka.tls_cert_file and kafka.tls_key_file"
+                );
             }
             let shared = Arc::new(Shared::new(broker, stop.clone(), self.settings));
             let _tasks = shared.own_tasks();

@@ -6,13 +6,18 @@ use kafka_protocol::{
     ResponseError::{self, SaslAuthenticationFailed, TopicAuthorizationFailed},
     messages::{ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest},
 };
-use narad_broker::{Action, Grant, NewToken, security::Access};
+use narad_broker::{
+    Action, Grant, NewToken,
+    front_end::{Address, FrontEnd, Section, Socket, Stopper},
+    security::Access,
+};
 use narad_kafka::Settings;
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, time::Instant};
 use tokio_rustls::{
     TlsConnector,
     rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer},
 };
+use tracing::{Dispatch, instrument::WithSubscriber, subscriber::NoSubscriber};
 
 use crate::rig::{Batch, Bed, Client, Listening, skip, text, until};
 
@@ -192,6 +197,31 @@ async fn ka_71_an_open_connection_ends_when_its_token_expires() {
     bed.clock.advance(Duration::from_secs(3600));
 
     assert!(!is_logged_in(&mut client).await);
+}
+
+#[tokio::test]
+async fn ka_72_passwords_beyond_loopback_without_tls_are_a_warning() {
+    let bed = Bed::start_secure().await;
+    // While a process has only one subscriber, the threads of other tests decide which events are enabled.
+    let _second = Dispatch::new(NoSubscriber::new());
+
+    for (addr, warns) in [(":9092", true), ("127.0.0.1:9092", false)] {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+        let mut settings = Settings::default();
+        settings.addr = addr.parse().ok();
+        // The caller binds the socket, so this one can be on loopback.
+        let listener =
+            Socket::bind(&Address::loopback(0), true).await.unwrap().listen(&bed.broker, 1).unwrap();
+        let stopper = Stopper::default();
+        stopper.begin(Instant::now());
+
+        let serving =
+            settings.front_end().unwrap().unwrap().serve(listener, bed.broker.clone(), stopper.stop());
+        serving.with_subscriber(subscriber).await;
+
+        assert_eq!(std::fs::read_to_string(log.path()).unwrap().contains("in clear"), warns, "{addr}");
+    }
 }
 
 #[tokio::test]
