@@ -1,14 +1,12 @@
-//! Reads and checks the records of a batch.
+//! Reads the records of a batch. The broker checks their sizes, and the names that belong to it.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use narad_broker::{Headers, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, MAX_RECORD_HEADERS, NewRecord};
+use narad_broker::{Headers, MAX_RECORD_HEADERS, NewRecord};
 
 use super::{header::Received, varint};
 use crate::fault::Fault;
 
-/// Header names that begin with this belong to the broker.
-const OWN_PREFIX: &[u8] = b"narad-";
 /// The fewest bytes of a record.
 const MIN_RECORD_BYTES: usize = 7;
 /// The timestamp of a record that has none.
@@ -80,18 +78,9 @@ fn read_one<'a>(
     }
     let key = field(&mut record)?;
     let value = field(&mut record)?;
-    let header_bytes = read_headers(&mut record, headers)?;
+    read_headers(&mut record, headers)?;
     if !record.is_empty() {
         return Err(malformed());
-    }
-    if let Some(size) = key.map(<[u8]>::len).filter(|size| *size > MAX_KEY_BYTES) {
-        return Err(Refusal::invalid(format!("a key has {size} bytes; at most {MAX_KEY_BYTES} are taken")));
-    }
-    let size = value.map_or(0, <[u8]>::len).saturating_add(header_bytes);
-    if size > MAX_PAYLOAD_BYTES {
-        let reason =
-            format!("a value and its headers have {size} bytes; at most {MAX_PAYLOAD_BYTES} are taken");
-        return Err(Refusal::too_large(reason));
     }
     let mut new = NewRecord::new(key.map(|key| all.slice_ref(key)), value.map(|value| all.slice_ref(value)));
     new.created_at_ms = (time != NO_TIME).then_some(time);
@@ -102,34 +91,25 @@ fn read_one<'a>(
     Ok(new)
 }
 
-/// Reads headers into `headers`. Returns the size of their names and values.
+/// Reads headers into `headers`.
 #[inline]
 fn read_headers<'a>(
     record: &mut &'a [u8],
     headers: &mut Vec<(&'a str, Option<&'a [u8]>)>,
-) -> Result<usize, Refusal> {
+) -> Result<(), Refusal> {
     let count = number(record)?;
     if !usize::try_from(count).is_ok_and(|count| count <= MAX_RECORD_HEADERS) {
         return Err(Refusal::invalid(format!(
             "a record has {count} headers; at most {MAX_RECORD_HEADERS} are taken"
         )));
     }
-    let mut size = 0_usize;
     for _ in 0..count {
         let name = field(record)?.ok_or_else(malformed)?;
         let value = field(record)?;
-        let is_own =
-            name.get(..OWN_PREFIX.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(OWN_PREFIX));
         let name = str::from_utf8(name).map_err(|_| Refusal::invalid("the name of a header is not UTF-8"))?;
-        if is_own {
-            return Err(Refusal::invalid(format!(
-                "names that begin with narad- belong to the broker: {name}"
-            )));
-        }
-        size = size.saturating_add(name.len()).saturating_add(value.map_or(0, <[u8]>::len));
         headers.push((name, value));
     }
-    Ok(size)
+    Ok(())
 }
 
 #[inline]
