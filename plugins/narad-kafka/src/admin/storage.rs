@@ -12,7 +12,7 @@ use kafka_protocol::{
         describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic},
     },
 };
-use narad_broker::{Offset, PartitionId, Session, Topic};
+use narad_broker::{Offset, Session, Topic};
 
 use super::{
     configs::TopicConfigs,
@@ -22,6 +22,7 @@ use crate::{
     context::Context,
     fault::{Fault, Result},
     ids::{text, topic_name},
+    partitions::partition_id,
 };
 
 /// The name of the one directory. Clients do not learn the server's paths.
@@ -57,9 +58,9 @@ pub(crate) async fn delete_records(
 
 /// Returns the new oldest offset.
 async fn trim(session: &Session, topic: &Topic, asked: &DeleteRecordsPartition) -> Result<Offset> {
-    // A negative index becomes a number that no partition has.
-    let partition = PartitionId(asked.partition_index.cast_unsigned());
-    // This fails unless this node is the owner.
+    let partition = partition_id(asked.partition_index);
+    // This fails unless this node is the owner. In a cluster, the trim then goes through the leader, which checks the
+    // caller's rights as for each other change.
     let end = session.bounds_here(&topic.name, partition).await?.end;
     if !TopicConfigs::of(topic, session).cleanup().deletes {
         return Err(Fault::new(ResponseError::PolicyViolation, "the topic's cleanup.policy lacks delete"));
@@ -116,8 +117,7 @@ async fn sizes(
         let is_here = owner.is_some_and(|owner| *owner.member.id == *context.shared.broker.node_id());
         if is_here
             && only.is_none_or(|only| only.contains(&index))
-            && let Ok(description) =
-                session.describe(topic, Some(PartitionId(index.cast_unsigned())), None).await
+            && let Ok(description) = session.describe(topic, Some(partition_id(index)), None).await
             && let Some(stats) = description.partitions.first().and_then(|report| report.stats.as_ref())
         {
             let size = i64::try_from(stats.bytes).unwrap_or(i64::MAX);
