@@ -50,7 +50,7 @@ struct Loaded {
     producers: Producers,
     /// `producers` has all marks below this offset.
     through: Offset,
-    /// The same for the summary.
+    /// The summary has all marks below this offset.
     saved: Offset,
 }
 

@@ -17,7 +17,7 @@ use crate::{
 
 /// The pause between two heartbeats.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The same while partitions change hands.
+/// The pause between two heartbeats while partitions change hands.
 const SHORT_INTERVAL: Duration = Duration::from_millis(500);
 /// About what a partition takes in the sets of its group and its members, in bytes.
 const PARTITION_BYTES: usize = 96;
