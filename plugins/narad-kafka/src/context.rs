@@ -27,6 +27,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) counts: Counts,
     pub(crate) groups: Groups,
+    pub(crate) share: share::Directory,
     pub(crate) unconfirmed: Unconfirmed,
     /// The budget of members and share sessions. It is as large as that of requests.
     member_memory: Memory,
@@ -77,6 +78,7 @@ impl Shared {
             settings,
             counts,
             groups: Groups::default(),
+            share: share::Directory::default(),
             unconfirmed: Unconfirmed::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
         }

@@ -87,7 +87,7 @@ async fn answer(context: &Context, request: &ShareAcknowledgeRequest) -> Result<
     }
     let settled = settle(context, &handle, &all, request.is_renew_ack).await;
     if epoch == CLOSE {
-        context.connection.share.end(&handle).await;
+        sessions::end(&context.shared, &handle).await;
     }
 
     let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -183,7 +183,7 @@ fn verdict(code: i8, may_renew: bool) -> Option<Verdict> {
 /// Settles each lease that still holds, even if another has ended. Returns the length of the topic's locks.
 async fn carry_out(context: &Context, handle: &Handle, place: Place, plan: Plan) -> Result<Duration> {
     let topic = sessions::topic_of(context, handle, place.0).await?;
-    let group = handle.lock().group.clone();
+    let group = handle.lock().key.group.clone();
     let consumer = group.consumer(&context.session, &topic.name, GroupStart::Latest)?;
     let mut failure = None;
     let mut misses_some = plan.misses_some;

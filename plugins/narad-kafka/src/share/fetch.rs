@@ -51,7 +51,7 @@ async fn answer(context: &Context, request: &ShareFetchRequest) -> Result<Answer
     let settled = acknowledge::settle(context, &handle, &acks, request.is_renew_ack).await;
     let mut answer = Answer::after(settled);
     if epoch == CLOSE {
-        context.connection.share.end(&handle).await;
+        sessions::end(&context.shared, &handle).await;
     } else if !request.is_renew_ack && request.max_records > 0 {
         add_records(context, &handle, request, &mut answer).await;
     }

@@ -39,8 +39,12 @@ pub(super) async fn add_records(
         () = context.connection.ended() => None,
         leased = lease_or_pause(context, handle, consume_of(context, request), answer) => leased,
     };
-    if let Some(mut leased) = leased {
-        give_back_beyond_room(context, handle, &mut leased).await;
+    let Some(mut leased) = leased else { return };
+    give_back_beyond_room(context, handle, &mut leased).await;
+    // Another connection may have closed the session meanwhile. Then nobody could acknowledge the records.
+    if handle.lock().has_ended {
+        give_back_from(0, context, handle, &mut leased).await;
+    } else {
         answer.add(handle, leased);
     }
 }
@@ -88,7 +92,7 @@ async fn lease(
 ) -> Result<Option<Leased>, BrokerError> {
     let settings = settings_of(context, handle).await?;
     let start = settings.start(context.shared.broker.unix_ms());
-    let group = handle.lock().group.clone();
+    let group = handle.lock().key.group.clone();
     let topics = topics_of(context, handle, answer).await;
     let mut from = Vec::new();
     let mut served = Vec::new();
@@ -132,19 +136,24 @@ async fn give_back_beyond_room(context: &Context, handle: &Handle, leased: &mut 
         if kept >= leased.deliveries.len() {
             return;
         }
-        let receipts = Vec::from_iter(leased.deliveries.drain(kept..).map(|one| one.receipt));
-        let group = handle.lock().group.clone();
-        // If this fails, the leases run out.
-        if let Ok(consumer) = group.consumer(&context.session, &leased.topic.name, GroupStart::Latest) {
-            _ = Box::pin(consumer.settle_each(&receipts, Settle::Undelivered)).await;
-        }
+        give_back_from(kept, context, handle, leased).await;
+    }
+}
+
+/// Gives back the records from the index `first` on. They do not count as delivered.
+async fn give_back_from(first: usize, context: &Context, handle: &Handle, leased: &mut Leased) {
+    let receipts = Vec::from_iter(leased.deliveries.drain(first..).map(|one| one.receipt));
+    let group = handle.lock().key.group.clone();
+    // If this fails, the leases run out.
+    if let Ok(consumer) = group.consumer(&context.session, &leased.topic.name, GroupStart::Latest) {
+        _ = Box::pin(consumer.settle_each(&receipts, Settle::Undelivered)).await;
     }
 }
 
 /// Returns the group's settings. While their coordinator is away, a session goes on with those that it has.
 async fn settings_of(context: &Context, handle: &Handle) -> Result<GroupSettings, BrokerError> {
     let known = handle.lock().settings;
-    let group = handle.lock().group.clone();
+    let group = handle.lock().key.group.clone();
     let load = GroupSettings::load(&context.session, &group);
     let settings = match known {
         Some((settings, read_at)) if read_at.elapsed() < SETTINGS_LIFE => return Ok(settings),

@@ -16,7 +16,7 @@ use crate::{
 const DEFAULT: &str = "$default";
 
 /// A valid id of a share group.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name(Arc<str>);
 
 impl Name {

@@ -10,7 +10,7 @@ use narad_broker::Session;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{name::Name, receipts::Leases, settings::GroupSettings};
+use super::{directory::Key, receipts::Leases, settings::GroupSettings};
 use crate::{
     budget::{Charge, FULL_REASON, Payer},
     fault::{Fault, Result},
@@ -29,8 +29,8 @@ const PLACE_BYTES: usize = 2 * size_of::<Place>();
 pub(super) type Place = (Uuid, i32);
 
 pub(super) struct ShareSession {
-    pub(super) group: Name,
-    pub(super) member: String,
+    pub(super) key: Key,
+    pub(super) has_ended: bool,
     /// Finds the owners of its partitions, and gives its leases back. The caller may have lost its grants by then.
     pub(super) broker: Session,
     /// The epoch of the next request.
@@ -46,19 +46,9 @@ pub(super) struct ShareSession {
 }
 
 impl ShareSession {
-    pub(super) fn new(group: Name, member: &str, broker: Session) -> Self {
+    pub(super) fn new(key: Key, broker: Session) -> Self {
         let (wanted, charge, names, settings, leases) = Default::default();
-        Self {
-            group,
-            member: member.to_owned(),
-            broker,
-            epoch: OPEN,
-            wanted,
-            charge,
-            names,
-            settings,
-            leases,
-        }
+        Self { key, has_ended: false, broker, epoch: OPEN, wanted, charge, names, settings, leases }
     }
 
     /// Takes the epoch of a request.
@@ -69,6 +59,14 @@ impl ShareSession {
         }
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         Ok(())
+    }
+
+    /// Forgets the partitions and frees their memory. The caller gives the leases back.
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
+        self.wanted.clear();
+        self.names.clear();
+        self.charge = Charge::default();
     }
 
     /// Adds partitions, and then forgets some. A forgotten partition keeps its leases.

@@ -1,4 +1,4 @@
-//! The share sessions of one connection. No other connection can use them, and none outlives it.
+//! The share sessions of one connection. Other connections of the same user can use them, but none outlives it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::{
+    directory::Key,
     name::Name,
     receipts::Held,
     session::{OPEN, Place, ShareSession},
 };
 use crate::{
-    context::Context,
+    context::{Context, Shared},
     fault::{Fault, Result},
     ids,
 };
@@ -31,6 +32,7 @@ const MAX_MEMBER_ID_BYTES: usize = 255;
 pub(super) type Handle = Arc<Mutex<ShareSession>>;
 
 pub(crate) struct Sessions {
+    /// A session that has ended stays here until the next one opens.
     open: Mutex<Vec<Handle>>,
     watched: Once,
 }
@@ -62,19 +64,31 @@ pub(super) async fn enter(
     let group = Name::new(group.map_or("", |group| group.as_str()))?;
     let member = member.map_or("", StrBytes::as_str);
     check_member_id(member)?;
-    let mut found = sessions.find(&group, member);
-    if epoch == OPEN {
-        if let Some(old) = &found {
-            sessions.end(old).await;
+    let key = Key { user: context.session.caller().name().cloned(), group, member: member.to_owned() };
+    let own = sessions.find(&key);
+    let handle = if epoch == OPEN {
+        if let Some(old) = &own {
+            end(&context.shared, old).await;
         }
         let broker = context.shared.broker.session(Caller::anybody());
-        found = Some(sessions.add(ShareSession::new(group, member, broker))?);
+        let handle = sessions.add(ShareSession::new(key.clone(), broker))?;
+        context.shared.share.insert(key, &handle);
         sessions.watched.call_once(|| watch(context));
-    }
-    let reason = "this connection has no share session of the member";
-    let handle = found.ok_or_else(|| Fault::new(ResponseError::ShareSessionNotFound, reason))?;
+        handle
+    } else {
+        let not_found = || Fault::new(ResponseError::ShareSessionNotFound, "the member has no share session");
+        own.or_else(|| context.shared.share.find(&key)).ok_or_else(not_found)?
+    };
     handle.lock().advance(epoch)?;
     Ok(handle)
+}
+
+/// Ends a session, and gives its leases back.
+pub(super) async fn end(shared: &Shared, handle: &Handle) {
+    let key = handle.lock().key.clone();
+    shared.share.remove(&key, handle);
+    handle.lock().end();
+    give_back(handle, |_| true).await;
 }
 
 /// Returns the topic with this id, if the caller may see it.
@@ -96,12 +110,13 @@ pub(super) async fn topic_of(context: &Context, handle: &Handle, id: Uuid) -> Re
 /// Gives leases back when the connection ends, and when their partitions leave this node.
 fn watch(context: &Context) {
     let sessions = Arc::clone(&context.connection.share);
+    let shared = Arc::clone(&context.shared);
     context.connection.at_end(async move {
         let open = mem::take(&mut *sessions.open.lock());
-        join_all(open.iter().map(|handle| sessions.end(handle))).await;
+        join_all(open.iter().map(|handle| end(&shared, handle))).await;
     });
     let connection = Arc::clone(&context.connection);
-    let node = context.shared.broker.node_id().to_owned();
+    let shared = Arc::clone(&context.shared);
     let mut owners = context.session.watch_owners();
     context.shared.spawn(async move {
         loop {
@@ -111,20 +126,21 @@ fn watch(context: &Context) {
             }
             let open = connection.share.open.lock().clone();
             for handle in open {
-                connection.share.follow_owners(&handle, &node).await;
+                follow_owners(&shared, &handle).await;
             }
         }
     });
 }
 
 impl Sessions {
-    fn find(&self, group: &Name, member: &str) -> Option<Handle> {
-        let is_it = |session: &ShareSession| session.group == *group && session.member == member;
+    fn find(&self, key: &Key) -> Option<Handle> {
+        let is_it = |session: &ShareSession| session.key == *key && !session.has_ended;
         self.open.lock().iter().find(|handle| is_it(&handle.lock())).cloned()
     }
 
     fn add(&self, session: ShareSession) -> Result<Handle> {
         let mut open = self.open.lock();
+        open.retain(|handle| !handle.lock().has_ended);
         if open.len() >= MAX_SESSIONS {
             let reason = format!("a connection has at most {MAX_SESSIONS} share sessions");
             return Err(Fault::new(ResponseError::ShareSessionLimitReached, reason));
@@ -133,45 +149,39 @@ impl Sessions {
         open.push(Arc::clone(&handle));
         Ok(handle)
     }
+}
 
-    /// Ends a session, and gives its leases back.
-    pub(super) async fn end(&self, handle: &Handle) {
-        self.open.lock().retain(|open| !Arc::ptr_eq(open, handle));
-        give_back(handle, |_| true).await;
-    }
-
-    /// Gives back the leases of the partitions that other nodes have by now. Ends a session that has no others.
-    async fn follow_owners(&self, handle: &Handle, node: &str) {
-        let (broker, topics) = {
-            let session = handle.lock();
-            let topics: BTreeMap<_, _> =
-                session.names.clone().into_iter().chain(session.leases.topics()).collect();
-            (session.broker.clone(), topics)
-        };
-        let mut elsewhere = BTreeSet::new();
-        for (id, name) in topics {
-            for (partition, owner) in (0..).zip(broker.owners(&name).await.unwrap_or_default()) {
-                if owner.is_some_and(|owner| *owner.member.id != *node) {
-                    elsewhere.insert((id, partition));
-                }
+/// Gives back the leases of the partitions that other nodes have by now. Ends a session that has no others.
+async fn follow_owners(shared: &Shared, handle: &Handle) {
+    let (broker, topics) = {
+        let session = handle.lock();
+        let topics: BTreeMap<_, _> =
+            session.names.clone().into_iter().chain(session.leases.topics()).collect();
+        (session.broker.clone(), topics)
+    };
+    let mut elsewhere = BTreeSet::new();
+    for (id, name) in topics {
+        for (partition, owner) in (0..).zip(broker.owners(&name).await.unwrap_or_default()) {
+            if owner.is_some_and(|owner| *owner.member.id != *shared.broker.node_id()) {
+                elsewhere.insert((id, partition));
             }
         }
-        let have_all_left = {
-            let wanted = &handle.lock().wanted;
-            !wanted.is_empty() && wanted.is_subset(&elsewhere)
-        };
-        if have_all_left {
-            self.end(handle).await;
-        } else {
-            give_back(handle, |place| elsewhere.contains(place)).await;
-        }
+    }
+    let have_all_left = {
+        let wanted = &handle.lock().wanted;
+        !wanted.is_empty() && wanted.is_subset(&elsewhere)
+    };
+    if have_all_left {
+        end(shared, handle).await;
+    } else {
+        give_back(handle, |place| elsewhere.contains(place)).await;
     }
 }
 
 async fn give_back(handle: &Handle, is_given: impl Fn(&Place) -> bool) {
     let (broker, group, held) = {
         let mut session = handle.lock();
-        (session.broker.clone(), session.group.clone(), session.leases.take(is_given))
+        (session.broker.clone(), session.key.group.clone(), session.leases.take(is_given))
     };
     join_all(held.iter().map(|held| release(&broker, &group, held))).await;
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::reader::{ACCEPT, Reader, append, code_of, consume_in_v1, millis, records};
-use crate::rig::{Bed, PATIENCE};
+use crate::rig::{Bed, PATIENCE, text};
 
 #[tokio::test]
 async fn ka_60_share_consumers_and_v1_share_leases_and_counts() {
@@ -116,7 +116,8 @@ async fn ka_63_a_request_needs_its_session_and_the_next_epoch() {
         wrong_epoch
     );
     assert_eq!(reader.client.call(2, ack.clone().with_share_session_epoch(0)).await.error_code, wrong_epoch);
-    assert_eq!(bed.client().await.call(2, fetch.clone()).await.error_code, not_found);
+    let of_stranger = fetch.clone().with_member_id(Some(text("stranger")));
+    assert_eq!(reader.client.call(2, of_stranger).await.error_code, not_found);
     assert_eq!(reader.client.call(2, fetch.clone()).await.error_code, 0);
     assert_eq!(reader.client.call(2, fetch.with_share_session_epoch(-1)).await.error_code, 0);
     assert_eq!(reader.client.call(2, ack).await.error_code, not_found);
@@ -160,6 +161,66 @@ async fn ka_63_leases_go_back_also_after_their_grant_was_taken_away() {
 
     assert_ne!(code_of(&reader.client.call(2, close).await), 0);
     assert_eq!(consume_and_return(&bed).await, [2]);
+}
+
+/// franz-go fetches on one connection, and acknowledges on another.
+#[tokio::test]
+async fn ka_63_another_connection_acknowledges_and_closes_a_session() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    let mut other = bed.client().await;
+    append(&bed, "t", 0, &["a", "b", "c"]).await;
+    reader.wait().await;
+
+    assert_eq!(code_of(&other.call(2, reader.next_ack(&[(0, 0, &[ACCEPT])])).await), 0);
+    assert!(reader.poll().await.is_empty());
+    let close = reader.next_ack(&[(1, 1, &[ACCEPT])]).with_share_session_epoch(-1);
+    assert_eq!(code_of(&other.call(2, close).await), 0);
+
+    assert_eq!(consume_and_return(&bed).await, [2]);
+    let not_found = ResponseError::ShareSessionNotFound.code();
+    assert_eq!(other.call(2, reader.next_ack(&[])).await.error_code, not_found);
+    assert_eq!(reader.fetch_with(|request| request).await.error_code, not_found);
+}
+
+#[tokio::test]
+async fn ka_63_a_fetch_keeps_no_lease_if_its_session_was_closed_while_it_waited() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    let mut other = bed.client().await;
+    append(&bed, "t", 0, &["first"]).await;
+    reader.wait().await;
+    let waiting = reader.next_fetch().with_max_wait_ms(millis(PATIENCE));
+    let probe = reader.next_ack(&[]);
+    let wrong_epoch = ResponseError::InvalidShareSessionEpoch.code();
+    let close = reader.next_ack(&[(0, 0, &[ACCEPT])]).with_share_session_epoch(-1);
+
+    let (answer, ()) = tokio::join!(reader.client.call(2, waiting), async {
+        // The session takes the epoch of the probe only when the fetch has begun.
+        while other.call(2, probe.clone()).await.error_code == wrong_epoch {}
+        assert_eq!(code_of(&other.call(2, close).await), 0);
+        append(&bed, "t", 0, &["second"]).await;
+    });
+
+    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    assert!(partitions.all(|partition| partition.acquired_records.is_empty()), "{answer:?}");
+    assert_eq!(consume_and_return(&bed).await, [1]);
+}
+
+#[tokio::test]
+async fn ka_71_another_user_finds_no_session() {
+    let bed = Bed::start_secure().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join_as(bed.user("ann", &[(Action::Consume, "t")]).await, "g", &["t"]).await;
+    let mut bob = bed.user("bob", &[(Action::Consume, "t")]).await;
+    append(&bed, "t", 0, &["v"]).await;
+    reader.wait().await;
+    let ack = reader.next_ack(&[(0, 0, &[ACCEPT])]);
+
+    assert_eq!(bob.call(2, ack.clone()).await.error_code, ResponseError::ShareSessionNotFound.code());
+    assert_eq!(code_of(&reader.client.call(2, ack).await), 0);
 }
 
 /// Returns the delivery counts that a consumer of `/v1` sees now, and gives the messages back uncounted.
