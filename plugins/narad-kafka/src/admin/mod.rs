@@ -8,7 +8,7 @@ mod topics;
 
 pub(crate) use self::{
     cluster::describe_cluster,
-    configs::{alter_configs, describe_configs, incremental_alter_configs},
+    configs::{alter_configs, describe_configs, incremental_alter_configs, max_batch_bytes},
     metadata::metadata,
     storage::{delete_records, describe_log_dirs, list_partition_reassignments},
     topics::{create_partitions, create_topics, delete_topics},

@@ -9,7 +9,7 @@ use super::{
     header::{self, Received},
     records::{self, Refusal},
 };
-use crate::context::Context;
+use crate::{admin::max_batch_bytes, context::Context};
 
 /// The most bytes that the records of a batch have when they are decompressed.
 const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
@@ -28,7 +28,14 @@ pub(crate) struct Batch {
 }
 
 /// Reads the field `records` of a partition in Produce. It must be exactly one batch.
-pub(crate) async fn read(context: &Context, batch: Bytes) -> Result<Batch, Refusal> {
+pub(crate) async fn read(context: &Context, topic: &str, batch: Bytes) -> Result<Batch, Refusal> {
+    // The append says why a topic is not found.
+    let most = context.session.shared_topic(topic).await.ok().and_then(|topic| max_batch_bytes(&topic));
+    if let Some(most) = most.filter(|most| batch.len() > *most) {
+        let reason =
+            format!("the batch has {} bytes, and the topic's max.message.bytes is {most}", batch.len());
+        return Err(Refusal::too_large(reason));
+    }
     let header = Received::check(&batch)?;
     let sent = batch.slice(header::SIZE..);
     let (bytes, new_bytes) = match header.compression {

@@ -116,7 +116,7 @@ impl Request {
         let producer =
             sequence.as_mut().map(|sequence| self.shared.unconfirmed.arrive(topic, partition, sequence));
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
-        let read = batch::read(context, bytes).await?;
+        let read = batch::read(context, topic, bytes).await?;
         let mut batch = RecordBatch::new(partition, read.records);
         batch.sequence = sequence;
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);

@@ -1,7 +1,9 @@
 //! The settings of a topic that Kafka's clients know, with their defaults and the values that they take.
 
+use narad_broker::Topic;
+
 use super::entry::{Kind, invalid};
-use crate::fault::Result;
+use crate::{batch::MAX_BATCH_BYTES, fault::Result};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const RETENTION_MS: &str = "retention.ms";
@@ -23,7 +25,9 @@ pub(super) struct Key {
 
 enum Takes {
     AtLeast(i64),
+    Between(i64, i64),
     Ratio,
+    Boolean,
     /// One of these words, or for a list several.
     Words(&'static [&'static str]),
     /// Narad cannot behave in another way.
@@ -42,24 +46,36 @@ pub(super) static KEYS: &[Key] = &[
     key(TOMBSTONE_LIFE, "86400000", Kind::Long, Takes::AtLeast(0)),
     key(MIN_LAG, "0", Kind::Long, Takes::AtLeast(0)),
     key(MAX_LAG, "604800000", Kind::Long, Takes::AtLeast(1)),
+    key("max.message.bytes", "1048588", Kind::Int, Takes::Between(0, MAX_BATCH_BYTES as i64)),
     // These are kept, and have no effect.
+    key("compression.gzip.level", "-1", Kind::Int, Takes::Between(-1, 9)),
+    key("compression.lz4.level", "9", Kind::Int, Takes::Between(1, 17)),
     key(
         "compression.type",
         "producer",
         Kind::String,
         Takes::Words(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
     ),
+    key("compression.zstd.level", "3", Kind::Int, Takes::Between(-131_072, 22)),
+    key("file.delete.delay.ms", "60000", Kind::Long, Takes::AtLeast(0)),
+    key("flush.messages", LONG_MAX, Kind::Long, Takes::AtLeast(1)),
+    key("flush.ms", LONG_MAX, Kind::Long, Takes::AtLeast(0)),
+    key("index.interval.bytes", "4096", Kind::Int, Takes::AtLeast(0)),
+    key("local.retention.bytes", "-2", Kind::Long, Takes::AtLeast(-2)),
+    key("local.retention.ms", "-2", Kind::Long, Takes::AtLeast(-2)),
     key("min.cleanable.dirty.ratio", "0.5", Kind::Double, Takes::Ratio),
     key("min.insync.replicas", "1", Kind::Int, Takes::AtLeast(1)),
+    key("preallocate", "false", Kind::Boolean, Takes::Boolean),
     key("segment.bytes", "1073741824", Kind::Int, Takes::AtLeast(14)),
+    key("segment.index.bytes", "10485760", Kind::Int, Takes::AtLeast(4)),
+    key("segment.jitter.ms", "0", Kind::Long, Takes::AtLeast(0)),
     key("segment.ms", "604800000", Kind::Long, Takes::AtLeast(1)),
+    key("unclean.leader.election.enable", "false", Kind::Boolean, Takes::Boolean),
     // These are only shown.
-    key("max.message.bytes", "1048588", Kind::Int, Takes::OnlyDefault),
     key("message.timestamp.after.max.ms", LONG_MAX, Kind::Long, Takes::OnlyDefault),
     key("message.timestamp.before.max.ms", LONG_MAX, Kind::Long, Takes::OnlyDefault),
     key("message.timestamp.type", "CreateTime", Kind::String, Takes::OnlyDefault),
     key("remote.storage.enable", "false", Kind::Boolean, Takes::OnlyDefault),
-    key("unclean.leader.election.enable", "false", Kind::Boolean, Takes::OnlyDefault),
 ];
 
 /// Returns the setting called `name`.
@@ -67,6 +83,11 @@ pub(super) fn find(name: &str) -> Result<&'static Key> {
     KEYS.iter()
         .find(|key| key.name == name)
         .ok_or_else(|| invalid(name, "Narad's topics have no such setting"))
+}
+
+/// Returns the most bytes that a batch for `topic` may have as it is sent, if a client has set that.
+pub(crate) fn max_batch_bytes(topic: &Topic) -> Option<usize> {
+    topic.table.get("kafka.max.message.bytes")?.parse().ok()
 }
 
 /// Returns the elements of a value of the kind `List`.
@@ -81,11 +102,16 @@ impl Key {
     }
 
     pub(super) fn check(&self, value: &str) -> Result<()> {
+        let between = |least: i64, most: i64| {
+            let is_valid = value.parse().is_ok_and(|number: i64| (least..=most).contains(&number));
+            (is_valid, format!("a number from {least} to {most}"))
+        };
         let (is_valid, takes) = match self.takes {
-            Takes::AtLeast(least) => {
-                let most = if self.kind == Kind::Int { i32::MAX.into() } else { i64::MAX };
-                let is_valid = value.parse().is_ok_and(|number: i64| (least..=most).contains(&number));
-                (is_valid, format!("a number from {least} to {most}"))
+            Takes::AtLeast(least) if self.kind == Kind::Int => between(least, i32::MAX.into()),
+            Takes::AtLeast(least) => between(least, i64::MAX),
+            Takes::Between(least, most) => between(least, most),
+            Takes::Boolean => {
+                (value.to_ascii_lowercase().parse::<bool>().is_ok(), "true or false".to_owned())
             }
             Takes::Ratio => {
                 (value.parse().is_ok_and(|ratio: f64| (0.0..=1.0).contains(&ratio)), "0 to 1".to_owned())

@@ -10,6 +10,7 @@ mod topic;
 
 pub(crate) use self::{
     entry::{Change, Changes},
+    keys::max_batch_bytes,
     requests::{alter_configs, describe_configs, incremental_alter_configs},
     topic::TopicConfigs,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::{
-    ResponseError::{self, InvalidConfig, InvalidRequest, TopicAuthorizationFailed},
+    ResponseError::{self, InvalidConfig, InvalidRequest, MessageTooLarge, TopicAuthorizationFailed},
     messages::{
         AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
         describe_configs_request::DescribeConfigsResource,
@@ -15,7 +15,7 @@ use narad_broker::{Action, TableChange, TopicEdit};
 use serde_json::{Value, json};
 
 use super::requests::{create, error, new_topic};
-use crate::rig::{Bed, Client, text};
+use crate::rig::{Batch, Bed, Client, text};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -153,6 +153,8 @@ async fn ka_43_a_refused_setting_is_named_and_nothing_changes() {
         (SET, "min.cleanable.dirty.ratio", "1.5"),
         (SET, "min.compaction.lag.ms", "2000"),
         (SET, "message.timestamp.type", "LogAppendTime"),
+        (SET, "max.message.bytes", "1048589"),
+        (SET, "preallocate", "yes"),
         (SET, "no.such.setting", "1"),
         (APPEND, "segment.ms", "1"),
         (SUBTRACT, "cleanup.policy", "delete"),
@@ -173,6 +175,35 @@ async fn ka_43_a_refused_setting_is_named_and_nothing_changes() {
     let checked = client.call(1, changes(&[(SET, "retention.ms", "-1")]).with_validate_only(true)).await;
     assert_eq!(checked.responses[0].error_code, 0);
     assert_eq!((policies(&bed).await, given(&mut client).await), (json!([WEEK, null, null]), json!({})));
+}
+
+#[tokio::test]
+async fn ka_43_settings_that_only_tune_kafkas_files_and_replicas_are_kept() {
+    let kept = [
+        ("compression.zstd.level", "-5"),
+        ("file.delete.delay.ms", "1000"),
+        ("flush.messages", "1"),
+        ("flush.ms", "12345"),
+        ("preallocate", "TRUE"),
+        ("segment.index.bytes", "52428800"),
+        ("unclean.leader.election.enable", "true"),
+    ];
+
+    let (bed, mut client) = start(&kept).await;
+
+    assert_eq!(given(&mut client).await, json!(BTreeMap::from(kept)));
+    assert_eq!(policies(&bed).await, json!([WEEK, null, null]));
+}
+
+#[tokio::test]
+async fn ka_43_max_message_bytes_limits_a_batch_as_it_is_sent() {
+    let limit = Batch::of_values(&["ab"]).encode().len().to_string();
+    let (_bed, mut client) = start(&[("max.message.bytes", &limit)]).await;
+
+    assert_eq!(client.put("t", Batch::of_values(&["abc"])).await, Err(MessageTooLarge.code()));
+    assert_eq!(client.put("t", Batch::of_values(&["ab"])).await, Ok(0));
+    assert_eq!(alter(&mut client, &[(DELETE, "max.message.bytes", "")]).await, None);
+    assert_eq!(client.put("t", Batch::of_values(&["abc"])).await, Ok(1));
 }
 
 #[tokio::test]
