@@ -2,16 +2,17 @@
 
 use std::{sync::mpsc, time::Duration};
 
-use narad_core::testkit::CallKind;
-use narad_server::broker::{Consume, Message, PartitionId};
+use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_server::broker::{Consume, Message, PartitionId, Settle};
 use serde_json::json;
 use tokio::{task::yield_now, time::advance};
 
-use crate::simulated::{SECOND, Simulated, hold, message, until};
+use crate::simulated::{PATIENCE, SECOND, Simulated, message, until};
 
 const PARTITIONS: u32 = 48;
 /// So many lanes of a topic commit at one time.
 const SHARE: u32 = 15;
+const DEFERRED: u64 = (PARTITIONS - SHARE) as u64;
 
 /// A broker whose topic `orders` has a busy consumer and two messages for each partition. Some of the second ones are
 /// still in their lanes. tokio's clock stands, so no wait ends by itself.
@@ -26,15 +27,17 @@ impl Deferred {
         simulated.create("orders", json!({ "partitions": PARTITIONS })).await;
         produce_to_each(&simulated).await;
         until(async || simulated.broker.gauges().await.backlog == 0).await;
+        read_into_the_cache(&simulated).await;
         let (sender, dropped) = mpsc::channel();
         tokio::task::spawn_blocking(move || dropped.recv_timeout(Duration::from_secs(300)));
         tokio::time::pause();
         advance(SECOND).await;
         let deferred = Self { simulated, _keeps_the_clock: sender };
-        // A batch waits until all partitions are open.
-        assert_eq!(deferred.take(Consume { max: 2, ..LONG_POLL }).await, 2);
+        assert_eq!(deferred.take(LONG_POLL).await, 1);
         crowd(&deferred.simulated).await;
-        until(async || deferred.in_lanes().await <= u64::from(PARTITIONS - SHARE)).await;
+        until(async || deferred.in_lanes().await == DEFERRED).await;
+        // Lets the next lanes come to the front of their line.
+        yield_now().await;
         deferred
     }
 
@@ -58,10 +61,21 @@ async fn produce_to_each(simulated: &Simulated) {
     simulated.session.producer("orders").unwrap().produce_batch(batch.collect()).await.unwrap();
 }
 
+/// Leases the first message of each partition, and gives it back. A long poll that reads from the disk counts as waiting.
+async fn read_into_the_cache(simulated: &Simulated) {
+    let consumer = simulated.consumer("orders", "");
+    for number in 0..PARTITIONS {
+        let request = Consume { partition: Some(PartitionId(number)), wait: PATIENCE, ..LONG_POLL };
+        let receipt = consumer.consume(request).await.unwrap()[0].receipt;
+        consumer.settle(receipt, Settle::Release { after: Duration::ZERO }).await.unwrap();
+    }
+}
+
 /// Produces to each partition, and ends the linger of all lanes before any commit has ended.
 async fn crowd(simulated: &Simulated) {
     produce_to_each(simulated).await;
-    let gate = hold(&simulated.disk, CallKind::SyncData, "*.log");
+    let gate = Gate::new();
+    simulated.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").onwards());
     for _ in 0..20 {
         advance(Duration::from_millis(1)).await;
         yield_now().await;
@@ -74,7 +88,7 @@ async fn long_polls_get_every_message_without_waiting_for_a_timer() {
     let deferred = Deferred::new().await;
     let began = tokio::time::Instant::now();
 
-    for _ in 2..2 * PARTITIONS {
+    for _ in 1..2 * PARTITIONS {
         assert_eq!(deferred.take(LONG_POLL).await, 1);
     }
 
@@ -87,7 +101,10 @@ async fn a_long_poll_that_finds_a_message_hurries_no_lane() {
 
     assert_eq!(deferred.take(LONG_POLL).await, 1);
 
-    assert!(deferred.in_lanes().await > 0);
+    // Each look is a call to the threads that would run the commits.
+    for _ in 0..10 {
+        assert_eq!(deferred.in_lanes().await, DEFERRED);
+    }
 }
 
 #[tokio::test]

@@ -157,7 +157,7 @@ pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
     tokio::time::timeout(PATIENCE, wait).await.expect("what is waited for does not come, or its check hangs");
 }
 
-/// Holds each `call` on `file` until the gate opens.
+/// Holds the next `call` on `file` until the gate opens.
 pub(crate) fn hold(disk: &SimDisk, call: CallKind, file: &str) -> Gate {
     let gate = Gate::new();
     disk.inject(Fault::hold(call, &gate).named(file));
