@@ -217,7 +217,8 @@ pub enum BrokerError {
     /// The batch does not follow the last one of its producer. Nothing was kept. Send the missing batches first.
     #[error("the batch begins at sequence {found}, but {}", continues(*expected))]
     OutOfSequence {
-        /// The number at which the producer's next batch must begin. `None` if none of its batches is stored.
+        /// The number at which the producer's next batch must begin. `None` if the partition does not know it:
+        /// see [`Sequence::is_oldest`](crate::Sequence::is_oldest).
         expected: Option<u32>,
         /// The number at which this batch begins.
         found: u32,
@@ -379,7 +380,7 @@ fn without_path(error: &narad_core::Error) -> String {
 fn continues(expected: Option<u32>) -> String {
     match expected {
         Some(expected) => format!("its producer continues at {expected}"),
-        None => "an earlier batch of its producer is not stored".to_owned(),
+        None => "the partition does not know the batch before it".to_owned(),
     }
 }
 

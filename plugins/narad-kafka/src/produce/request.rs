@@ -15,7 +15,7 @@ use narad_broker::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::unconfirmed::Key;
+use super::unconfirmed::Arrival;
 use crate::{
     batch::{self, Refusal},
     context::{Context, Shared},
@@ -48,7 +48,8 @@ struct Request {
 /// A batch that has its place.
 struct Placed {
     appending: Appending,
-    producer: Option<Key>,
+    /// See [`Arrival::is_behind`].
+    is_behind: bool,
     held: Held,
 }
 
@@ -74,8 +75,11 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             let index = partition.index;
-            let placed = request.place(context, &appender, short_name(&topic.name), partition).await;
-            partitions.push((index, placed.map_err(|refusal| request.limit(&refusal))));
+            let name = short_name(&topic.name);
+            // Before any refusal, so that the producer's next batch knows of this one.
+            let arrival = request.arrive(name, &partition);
+            let placed = request.place(context, &appender, name, partition, arrival).await;
+            partitions.push((index, arrival, placed.map_err(|refusal| request.limit(&refusal))));
         }
         topics.push((topic_name(&topic.name), partitions));
     }
@@ -85,13 +89,16 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
         let mut response = ProduceResponse::default();
         for (name, partitions) in topics {
             let mut topic = TopicProduceResponse::default().with_name(name);
-            for (index, placed) in partitions {
+            for (index, arrival, placed) in partitions {
                 let outcome = match placed {
                     Ok(placed) => {
                         request.outcome(placed, until).await.map_err(|refusal| request.limit(&refusal))
                     }
                     Err(refusal) => Err(refusal),
                 };
+                if let Some(arrival) = arrival {
+                    request.note(arrival, &outcome);
+                }
                 topic.partition_responses.push(request.answer(outcome).with_index(index));
             }
             response.responses.push(topic);
@@ -102,31 +109,43 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
 }
 
 impl Request {
+    /// Notes the arrival of a batch, if it has a sequence.
+    fn arrive(&self, topic: &str, sent: &PartitionProduceData) -> Option<Arrival> {
+        let sequence = sequence_of(batch::claimed_sequence(sent.records.as_deref()?)?);
+        Some(self.shared.unconfirmed.arrive(topic, partition_id(sent.index), sequence))
+    }
+
+    fn note(&self, arrival: Arrival, outcome: &Result<Appended, Refusal>) {
+        match outcome {
+            Ok(Appended { offsets, .. }) => {
+                let count = u32::try_from(offsets.end.since(offsets.start)).unwrap_or_default();
+                self.shared.unconfirmed.confirm(arrival, count);
+            }
+            Err(refusal) if refusal.fault.error.is_retriable() => {}
+            Err(_) => self.shared.unconfirmed.give_up(arrival),
+        }
+    }
+
     async fn place(
         &mut self,
         context: &Context,
         appender: &Result<Appender<'_>, Fault>,
         topic: &str,
         sent: PartitionProduceData,
+        arrival: Option<Arrival>,
     ) -> Result<Placed, Refusal> {
-        let partition = partition_id(sent.index);
-        let bytes = sent.records.unwrap_or_default();
-        // Before any refusal, so that the producer's next batch cannot overtake this one.
-        let mut sequence = batch::claimed_sequence(&bytes).map(sequence_of);
-        let producer =
-            sequence.as_mut().map(|sequence| self.shared.unconfirmed.arrive(topic, partition, sequence));
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
-        let read = batch::read(context, topic, bytes).await?;
-        let mut batch = RecordBatch::new(partition, read.records);
-        batch.sequence = sequence;
+        let read = batch::read(context, topic, sent.records.unwrap_or_default()).await?;
+        let mut batch = RecordBatch::new(partition_id(sent.index), read.records);
+        batch.sequence = arrival.map(|arrival| arrival.sequence);
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
         self.throttled += appending.throttled();
-        Ok(Placed { appending, producer, held: read.held })
+        Ok(Placed { appending, is_behind: arrival.is_some_and(|arrival| arrival.is_behind), held: read.held })
     }
 
     async fn outcome(&mut self, placed: Placed, until: Instant) -> Result<Appended, Refusal> {
-        let Placed { appending, producer, held } = placed;
+        let Placed { appending, is_behind, held } = placed;
         let mut commit = Box::pin(appending.stored());
         let Ok(stored) = timeout_at(until, &mut commit).await else {
             // The records stay in their partition's line, so their memory counts until the commit ends.
@@ -139,9 +158,15 @@ impl Request {
                 format!("the batch was not stored within {:?}, and may be stored later", self.timeout);
             return Err(Refusal { fault: Fault::new(ResponseError::RequestTimedOut, reason), record: None });
         };
-        let appended = stored.map_err(|error| self.refusal(error))?;
-        producer.into_iter().for_each(|producer| self.shared.unconfirmed.confirm(producer));
-        Ok(appended)
+        stored.map_err(|error| match error {
+            // The client must only go back to its oldest batch. After `OUT_OF_ORDER_SEQUENCE_NUMBER` librdkafka stops if
+            // this is that batch. Otherwise it raises its epoch, and stores the batches in doubt a second time.
+            BrokerError::OutOfSequence { expected, .. } if expected.is_none() || is_behind => {
+                let reason = format!("{error}; send the unconfirmed batches again");
+                Refusal { fault: Fault::new(ResponseError::NotLeaderOrFollower, reason), record: None }
+            }
+            error => self.refusal(error),
+        })
     }
 
     fn limit(&mut self, refusal: &Refusal) -> Refusal {

@@ -97,7 +97,7 @@ impl History {
         for (index, producer) in self.producers.iter().enumerate() {
             for (place, (first, records)) in producer.unanswered.iter().enumerate() {
                 let mut batch = RecordBatch::new(PARTITION, records.clone());
-                batch.sequence.insert(Sequence::new(producer.id, 0, *first)).must_follow = place > 0;
+                batch.sequence.insert(Sequence::new(producer.id, 0, *first)).is_oldest = place == 0;
                 sent.push((index, *first, appender.begin("t", batch).await));
             }
         }

@@ -52,6 +52,7 @@ async fn ka_23_a_repeat_gets_its_first_answer_and_a_gap_or_an_old_epoch_is_refus
     let bed = with_topic().await;
     let mut client = bed.client().await;
 
+    assert_eq!(client.put("t", pair(7, 40)).await, refused(NotLeaderOrFollower));
     assert_eq!(client.put("t", pair(7, 40)).await, Ok(0), "an unknown producer begins anywhere");
     assert_eq!(client.put("t", pair(7, 42)).await, Ok(2));
     assert_eq!(client.put("t", pair(7, 40)).await, Ok(0));
@@ -59,6 +60,7 @@ async fn ka_23_a_repeat_gets_its_first_answer_and_a_gap_or_an_old_epoch_is_refus
     assert_eq!(client.put("t", pair(7, 44).by(7, 1, 44)).await, refused(OutOfOrderSequenceNumber));
     assert_eq!(client.put("t", pair(7, 0).by(7, 1, 0)).await, Ok(4));
     assert_eq!(client.put("t", pair(7, 44)).await, refused(InvalidProducerEpoch));
+    assert_eq!(client.put("t", pair(8, i32::MAX)).await, refused(NotLeaderOrFollower));
     assert_eq!(client.put("t", pair(8, i32::MAX)).await, Ok(6));
     assert_eq!(client.put("t", pair(8, 1)).await, Ok(8));
     assert_eq!(client.get("t", 0).await.records.len(), 10);
@@ -71,7 +73,7 @@ async fn ka_23_a_batch_does_not_overtake_a_first_batch_that_failed() {
 
     assert_eq!(client.put("t", pair(7, 0)).await, refused(UnknownTopicOrPartition));
     bed.create_topic("t", 1).await;
-    assert_eq!(client.put("t", pair(7, 2)).await, refused(OutOfOrderSequenceNumber));
+    assert_eq!(client.put("t", pair(7, 2)).await, refused(NotLeaderOrFollower));
 
     let mut corrupt = produce_request("t", &[(0, pair(8, 0))]);
     let records = corrupt.topic_data[0].partition_data[0].records.as_mut().unwrap();
@@ -79,15 +81,69 @@ async fn ka_23_a_batch_does_not_overtake_a_first_batch_that_failed() {
     client.send(9, corrupt).await;
     client.send_batch("t", pair(8, 2)).await;
     assert_eq!(client.put_answer().await, refused(CorruptMessage));
-    assert_eq!(client.put_answer().await, refused(OutOfOrderSequenceNumber));
+    assert_eq!(client.put_answer().await, refused(NotLeaderOrFollower));
 
     bed.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("p00000/*.log").onwards());
+    assert_eq!(client.put("t", pair(9, 10)).await, refused(NotLeaderOrFollower));
     assert_eq!(client.put("t", pair(9, 10)).await, refused(KafkaStorageError));
     bed.disk.clear_faults();
     let mut reconnected = bed.client().await;
-    assert_eq!(reconnected.put("t", pair(9, 12)).await, refused(OutOfOrderSequenceNumber));
+    assert_eq!(reconnected.put("t", pair(9, 12)).await, refused(NotLeaderOrFollower));
     assert_eq!(reconnected.put("t", pair(9, 10)).await, Ok(0));
     assert_eq!(reconnected.put("t", pair(9, 12)).await, Ok(2));
+}
+
+#[tokio::test]
+async fn ka_23_a_batch_does_not_overtake_a_first_batch_that_failed_before_a_restart() {
+    let bed = with_topic().await;
+    let mut client = bed.client().await;
+    client.put("t", pair(8, 0)).await.unwrap();
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
+    client.put("t", pair(7, 0)).await.unwrap_err();
+    bed.disk.clear_faults();
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
+
+    assert_eq!(client.put("t", pair(7, 2)).await, refused(NotLeaderOrFollower));
+    assert_eq!(client.put("t", pair(7, 0)).await, Ok(2));
+    assert_eq!(client.put("t", pair(7, 2)).await, Ok(4));
+}
+
+#[tokio::test]
+async fn ka_23_a_gap_behind_a_batch_that_will_come_again_does_not_make_the_client_raise_its_epoch() {
+    let bed = with_topic().await;
+    let mut client = bed.client().await;
+    client.put("t", pair(7, 0)).await.unwrap();
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
+    client.put("t", pair(7, 2)).await.unwrap_err();
+    bed.disk.clear_faults();
+
+    assert_eq!(client.put("t", pair(7, 4)).await, refused(NotLeaderOrFollower));
+    assert_eq!(client.put("t", pair(7, 2)).await, Ok(2));
+}
+
+#[tokio::test]
+async fn ka_23_a_forgotten_producer_goes_on_at_its_second_attempt() {
+    let bed = with_topic().await;
+    let mut client = bed.client().await;
+    client.put("t", pair(7, 0)).await.unwrap();
+
+    bed.clock.advance(DAY);
+
+    assert_eq!(client.put("t", pair(7, 2)).await, refused(NotLeaderOrFollower));
+    assert_eq!(client.put("t", pair(7, 2)).await, Ok(2));
+}
+
+#[tokio::test]
+async fn ka_23_a_producer_goes_on_without_a_first_batch_that_was_refused_for_good() {
+    let bed = Bed::start().await;
+    create_compacted(&bed, "t").await;
+    let mut client = bed.client().await;
+    let without_key = Batch::of(&[Rec { key: None, ..Rec::of("v") }]).by(7, 0, 0);
+
+    assert_eq!(client.put("t", without_key).await, refused(InvalidRecord));
+    assert_eq!(client.put("t", pair(7, 1)).await, refused(NotLeaderOrFollower));
+    assert_eq!(client.put("t", pair(7, 1)).await, Ok(0));
 }
 
 #[tokio::test]
@@ -194,7 +250,9 @@ async fn ka_24_a_producer_goes_on_after_its_batch_was_deleted_on_a_full_disk() {
     bed.disk.clear_faults();
     let bed = bed.crash().await;
 
-    assert_eq!(bed.client().await.put("t", pair(7, 4)).await, Ok(4));
+    let mut client = bed.client().await;
+    assert_eq!(client.put("t", pair(7, 4)).await, refused(NotLeaderOrFollower));
+    assert_eq!(client.put("t", pair(7, 4)).await, Ok(4));
 }
 
 #[tokio::test]

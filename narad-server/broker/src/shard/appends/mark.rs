@@ -9,7 +9,7 @@ const WRAP: u32 = 1 << 31;
 /// The place of a batch among those that one producer sends to one partition.
 ///
 /// The producer numbers its records from 0 on. The numbers wrap at 2^31. A partition remembers the last five batches of
-/// a producer for a day, and at most 10,000 producers. A producer that it does not know may begin anywhere.
+/// a producer for a day, and at most 10,000 producers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sequence {
@@ -19,15 +19,15 @@ pub struct Sequence {
     pub epoch: u16,
     /// The number of the batch's first record.
     pub first: u32,
-    /// Set this while an earlier batch of the producer for this partition has failed or has no answer yet. The batch is
-    /// then refused unless it follows a stored one. Otherwise it could overtake the producer's first batch.
-    pub must_follow: bool,
+    /// Set this if the producer will send no earlier batch to this partition again. Only then may it begin at a number
+    /// other than 0 in a partition that does not know it. Otherwise the batch could overtake one that has failed.
+    pub is_oldest: bool,
 }
 
 impl Sequence {
     /// Creates the sequence of a batch whose first record has the number `first`.
     pub fn new(producer: u64, epoch: u16, first: u32) -> Self {
-        Self { producer, epoch, first: first % WRAP, must_follow: false }
+        Self { producer, epoch, first: first % WRAP, is_oldest: false }
     }
 
     /// Returns true if this batch comes after the one of its epoch that begins at `first`.

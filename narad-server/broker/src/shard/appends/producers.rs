@@ -34,7 +34,7 @@ pub(super) enum Verdict {
     New,
     /// The batch is stored already, from this offset on.
     Repeat(Offset),
-    /// The batch does not begin at `expected`, which is `None` for an unknown producer.
+    /// The batch does not begin at `expected`, which is `None` if the producer's last batch may be forgotten.
     OutOfOrder { expected: Option<u32> },
     /// The producer has used this higher epoch.
     OldEpoch(u16),
@@ -97,7 +97,7 @@ impl Producers {
 
     fn judge(&self, Mark { sequence, count }: Mark) -> Verdict {
         let Some(known) = self.by_id.get(&sequence.producer) else {
-            let may_begin = sequence.first == 0 || !sequence.must_follow;
+            let may_begin = sequence.first == 0 || sequence.is_oldest;
             return if may_begin { Verdict::New } else { Verdict::OutOfOrder { expected: None } };
         };
         if sequence.epoch < known.epoch {
@@ -108,12 +108,11 @@ impl Producers {
             return Verdict::Repeat(stored.offset);
         }
         let expected = batches.last().map_or(0, |last| after(last.first, last.count));
-        // A refusal would stop a producer that has done nothing wrong.
-        let may_skip = known.may_be_ahead && !sequence.must_follow && sequence.is_after(expected);
-        if sequence.first == expected || may_skip {
+        let may_skip = known.may_be_ahead && sequence.is_after(expected);
+        if sequence.first == expected || (may_skip && sequence.is_oldest) {
             Verdict::New
         } else {
-            Verdict::OutOfOrder { expected: Some(expected) }
+            Verdict::OutOfOrder { expected: (!may_skip).then_some(expected) }
         }
     }
 

@@ -14,8 +14,8 @@ fn mark(producer: u64, epoch: u16, first: u32, count: u32) -> Mark {
     Mark { sequence: Sequence::new(producer, epoch, first), count }
 }
 
-fn following(mut mark: Mark) -> Mark {
-    mark.sequence.must_follow = true;
+fn oldest(mut mark: Mark) -> Mark {
+    mark.sequence.is_oldest = true;
     mark
 }
 
@@ -59,12 +59,12 @@ fn ka_23_a_higher_epoch_begins_at_zero_and_fences_the_lower_one() {
 }
 
 #[test]
-fn ka_23_an_unknown_producer_begins_anywhere_unless_an_earlier_batch_is_missing() {
+fn ka_23_an_unknown_producer_begins_at_zero_or_with_its_oldest_batch() {
     let producers = Producers::default();
 
-    assert_eq!(producers.judge(mark(7, 2, 50, 1)), Verdict::New);
-    assert_eq!(producers.judge(following(mark(7, 2, 50, 1))), Verdict::OutOfOrder { expected: None });
-    assert_eq!(producers.judge(following(mark(7, 2, 0, 1))), Verdict::New);
+    assert_eq!(producers.judge(oldest(mark(7, 2, 50, 1))), Verdict::New);
+    assert_eq!(producers.judge(mark(7, 2, 50, 1)), Verdict::OutOfOrder { expected: None });
+    assert_eq!(producers.judge(mark(7, 2, 0, 1)), Verdict::New);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn ka_23_a_round_ends_before_a_batch_whose_verdict_depends_on_its_commit() {
     let plan =
         |marks: &[Mark]| Producers::default().plan(&Vec::from_iter(marks.iter().copied().map(admitted)));
     let first = mark(7, 0, 0, 10);
-    let second = following(mark(7, 0, 10, 10));
+    let second = mark(7, 0, 10, 10);
 
     assert_eq!(plan(&[first, mark(8, 0, 0, 1), second]), [Verdict::New; 3]);
     assert_eq!(plan(&[first, first, second]), [Verdict::New]);
@@ -98,10 +98,10 @@ fn ka_24_after_a_hole_a_producer_may_skip_ahead_once() {
 
     assert_eq!(producers.judge(mark(7, 0, 100, 10)), Verdict::Repeat(Offset::ZERO));
     assert_eq!(producers.judge(mark(7, 0, 50, 10)), gap(110));
-    assert_eq!(producers.judge(following(mark(7, 0, 150, 10))), gap(110));
-    assert_eq!(producers.judge(mark(7, 0, 150, 10)), Verdict::New);
+    assert_eq!(producers.judge(mark(7, 0, 150, 10)), Verdict::OutOfOrder { expected: None });
+    assert_eq!(producers.judge(oldest(mark(7, 0, 150, 10))), Verdict::New);
     producers.note(mark(7, 0, 150, 10), 900.into(), 0);
-    assert_eq!(producers.judge(mark(7, 0, 170, 10)), gap(160));
+    assert_eq!(producers.judge(oldest(mark(7, 0, 170, 10))), gap(160));
 }
 
 #[test]
@@ -159,7 +159,7 @@ impl Client {
             self.made.push((new, None));
         }
         for (index, &batch) in self.unanswered.iter().enumerate() {
-            let batch = if index == 0 { batch } else { following(batch) };
+            let batch = if index == 0 { oldest(batch) } else { batch };
             match random.random_range(0..8) {
                 // It was refused before it reached the partition.
                 0 if has_faults => {}
