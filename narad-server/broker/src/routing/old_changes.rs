@@ -3,7 +3,7 @@
 //! Such a node runs a change itself, under locks that it holds at the leader, and as the leader it runs no change for
 //! others. So while one is a member, every node does as it does.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use super::{
     Shards,
@@ -12,6 +12,18 @@ use super::{
 use crate::{BrokerError, shard::OtherShards};
 
 impl Shards {
+    /// Fails while a node could show the header of a sequence to consumers, or copy it to other topics.
+    pub(crate) fn check_takes_sequences(&self) -> Result<(), BrokerError> {
+        const REASON: &str = "idempotent producers must wait until all nodes are upgraded from 6e924cd7";
+        static TOLD: Once = Once::new();
+        if !self.has_old_nodes() {
+            return Ok(());
+        }
+        // Most clients try again without showing the reason.
+        TOLD.call_once(|| tracing::warn!("{REASON}"));
+        Err(BrokerError::Away(REASON.to_owned()))
+    }
+
     /// Returns true if this node must run a change itself. It then has the leader's users and topics.
     pub(crate) async fn changes_beside_old_nodes(self: &Arc<Self>) -> Result<bool, BrokerError> {
         if !self.has_old_nodes() {
