@@ -142,6 +142,11 @@ impl Tables {
         self.meta.change(change).await
     }
 
+    /// Drops the tables of deleted topics now. Otherwise the next change does that.
+    pub(super) async fn drop_deleted(&self) -> Result<(), BrokerError> {
+        self.sweep(&mut *self.writer.lock().await).await.map(drop)
+    }
+
     /// Refuses all further calls, and waits for the running commit.
     pub(crate) async fn close(&self) {
         self.is_closed.send_replace(true);

@@ -119,6 +119,7 @@ impl Tables {
 
     /// Counts the groups that are in use or have a position.
     pub(crate) async fn count_groups(&self) -> Result<usize, BrokerError> {
+        self.drop_deleted().await?;
         let stored = self.positions(None).await?;
         let present = self.presence.present.lock();
         let names: BTreeSet<_> = stored.iter().map(|(name, ..)| name).chain(present.keys()).collect();

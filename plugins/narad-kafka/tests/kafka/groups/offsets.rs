@@ -195,4 +195,7 @@ async fn ka_56_a_node_has_at_most_100_000_groups() {
     client.lead(join("stored", "t"), "t").await;
     others.pop();
     assert_eq!(client.commit(commit("new", &[("t", 0, 5)])).await, [None]);
+    // The group `new` ends with its only topic.
+    bed.session.delete_topic(&bed.session.topic("t").await.unwrap()).await.unwrap();
+    client.lead(join("last", "t"), "t").await;
 }
