@@ -1,7 +1,8 @@
 //! The calls for groups that read by offset: those of their front end, and the report for everybody else.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, future::ready, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
 use narad_meta::Action;
 
@@ -34,6 +35,19 @@ impl Coordinator {
         topic: &str,
         positions: Vec<(PartitionId, Option<Position>)>,
     ) -> Result<(), BrokerError> {
+        self.queue_positions(topic, positions).await?.await
+    }
+
+    /// Like [`store_positions`](Self::store_positions), but returns once the change has its place behind earlier ones.
+    /// The result waits until it is durable. If you drop that, the change may be made or not.
+    ///
+    /// # Errors
+    /// As that call. Those of the table, the disk and the bucket come from the result.
+    pub async fn queue_positions(
+        &self,
+        topic: &str,
+        positions: Vec<(PartitionId, Option<Position>)>,
+    ) -> Result<BoxFuture<'static, Result<(), BrokerError>>, BrokerError> {
         let parts = &self.session.parts;
         self.session.check(Action::Consume, topic)?;
         let entry = parts.topics.get(topic).await?;
@@ -41,11 +55,14 @@ impl Coordinator {
             entry.hosted.check_partition(*partition)?;
         }
         self.check()?;
+        if positions.is_empty() {
+            return Ok(Box::pin(ready(Ok(()))));
+        }
         if positions.iter().any(|(_, position)| position.is_some()) {
             parts.shards.check_offset_group(&self.tables, &self.name).await?;
         }
         let change = change_of(positions, parts.runtime.clock().unix_ms());
-        self.tables.change(&self.name, Scope::of(&entry.topic), change).await.map(drop)
+        self.tables.queue_change(&self.name, Scope::of(&entry.topic), change).await
     }
 
     /// Returns all topics in which the group has positions, in order.

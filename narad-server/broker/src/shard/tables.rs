@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{TryFutureExt, future::BoxFuture};
 use narad_core::{identity::Incarnation, internal::trace::step};
 use narad_meta::{MetaError, Table, TableChange, Topic, internal};
 use parking_lot::Mutex;
@@ -23,7 +24,10 @@ use super::{
     offset_groups::Presence,
     table_file::{Edit, TableFile},
 };
-use crate::{BrokerError, tasks::blocking};
+use crate::{
+    BrokerError,
+    tasks::{blocking, run_to_completion, within},
+};
 
 /// The most bytes of names, keys and values in all tables of a shard.
 const MAX_BYTES: usize = 64 << 20;
@@ -58,6 +62,15 @@ impl Scope {
 type Key = (String, Scope);
 type Answer = oneshot::Sender<Result<Table, BrokerError>>;
 
+/// A change that waits for the next commit.
+struct Waiting {
+    key: Key,
+    change: TableChange,
+    /// If false, the answer is an empty table. Otherwise many changes of one table would each keep a copy of it.
+    returns_table: bool,
+    answer: Answer,
+}
+
 /// The tables of a shard, for as long as this process owns it. They stay open while a move pauses the shard.
 pub(crate) struct Tables {
     files: ShardFiles,
@@ -65,7 +78,7 @@ pub(crate) struct Tables {
     meta: Metadata,
     /// Read from the file at the first use.
     all: OnceCell<Mutex<BTreeMap<Key, Table>>>,
-    waiting: Mutex<Vec<(Key, TableChange, Answer)>>,
+    waiting: Mutex<Vec<Waiting>>,
     writer: tokio::sync::Mutex<Writer>,
     is_closed: watch::Sender<bool>,
     pub(crate) presence: Presence,
@@ -127,11 +140,33 @@ impl Tables {
         scope: Scope,
         change: TableChange,
     ) -> Result<Table, BrokerError> {
-        let _step = step("metadata");
-        let (this, key) = (Arc::clone(self), (name.to_owned(), scope));
-        let change = async move {
-            let (answer, mut answered) = oneshot::channel();
-            this.waiting.lock().push((key, change, answer));
+        self.queue((name.to_owned(), scope), change, true).await?.await
+    }
+
+    /// Like [`change`](Self::change), but returns once the change has its place. The result waits for its commit.
+    pub(crate) async fn queue_change(
+        self: &Arc<Self>,
+        name: &str,
+        scope: Scope,
+        change: TableChange,
+    ) -> Result<BoxFuture<'static, Result<(), BrokerError>>, BrokerError> {
+        // A caller queues one change after the other.
+        self.meta.check_worth_waiting()?;
+        let committed = self.queue((name.to_owned(), scope), change, false).await?;
+        Ok(Box::pin(committed.map_ok(drop)))
+    }
+
+    async fn queue(
+        self: &Arc<Self>,
+        key: Key,
+        change: TableChange,
+        returns_table: bool,
+    ) -> Result<BoxFuture<'static, Result<Table, BrokerError>>, BrokerError> {
+        self.bucket.answering().await?;
+        let (answer, mut answered) = oneshot::channel();
+        self.waiting.lock().push(Waiting { key, change, returns_table, answer });
+        let this = Arc::clone(self);
+        let commit = async move {
             let mut writer = this.writer.lock().await;
             if let Ok(outcome) = answered.try_recv() {
                 return outcome;
@@ -139,7 +174,11 @@ impl Tables {
             this.commit_waiting(&mut writer).await;
             answered.await.map_err(|_| BrokerError::Stopped)?
         };
-        self.meta.change(change).await
+        let patience = self.bucket.patience();
+        Ok(Box::pin(async move {
+            let _step = step("metadata");
+            within(patience, run_to_completion(commit)).await?
+        }))
     }
 
     /// Drops the tables of deleted topics now. Otherwise the next change does that.
@@ -202,11 +241,11 @@ impl Tables {
         let waiting = mem::take(&mut *self.waiting.lock());
         let all = match swept {
             Ok(all) => all,
-            Err(error) => return fail(waiting.into_iter().map(|(.., answer)| answer), error),
+            Err(error) => return fail(waiting.into_iter().map(|one| one.answer), error),
         };
         let (mut changed, mut bytes) = (BTreeMap::<Key, Table>::new(), writer.bytes);
         let (mut edits, mut answers) = (Vec::new(), Vec::new());
-        for (key, change, answer) in waiting {
+        for Waiting { key, change, returns_table, answer } in waiting {
             let before = changed.get(&key).cloned().or_else(|| all.lock().get(&key).cloned());
             let before = before.unwrap_or_default();
             let outcome = change.applied_to(&before).map_err(BrokerError::from).and_then(|table| {
@@ -218,7 +257,7 @@ impl Tables {
                 bytes = total;
                 edits.push(edit(&key, &table, change.keys()));
                 changed.insert(key, Table::clone(&table));
-                Ok(table)
+                Ok(if returns_table { table } else { Table::default() })
             });
             answers.push((answer, outcome));
         }

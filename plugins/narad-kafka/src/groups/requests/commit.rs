@@ -1,6 +1,6 @@
 //! OffsetCommit and OffsetDelete (KA-53).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, future::ready};
 
 use futures_util::future::{BoxFuture, join_all};
 use kafka_protocol::{
@@ -21,23 +21,41 @@ use crate::{
         embedded,
         member::Sender,
     },
+    wire::{Later, Reply},
 };
 
 const MAX_METADATA_BYTES: usize = 4096;
 /// How many topics of a request are stored at the same time, so that they share an fsync.
 const TOPICS_AT_ONCE: usize = 256;
+/// A commit of more topics ends before the next request begins. This limits the changes that a connection queues.
+const MAX_PIPELINED_TOPICS: usize = 16;
 
 /// What a request wants for one partition: a position, the end of its position, or something that is refused.
 type Wanted = (i32, Result<Option<Position>, ResponseError>);
+/// Waits until the changes in a topic are durable, and returns the error code of each.
+type Codes = BoxFuture<'static, Vec<i16>>;
 
-pub(crate) async fn offset_commit(context: &Context, request: OffsetCommitRequest) -> OffsetCommitResponse {
+/// The connection reads on while a commit is stored. A client that does not wait for its commits would otherwise send
+/// them faster than the disk or the bucket takes them, and its heartbeats would wait behind them.
+pub(crate) async fn offset_commit(
+    context: &Context,
+    request: OffsetCommitRequest,
+) -> Later<OffsetCommitResponse> {
     let access = open_to_commit(context, &request).await;
     let mut topics = Vec::new();
+    let mut queued = Vec::new();
     for some in request.topics.chunks(TOPICS_AT_ONCE) {
-        let commits: Vec<_> = some.iter().map(|topic| commit_topic(&access, topic)).collect();
-        topics.extend(join_all(commits).await);
+        for topic in some {
+            queued.push(commit_topic(&access, topic).await);
+        }
+        if request.topics.len() > MAX_PIPELINED_TOPICS {
+            topics.extend(join_all(queued.drain(..)).await);
+        }
     }
-    OffsetCommitResponse::default().with_topics(topics)
+    Box::pin(async move {
+        topics.extend(join_all(queued).await);
+        Reply::Send(OffsetCommitResponse::default().with_topics(topics))
+    })
 }
 
 async fn open_to_commit<'a>(
@@ -58,24 +76,27 @@ async fn open_to_commit<'a>(
     Ok(access)
 }
 
-fn commit_topic<'a>(
-    access: &'a Result<Access<'a>, ResponseError>,
-    topic: &'a OffsetCommitRequestTopic,
-) -> BoxFuture<'a, OffsetCommitResponseTopic> {
+/// Queues the commit of one topic. The result waits for its answer.
+async fn commit_topic(
+    access: &Result<Access<'_>, ResponseError>,
+    topic: &OffsetCommitRequestTopic,
+) -> BoxFuture<'static, OffsetCommitResponseTopic> {
+    let codes = match access {
+        Ok(access) => queue(access, &topic.name, topic.partitions.iter().map(wanted).collect()).await,
+        Err(error) => refused(*error, topic.partitions.len()),
+    };
+    let indexes: Vec<_> = topic.partitions.iter().map(|one| one.partition_index).collect();
+    let answer = OffsetCommitResponseTopic::default().with_name(topic.name.clone());
     Box::pin(async move {
-        let codes = match access {
-            Ok(access) => store(access, &topic.name, topic.partitions.iter().map(wanted).collect()).await,
-            Err(error) => vec![error.code(); topic.partitions.len()],
-        };
-        let partitions = topic.partitions.iter().zip(codes).map(|(one, code)| {
-            OffsetCommitResponsePartition::default()
-                .with_partition_index(one.partition_index)
-                .with_error_code(code)
+        let partitions = indexes.into_iter().zip(codes.await).map(|(index, code)| {
+            OffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
         });
-        OffsetCommitResponseTopic::default()
-            .with_name(topic.name.clone())
-            .with_partitions(partitions.collect())
+        answer.with_partitions(partitions.collect())
     })
+}
+
+fn refused(error: ResponseError, partitions: usize) -> Codes {
+    Box::pin(ready(vec![error.code(); partitions]))
 }
 
 /// A negative offset means that there is none.
@@ -88,8 +109,8 @@ fn wanted(partition: &OffsetCommitRequestPartition) -> Wanted {
     (partition.partition_index, Ok(position))
 }
 
-/// Makes the changes that are not refused, all or none. Returns the error code of each.
-async fn store(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Vec<i16> {
+/// Queues the changes that are not refused. They are made all or none.
+async fn queue(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Codes {
     let session = &access.context.session;
     let found = match session.consumer(topic) {
         Ok(_) => session.topic(topic).await,
@@ -97,7 +118,7 @@ async fn store(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Vec<i16
     };
     let count = match found {
         Ok(found) => found.settings.partitions,
-        Err(error) => return vec![topic_error(error).code(); wanted.len()],
+        Err(error) => return refused(topic_error(error), wanted.len()),
     };
     let mut positions = Vec::new();
     let mut refusals = Vec::new();
@@ -107,11 +128,11 @@ async fn store(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Vec<i16
         let change = partition.and_then(|partition| Ok((PartitionId(partition), position?)));
         refusals.push(change.map(|change| positions.push(change)).err());
     }
-    let mut failure = None;
-    if !positions.is_empty() {
-        failure = access.coordinator.store_positions(topic, positions).await.err().map(topic_error);
-    }
-    refusals.into_iter().map(|refusal| refusal.or(failure).map_or(0, |error| error.code())).collect()
+    let queued = access.coordinator.queue_positions(topic, positions).await;
+    Box::pin(async move {
+        let failure = async { queued?.await }.await.err().map(topic_error);
+        refusals.into_iter().map(|refusal| refusal.or(failure).map_or(0, |error| error.code())).collect()
+    })
 }
 
 pub(crate) async fn offset_delete(context: &Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
@@ -141,7 +162,7 @@ async fn delete(
         let is_subscribed = subscribed.contains(topic.name.as_str());
         let removal = if is_subscribed { Err(ResponseError::GroupSubscribedToTopic) } else { Ok(None) };
         let wanted = topic.partitions.iter().map(|one| (one.partition_index, removal.clone())).collect();
-        let codes = store(&access, &topic.name, wanted).await;
+        let codes = queue(&access, &topic.name, wanted).await.await;
         let partitions = topic.partitions.iter().zip(codes).map(|(one, code)| {
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(one.partition_index)

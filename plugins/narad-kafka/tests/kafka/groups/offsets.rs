@@ -5,16 +5,17 @@ use std::time::Duration;
 use kafka_protocol::{
     ResponseError::*,
     messages::{
-        OffsetDeleteRequest, OffsetFetchRequest,
+        OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
         offset_commit_request::OffsetCommitRequestPartition,
         offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
         offset_fetch_request::OffsetFetchRequestGroup,
     },
 };
-use narad_broker::TableChange;
+use narad_broker::{PartitionId, TableChange};
+use narad_core::testkit::{CallKind, Fault, Gate};
 
 use super::requests::{commit, error, fetch, id, join};
-use crate::rig::{Bed, name, text, until};
+use crate::rig::{Batch, Bed, name, text, until};
 
 #[tokio::test]
 async fn ka_53_a_commit_survives_a_power_loss_may_go_back_and_keeps_its_metadata() {
@@ -46,6 +47,32 @@ async fn ka_53_a_commit_survives_a_power_loss_may_go_back_and_keeps_its_metadata
         assert_eq!((groups[1].error_code, groups[1].topics.len()), (0, 0));
     }
     assert_eq!(client.committed("unknown", "missing").await, Ok(-1));
+}
+
+#[tokio::test]
+async fn ka_53_the_commits_of_a_connection_keep_their_order_and_share_an_fsync() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    client.commit(commit("g", &[("t", 0, 0)])).await;
+    let gate = Gate::new();
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("coordinators/tables*").onwards());
+
+    for offset in 1..=50 {
+        client.send(9, commit("g", &[("t", 0, offset)])).await;
+    }
+    // This batch shows when the broker has read all commits.
+    client.send_batch("t", Batch::of_values(&["v"])).await;
+    until(async || bed.session.bounds_here("t", PartitionId(0)).await.unwrap().end.get() == 1).await;
+    assert_eq!(bed.client().await.committed("g", "t").await, Ok(0));
+    gate.open();
+
+    for _ in 1..=50 {
+        let answer = client.receive::<OffsetCommitRequest>().await.unwrap();
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    }
+    assert!((1..=2).contains(&gate.arrived()), "{} fsyncs", gate.arrived());
+    assert_eq!(bed.client().await.committed("g", "t").await, Ok(50));
 }
 
 #[tokio::test]
