@@ -107,6 +107,11 @@ impl Caller {
         self.is_admin() || self.user.as_ref().is_some_and(granted)
     }
 
+    /// Returns true if a grant allows `action` on any topic, which need not exist.
+    pub fn may_some(&self, action: Action) -> bool {
+        self.is_admin() || self.grants(|granted| granted == action)
+    }
+
     /// Returns true if the caller may change, delete and link the topic, as its owner or as an admin. To attach a
     /// child, the caller must own both topics. To detach one, either is enough.
     pub fn owns(&self, topic: &Topic) -> bool {

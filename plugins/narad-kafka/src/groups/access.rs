@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{BrokerError, Coordinator, ErrorKind, TableRefusal};
+use narad_broker::{Action, BrokerError, Coordinator, ErrorKind, TableRefusal};
 
 use super::{live::Groups, member::Client};
 use crate::{
@@ -57,26 +57,32 @@ impl<'a> Access<'a> {
 
     pub(super) fn client(&self) -> Client {
         let host = self.context.connection.peer.ip().to_canonical().to_string();
-        Client { id: self.context.client_id.to_string(), host, payer: self.context.payer() }
+        let user = self.context.session.caller().name().cloned();
+        Client { id: self.context.client_id.to_string(), host, user, payer: self.context.payer() }
     }
 
     /// Checks the grants for all topics of the group, and for those that a member brings as its `own`.
+    ///
+    /// Members without topics are protected by the grant for the group's id. Consumers need no such grant for their own
+    /// group: their pattern may match no topic yet.
     pub(super) async fn check(&self, own: Option<&BTreeSet<String>>) -> Result<()> {
         let session = &self.context.session;
-        if session.caller().is_admin() {
+        let caller = session.caller();
+        if caller.is_admin() {
             return Ok(());
         }
         let may_consume = |topic: &str| session.consumer(topic).map(drop).map_err(group_fault);
         let has_offsets = !self.stored_topics().await?.is_empty();
         self.groups().read(self.id, |group| {
-            let mut topics = group.topics();
-            // A newcomer's topics do not open a group that has none.
-            let is_without_topics = group.has_members() && topics.is_empty();
-            topics.extend(own.into_iter().flatten());
-            if !has_offsets && (is_without_topics || (own.is_some() && topics.is_empty())) {
+            let topics = group.topics();
+            let is_without_topics = !has_offsets
+                && topics.is_empty()
+                && (group.has_members() || own.is_some_and(BTreeSet::is_empty));
+            if is_without_topics && !(caller.may_some(Action::Consume) && group.has_only_consumers_of(caller))
+            {
                 may_consume(self.id)?;
             }
-            topics.into_iter().try_for_each(|topic| may_consume(topic))
+            topics.into_iter().chain(own.into_iter().flatten()).try_for_each(|topic| may_consume(topic))
         })
     }
 }

@@ -1,5 +1,7 @@
 //! What the members of all kinds of groups have in common.
 
+use std::sync::Arc;
+
 use kafka_protocol::protocol::StrBytes;
 
 use crate::budget::Payer;
@@ -19,6 +21,8 @@ pub(super) struct Client {
     pub(super) id: String,
     /// The address that it has connected from.
     pub(super) host: String,
+    /// `None` while security is off.
+    pub(super) user: Option<Arc<str>>,
     /// Pays for what the coordinator keeps of its requests.
     pub(super) payer: Payer,
 }

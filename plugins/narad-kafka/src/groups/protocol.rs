@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{GroupMember, PartitionId};
+use narad_broker::{GroupMember, PartitionId, security::Caller};
 use tokio::time::Instant;
 
 use super::{
@@ -99,6 +99,19 @@ impl Group {
                 group.members.values().flat_map(|one| one.subscription.topic_names()).collect()
             }
             Self::Share(group) => group.members.values().flat_map(|one| &one.profile.topics).collect(),
+        }
+    }
+
+    /// Returns true if each member reads topics, unlike a worker of Connect, and is logged in as `caller`.
+    pub(super) fn has_only_consumers_of(&self, caller: &Caller) -> bool {
+        let is_callers = |client: &Client| client.user.as_ref() == caller.name();
+        match self {
+            Self::Classic(group) => {
+                self.protocol_type() == embedded::CONSUMER
+                    && group.members.values().all(|one| is_callers(&one.client))
+            }
+            Self::Consumer(group) => group.members.values().all(|one| is_callers(&one.client)),
+            Self::Share(group) => group.members.values().all(|one| is_callers(&one.profile.client)),
         }
     }
 

@@ -60,7 +60,10 @@ pub(crate) async fn join_group(context: &Context, request: JoinGroupRequest) -> 
 async fn join(context: &Context, request: &JoinGroupRequest) -> Result<Joined, JoinRefusal> {
     let access = Access::unchecked(context, &request.group_id).await.map_err(ResponseError::from)?;
     let join = join_of(&access, request)?;
-    access.check(Some(&join.topics)).await.map_err(ResponseError::from)?;
+    // A member that is no consumer needs the grant for the group's id instead of those for topics.
+    let id = BTreeSet::from([access.id.to_owned()]);
+    let own = if join.protocol_type == embedded::CONSUMER { &join.topics } else { &id };
+    access.check(Some(own)).await.map_err(ResponseError::from)?;
     let joined = access.groups().admit(&access, |group, now| Some(group.classic()?.join(now, join)));
     let answer =
         joined.await.map_err(ResponseError::from)?.ok_or(ResponseError::InconsistentGroupProtocol)?;

@@ -1,9 +1,9 @@
 //! Who may use a group (KA-71).
 
 use kafka_protocol::ResponseError::*;
-use narad_broker::Action::Consume;
+use narad_broker::Action::{Consume, Produce};
 
-use super::requests::{commit, enter, error, join};
+use super::requests::{beat, commit, enter, error, join};
 use crate::rig::{Bed, text};
 
 #[tokio::test]
@@ -50,9 +50,39 @@ async fn ka_71_a_group_without_topics_needs_a_grant_for_its_id() {
     let refused = Some(GroupAuthorizationFailed);
 
     assert_eq!(error(other.call(3, of_connect()).await.error_code), refused);
-    worker.lead(of_connect(), "t").await;
+    let member = worker.lead(of_connect(), "t").await;
 
     assert_eq!(error(other.call(3, join("connect-1", "t")).await.error_code), refused);
     assert_eq!(error(other.describe_group("connect-1").await.error_code), refused);
     assert_eq!(&*worker.describe_group("connect-1").await.protocol_type, "connect");
+    bed.session.set_grants("worker", Vec::new()).await.unwrap();
+    assert_eq!(worker.heartbeat("connect-1", &member, 1).await, refused);
+}
+
+#[tokio::test]
+async fn ka_71_a_pattern_may_match_no_topic_yet_and_its_group_is_closed_to_other_users() {
+    let bed = Bed::start_secure().await;
+    let mut ann = bed.user("ann", &[(Consume, "log-*")]).await;
+    let mut other = bed.user("other", &[(Consume, "t")]).await;
+    let mut producer = bed.user("producer", &[(Produce, "t")]).await;
+    let by_regex = |member| {
+        enter("new", member, "")
+            .with_subscribed_topic_names(None)
+            .with_subscribed_topic_regex(Some(text("log-.*")))
+    };
+    // A classic client matches the pattern itself, and names no topic.
+    let mut by_pattern = join("classic", "");
+    by_pattern.protocols[0].metadata = vec![0; 6].into();
+    let refused = Some(GroupAuthorizationFailed);
+
+    assert_eq!(error(producer.call(1, by_regex("p")).await.error_code), refused);
+    assert_eq!(error(producer.call(3, by_pattern.clone()).await.error_code), refused);
+    assert_eq!(error(ann.call(1, by_regex("a")).await.error_code), None);
+    let member = ann.lead(by_pattern, "").await;
+
+    assert_eq!(ann.heartbeat("classic", &member, 1).await, None);
+    assert_eq!(error(other.call(3, join("classic", "t")).await.error_code), refused);
+    assert_eq!(error(other.call(1, enter("new", "o", "t")).await.error_code), refused);
+    bed.create_topic("log-1", 1).await;
+    assert_eq!(ann.call(1, beat("new", "a", 1)).await.assignment.unwrap().topic_partitions.len(), 1);
 }
