@@ -1,7 +1,8 @@
 """Clicks through the web console in Chromium. Fails if a step does not work, if the browser reports an error or a violation of
 the Content-Security-Policy, or if the page asks another host for anything.
 
-Run it with .ci/console. The arguments are the broker's address, its admin, the admin's password and its process id.
+Run it with .ci/console. The arguments are the broker's address, its admin, the admin's password, its process id, its address
+for Kafka's clients, and the program.
 """
 
 import base64
@@ -9,17 +10,19 @@ import json
 import os
 import pathlib
 import shutil
+import subprocess
 import sys
 import time
 import urllib.request
 
+import confluent_kafka
 from selenium import webdriver
 from selenium.common.exceptions import TimeoutException
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.ui import Select, WebDriverWait
 
-URL, ADMIN, PASSWORD, PID = sys.argv[1:]
+URL, ADMIN, PASSWORD, PID, KAFKA, NARAD = sys.argv[1:]
 SHOTS = os.environ.get("SHOTS")
 DESKTOP, TELEPHONE = (1280, 900), (390, 844)
 # If the page treated data as HTML, this would run and be reported as a violation.
@@ -279,6 +282,64 @@ def seek_and_purge() -> None:
     request("DELETE", "/v1/topics/events")
 
 
+def seek_by_command(group: str) -> subprocess.CompletedProcess[str]:
+    env = {"NARAD_ADDR": URL.removeprefix("http://"), "NARAD_USER": ADMIN, "NARAD_PASS": PASSWORD}
+    command = [NARAD, "topic", "seek", "orders", "--group", group, "--to", "latest"]
+    return subprocess.run(command, env=env, capture_output=True, text=True, timeout=60, check=False)
+
+
+def kafka_group() -> None:
+    """Shows a group of two consumers. When they have left, the page moves it, and then the command line."""
+    request("POST", "/v1/topics", {"name": "orders", "partitions": 2})
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": ADMIN, "sasl.password": PASSWORD}
+    settings = {"bootstrap.servers": KAFKA, **login}
+    producer = confluent_kafka.Producer(settings)
+    for number in range(20):
+        producer.produce("orders", str(number), partition=number % 2)
+    assert producer.flush(20) == 0
+    settings |= {"group.id": "shipping", "enable.auto.commit": False, "heartbeat.interval.ms": 200}
+    members = {name: confluent_kafka.Consumer({**settings, "client.id": name}) for name in ["packer", HOSTILE]}
+    for member in members.values():
+        member.subscribe(["orders"])
+
+    def has_one_partition(member: confluent_kafka.Consumer) -> bool:
+        member.poll(0)
+        return len(member.assignment()) == 1
+
+    until(lambda: all([has_one_partition(member) for member in members.values()]), "the members do not share the partitions")
+    partitions = {name: member.assignment()[0].partition for name, member in members.items()}
+    for name, offset in [("packer", 7), (HOSTILE, 2)]:
+        members[name].commit(offsets=[confluent_kafka.TopicPartition("orders", partitions[name], offset)], asynchronous=False)
+    go("topics/orders", "orders")
+    until(lambda: row("kafka:shipping")[:2] == ["11", "2"], "the group has another lag, or other members")
+    for name, lag in [("packer", "3"), (HOSTILE, "8")]:
+        until(lambda: row(name) == ["kafka:shipping", "127.0.0.1", str(partitions[name]), lag], f"the member {name} is wrong")
+    assert "Move" not in row("kafka:shipping")[-1], "a group with members can be moved"
+    picture("kafka-group")
+    assert "stop them first" in seek_by_command("kafka:shipping").stderr
+
+    for member in members.values():
+        member.close()
+    labelled("Move the group kafka:shipping")
+    Select(control("Move to")).select_by_visible_text("the start")
+    button("Count the messages")
+    sees("It skips 0 messages and gets 9 messages again.")
+    button("Move")
+    until(lambda: row("kafka:shipping")[:2] == ["20", "0"], "the group is not moved")
+    reader = confluent_kafka.Consumer(settings)
+
+    def committed() -> list[int]:
+        return [one.offset for one in reader.committed([confluent_kafka.TopicPartition("orders", index) for index in range(2)], 20)]
+
+    assert committed() == [0, 0]
+    hint = seek_by_command("shipping").stderr
+    moved = seek_by_command(hint.partition("; use --group ")[2].partition(" ")[0])
+    assert "20 messages to skip" in moved.stdout, (hint, moved)
+    assert committed() == [10, 10]
+    reader.close()
+    request("DELETE", "/v1/topics/orders")
+
+
 def health():
     go("topics/jobs-dead/settings", "jobs-dead")
     button("Delete the topic…")
@@ -406,7 +467,7 @@ try:
             break
         except OSError:
             time.sleep(0.1)
-    for step in [sign_in, topics, messages, dead_letters, one_topic, seek_and_purge, health, users, keyboard, many_topics, token]:
+    for step in [sign_in, topics, messages, dead_letters, one_topic, seek_and_purge, kafka_group, health, users, keyboard, many_topics, token]:
         step()
         found = problems()
         assert not found, f"{step.__name__}: {found}"
