@@ -1,10 +1,12 @@
-"""Tries the failures of a cluster on real processes: `python3 tools/cluster/faults.py NARAD [SECONDS]`.
+"""Tries the failures of a cluster on real processes: `python3 tools/cluster/faults.py NARAD PART [SECONDS]`. It needs confluent-kafka.
 
-A single broker grows into three nodes. Under load, they meet each failure below. In the end they are backed up, and shrink to one
-broker. Every message that was answered 202 must be delivered, and no offset may have two contents. The load runs for SECONDS (2)
-before the first failure. Each request of a node to the store takes 100 ms, except while the cluster gets ready for the next failure.
+In the part `deaths`, a single broker grows into three nodes, which are changed and killed. In `cuts`, three nodes are paused and cut off.
+In the end they are backed up, and shrink to one broker. Every message that was answered 202 must be delivered, and no offset may have two
+contents. Kafka's clients must lose, repeat and reorder no record, and keep their commits. The load runs for SECONDS (2) before the first
+failure. Each request of a node to the store takes 100 ms, except while the cluster gets ready for the next failure.
 """
 
+import concurrent.futures
 import contextlib
 import http.server
 import json
@@ -19,22 +21,19 @@ import time
 import urllib.request
 from collections.abc import Callable
 
+from kafka_hits import OTHER_SHARD, KafkaHits
 from load import TOPIC, Load
 from relays import Relays
 from rig import BUCKET, Failure, Node, Process, Rig, refuses, require, rig, wait_until
 
-WARM_UP = float(sys.argv[2]) if len(sys.argv) > 2 else 2
+WARM_UP = float(sys.argv[3]) if len(sys.argv) > 3 else 2
 TAKEOVERS: list[float] = []
 RELAYS = Relays(latency=0.1)
-
-
-def owner_of(cluster: Rig, shard: int) -> Node:
-    owner = cluster.owners()[shard]
-    return next(node for node in cluster.nodes if node.name == owner)
+KAFKA = KafkaHits()
 
 
 def follower(cluster: Rig) -> Node:
-    leader = owner_of(cluster, 0)
+    leader = cluster.owner_of(0)
     return next(node for node in cluster.nodes if node is not leader)
 
 
@@ -45,9 +44,10 @@ def kill(cluster: Rig, node: Node) -> float:
     return wait_until("the others serve all shards", cluster.is_served)
 
 
-def kill_an_owner_and_lose_its_disk(cluster: Rig) -> None:
-    node = follower(cluster)
-    TAKEOVERS.append(kill(cluster, node))
+def kill_a_coordinator_and_lose_its_disk(cluster: Rig) -> None:
+    node = cluster.owner_of(OTHER_SHARD)
+    with KAFKA.changing_the_owner_of(cluster, OTHER_SHARD):
+        TAKEOVERS.append(kill(cluster, node))
     shutil.rmtree(node.dir)
     node.start()
 
@@ -59,8 +59,9 @@ def kill_an_owner(cluster: Rig) -> None:
 
 
 def kill_the_leader(cluster: Rig) -> None:
-    node = owner_of(cluster, 0)
-    TAKEOVERS.append(kill(cluster, node))
+    node = cluster.owner_of(0)
+    with KAFKA.changing_the_owner_of(cluster, 0):
+        TAKEOVERS.append(kill(cluster, node))
     node.start()
 
 
@@ -77,7 +78,7 @@ def etcd_leader(cluster: Rig) -> Process:
 
 
 def kill_the_leader_with_that_of_etcd(cluster: Rig) -> None:
-    server, node = etcd_leader(cluster), owner_of(cluster, 0)
+    server, node = etcd_leader(cluster), cluster.owner_of(0)
     server.end()
     kill(cluster, node)
     server.start()
@@ -95,7 +96,7 @@ def pause(cluster: Rig, node: Node) -> None:
 
 
 def pause_the_leader(cluster: Rig) -> None:
-    pause(cluster, owner_of(cluster, 0))
+    pause(cluster, cluster.owner_of(0))
 
 
 def pause_an_owner(cluster: Rig) -> None:
@@ -107,11 +108,11 @@ def pause_a_node_in_a_hand_over(cluster: Rig) -> None:
     node.call("POST", path.format(node.name))
     time.sleep(0.02)
     pause(cluster, node)
-    owner_of(cluster, 0).call("DELETE", path.format(node.name))
+    cluster.owner_of(0).call("DELETE", path.format(node.name))
 
 
 def delete_and_create_a_topic_while_its_node_is_away(cluster: Rig) -> None:
-    leader, node, topic = owner_of(cluster, 0), follower(cluster), {"name": "again", "partitions": 6}
+    leader, node, topic = cluster.owner_of(0), follower(cluster), {"name": "again", "partitions": 6}
     leader.call("POST", "/v1/topics", topic)
     for partition in range(6):
         leader.call("POST", f"/v1/topics/again/produce?partition={partition}", "old")
@@ -150,8 +151,9 @@ def stop_and_wipe_etcd(cluster: Rig) -> None:
 
 
 def drain_a_node_and_let_it_back(cluster: Rig) -> None:
-    node, server = owner_of(cluster, 0), ("--server", cluster.nodes[1].url)
-    cluster.run(*server, "cluster", "drain", node.name)
+    node, server = cluster.owner_of(0), ("--server", cluster.nodes[1].url)
+    with KAFKA.changing_the_owner_of(cluster, 0):
+        cluster.run(*server, "cluster", "drain", node.name)
     require(node.name not in cluster.owners(), "a drained node owns nothing")
     require(re.search(f"(?m)^{node.name} .* draining", cluster.run(*server, "cluster", "members")), "the list says so")
     detailed = cluster.run(*server, "cluster", "members", "--detail")
@@ -160,10 +162,12 @@ def drain_a_node_and_let_it_back(cluster: Rig) -> None:
 
 
 def place_a_shard(cluster: Rig) -> None:
-    stats = cluster.nodes[0].call("GET", TOPIC)["partition_stats"][3]
-    node = next(node for node in cluster.nodes if node.name != stats["owner_node"])
-    cluster.run("--server", node.url, "cluster", "move", "load", "3", "--to", node.name)
-    require(owner_of(cluster, stats["shard"]) is node, "the shard is where it was placed")
+    """It does not go to the leader, so the move that follows goes from one node to another."""
+    stats = next(stats for stats in cluster.nodes[0].call("GET", TOPIC)["partition_stats"] if stats["shard"] == OTHER_SHARD)
+    node = next(node for node in cluster.nodes if node.name not in (stats["owner_node"], cluster.owners()[0]))
+    with KAFKA.changing_the_owner_of(cluster, OTHER_SHARD):
+        cluster.run("--server", node.url, "cluster", "move", "load", str(stats["index"]), "--to", node.name)
+    require(cluster.owner_of(OTHER_SHARD) is node, "the shard is where it was placed")
 
 
 def move_a_partition_and_spread_the_topics(cluster: Rig) -> None:
@@ -173,9 +177,15 @@ def move_a_partition_and_spread_the_topics(cluster: Rig) -> None:
         return [stats["shard"] for stats in cluster.nodes[1].call("GET", topic)["partition_stats"]]
 
     to = shards(TOPIC)[0]
-    cluster.run(*command, "move", "load", "1", "--shard", str(to))
+    # This move pauses the shards of both coordinators.
+    KAFKA.wait_for_members(cluster, OTHER_SHARD)
+    with KAFKA.moving_a_partition_of(cluster, 0) as partition, concurrent.futures.ThreadPoolExecutor() as pool:
+        moved = pool.submit(cluster.run, *command, "move", "stream", str(partition), "--shard", str(OTHER_SHARD))
+        cluster.run(*command, "move", "load", "1", "--shard", str(to))
+        moved.result()
     require(shards(TOPIC)[1] == to, "the partition is in its new shard")
     cluster.run(*command, "spread")
+    require(len(set(shards("/v1/topics/stream"))) == 6, "the partition of Kafka's clients has moved again")
     require(len(set(shards(TOPIC))) == 6 and set(shards("/v1/topics/old")) != {0}, "the topics are spread")
     require("load" not in cluster.run(*command, "moves"), "no move is left")
 
@@ -232,7 +242,7 @@ def cut_a_node_off_from_the_bucket(cluster: Rig) -> None:
 
 
 def cut_the_leader_off_from_the_others(cluster: Rig) -> None:
-    node = owner_of(cluster, 0)
+    node = cluster.owner_of(0)
     node.is_up = False
     with RELAYS.cut(node, "nodes"):
         wait_until("the others serve all shards", cluster.is_served)
@@ -248,11 +258,13 @@ UNNOTICED = [
     freeze_etcd,
     stop_and_wipe_etcd,
 ]
-FAILURES = [
+DEATHS = [
     kill_an_owner,
-    kill_an_owner_and_lose_its_disk,
+    kill_a_coordinator_and_lose_its_disk,
     kill_the_leader,
     kill_the_leader_with_that_of_etcd,
+]
+CUTS = [
     pause_an_owner,
     pause_the_leader,
     pause_a_node_in_a_hand_over,
@@ -270,12 +282,14 @@ FAILURES = [
 def try_one(cluster: Rig, load: Load, disturb: Callable[[Rig], None]) -> None:
     begun, load.failures, load.repeats, load.slowest = time.monotonic(), [], 0, 0
     disturb(cluster)
+    records = KAFKA.load.send_round()
     with contextlib.nullcontext() if disturb in UNNOTICED else RELAYS.without_latency():
         cluster.settle()
     accepted = len(load.accepted)
     wait_until("messages are accepted again", lambda: len(load.accepted) > accepted + 10)
     name, took = disturb.__name__.replace("_", " "), time.monotonic() - begun
-    print(f"{name}: {took:.0f} s, {len(load.failures)} failed requests, the slowest {load.slowest:.1f} s, {load.repeats} repeats", flush=True)
+    counts = f"{len(load.failures)} failed requests, the slowest {load.slowest:.1f} s, {load.repeats} repeats"
+    print(f"{name}: {took:.0f} s, {counts}, and {KAFKA.load.wait_for(records):.0f} s more for Kafka's clients", flush=True)
     require(disturb not in UNNOTICED or not (load.failures or load.repeats), f"no client has noticed it: {load.failures[:5]}")
 
 
@@ -288,15 +302,14 @@ def certificates(cluster: Rig, name: str) -> dict[str, str]:
     return {f"NARAD_CLUSTER_TLS_{part}_FILE": str(file) for part, file in {"CERT": cert, "KEY": key, "CA": cert}.items()}
 
 
-def grow(cluster: Rig) -> None:
+def grow(cluster: Rig, tls: dict[str, str]) -> None:
     """Starts the nodes on the bucket of a single broker, and tries strangers on them."""
-    single, tls = cluster.broker("single", "--bucket", BUCKET), certificates(cluster, "nodes")
+    single = cluster.broker("single", "--bucket", BUCKET)
     single.start()
     single.wait_until_ready()
     single.call("POST", "/v1/topics", {"name": "old"})
     single.call("POST", "/v1/topics/old/produce", "from before")
     for node in cluster.nodes:
-        node.env |= tls
         node.start()
     wait_until("a node waits for the single broker", lambda: any("is active" in node.log.read_text() for node in cluster.nodes))
     single.call("POST", "/v1/topics/old/produce", "while they wait")
@@ -367,6 +380,7 @@ def require_all_messages(broker: Node, load: Load) -> None:
         return not unread
 
     wait_until(f"the broker {broker.name} has all messages", read, 90 + len(unread) / 200)
+    KAFKA.load.require_stored(broker)
     require(broker.end(signal.SIGTERM) == 0, f"{broker.name} ends with 0")
 
 
@@ -384,24 +398,48 @@ def shrink(cluster: Rig, load: Load) -> None:
         require_all_messages(broker, load)
 
 
+def start_loads(cluster: Rig) -> Load:
+    KAFKA.start(cluster)
+    load = Load(cluster, pause=0.05)
+    time.sleep(WARM_UP)
+    KAFKA.load.wait_for(KAFKA.load.send_round())
+    return load
+
+
+def grow_and_start_loads(cluster: Rig, tls: dict[str, str]) -> Load:
+    exports = collect_traces(cluster)
+    grow(cluster, tls)
+    trace(cluster, exports)
+    load = start_loads(cluster)
+    # The load may write nothing while one download looks.
+    refusals = (cluster.refusal("bucket", "download", BUCKET, str(cluster.root / f"early{number}")) for number in range(3))
+    require(any("are changing" in refusal for refusal in refusals), "a download waits for a stop")
+    return load
+
+
 def main() -> None:
-    with rig(sys.argv[1], etcd_servers=3) as cluster:
-        exports = collect_traces(cluster)
+    part = sys.argv[2]
+    disturbances = {"deaths": UNNOTICED + DEATHS, "cuts": CUTS}[part]
+    with rig(sys.argv[1], etcd_servers=3 if part == "deaths" else 1) as cluster:
+        tls = certificates(cluster, "nodes")
+        KAFKA.listen(cluster)
         for node in cluster.nodes:
+            node.env |= tls
             RELAYS.put_before_the_store(node)
-        grow(cluster)
-        trace(cluster, exports)
-        load = Load(cluster, pause=0.05)
-        time.sleep(WARM_UP)
-        # The load may write nothing while one download looks.
-        refusals = (cluster.refusal("bucket", "download", BUCKET, str(cluster.root / f"early{number}")) for number in range(3))
-        require(any("are changing" in refusal for refusal in refusals), "a download waits for a stop")
-        for disturb in UNNOTICED + FAILURES:
+        if part == "deaths":
+            load = grow_and_start_loads(cluster, tls)
+        else:
+            with RELAYS.without_latency():
+                cluster.start_nodes()
+            load = start_loads(cluster)
+        for disturb in disturbances:
             try_one(cluster, load, disturb)
+        print(KAFKA.load.finish())
         print(load.finish())
         print(f"takeovers after kill -9: {statistics.median(TAKEOVERS):.1f} s in the median, {max(TAKEOVERS):.1f} s at worst")
         shrink(cluster, load)
-        print(f"{len(UNNOTICED + FAILURES) + 3} passed, 0 failed")
+        # The other checks are the loads, the shrinking, and the growth.
+        print(f"{part}: {len(disturbances) + 2 + (part == 'deaths')} passed, 0 failed")
 
 
 main()

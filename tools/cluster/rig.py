@@ -24,6 +24,8 @@ PROGRAMS = {
     "weed": "micromamba install --channel conda-forge seaweedfs, or brew install seaweedfs",
 }
 TAKEN: set[int] = set()
+# Programs that run side by side need their own RIG_PORTS, as FIRST-LAST within these. A stopped process does not hold its ports.
+FIRST_PORT, LAST_PORT = map(int, os.environ.get("RIG_PORTS", "12000-21999").split("-"))
 
 
 class Failure(Exception):
@@ -38,7 +40,7 @@ def require(holds: object, what: str) -> None:
 def free_port() -> int:
     """Returns a port that is free, and free 10,000 above too: SeaweedFS needs both. The system gives neither to a client."""
     while True:
-        port = 12_000 + secrets.randbelow(10_000)
+        port = secrets.choice(range(FIRST_PORT, LAST_PORT + 1))
         with contextlib.suppress(OSError), socket.socket() as one, socket.socket() as other:
             one.bind(("127.0.0.1", port))
             other.bind(("127.0.0.1", port + 10_000))
@@ -192,6 +194,10 @@ class Rig:
 
     def owners(self) -> list[str]:
         return [shard.get("owner_node", "-") for shard in self.up()[0].call("GET", "/v1/cluster/shards")["shards"]]
+
+    def owner_of(self, shard: int) -> Node:
+        owner = self.owners()[shard]
+        return next(node for node in self.nodes if node.name == owner)
 
     def is_served(self) -> bool:
         """Returns true if the nodes that are up serve all shards."""
