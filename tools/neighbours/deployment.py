@@ -13,13 +13,14 @@ from rig import Failure, Node, Rig, etcd_cluster, free_port, require, wait_until
 
 
 class Deployed(Node):
-    """A broker or a node that also speaks SQS. A thread copies its log from the pipe to `NAME.log`."""
+    """A broker or a node that also speaks SQS and Kafka's protocol. A thread copies its log from the pipe to `NAME.log`."""
 
     def __init__(self, rig: Rig, name: str, flags: list[str], env: dict[str, str]) -> None:
         super().__init__(rig.root, name, [], {**rig.env, "NARAD_ADMIN_PASSWORD": PASSWORD, **env})
-        self.sqs_port, self.store = free_port(), rig.store
+        self.sqs_port, self.kafka_port, self.store = free_port(), free_port(), rig.store
         self.command = [rig.narad, "serve", "--data-dir", "data", *flags]
         self.command += ["--addr", f"127.0.0.1:{self.port}", "--sqs-addr", f"127.0.0.1:{self.sqs_port}"]
+        self.command += ["--kafka-addr", f"127.0.0.1:{self.kafka_port}"]
         self.login = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()}
         self.reads_log = threading.Event()
         self.reads_log.set()
@@ -49,6 +50,10 @@ class Deployed(Node):
     def is_running(self) -> bool:
         return self.child is not None and self.child.poll() is None
 
+    def kafka_address(self) -> str:
+        """Returns where Kafka's clients reach it."""
+        return self.env.get("NARAD_KAFKA_ADVERTISE", f"127.0.0.1:{self.kafka_port}")
+
     def call(self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
         """Asks as the admin."""
         try:
@@ -73,17 +78,22 @@ class Deployment:
             self.nodes = [Deployed(rig, name, flags, env)]
         rig.all += [*self.nodes, *self.etcd]
         # What clients log in with. `start` makes them.
-        self.login, self.key = dict[str, str](), Key()
+        self.token, self.login, self.key = "", dict[str, str](), Key()
 
     def start(self) -> None:
         for process in [*self.etcd, *self.nodes]:
             process.start()
         self.settle()
-        token = self.nodes[0].call("POST", "/v1/users/admin/tokens", {})["token"]
+        self.token = self.nodes[0].call("POST", "/v1/users/admin/tokens", {})["token"]
         key = self.nodes[0].call("POST", "/v1/users/admin/keys", {})
-        self.login, self.key = {"Authorization": f"Bearer {token}"}, Key(key["access_key_id"], key["secret_access_key"])
+        self.login, self.key = {"Authorization": f"Bearer {self.token}"}, Key(key["access_key_id"], key["secret_access_key"])
         for node in self.nodes:
             node.login = self.login
+
+    def kafka_settings(self) -> dict[str, Any]:
+        """Returns what librdkafka needs to connect and to log in."""
+        login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "$token", "sasl.password": self.token}
+        return {"bootstrap.servers": ",".join(node.kafka_address() for node in self.nodes), **login}
 
     def settle(self) -> None:
         """Waits until each node is ready and serves a shard."""

@@ -7,7 +7,7 @@ import pathlib
 import re
 from typing import Any
 
-from rig import Failure, Process
+from rig import Failure, Node, Process
 
 KIB = 1024
 
@@ -29,6 +29,12 @@ def of_process(process: Process) -> dict[str, float]:
         "disk": size_of(process.dir) / KIB,
         "connections": sum(file.startswith("socket:") for file in files),
     }
+
+
+def of_node(node: Node) -> dict[str, float]:
+    """A histogram counts as one series. Each appears at its first use, and its buckets would make that a steep rise."""
+    series = re.findall(r"(?m)^\w+(?<!_bucket)(?<!_sum)[{ ]", node.call("GET", "/metrics"))
+    return of_process(node) | {"series": len(series)}
 
 
 def size_of(directory: pathlib.Path) -> int:

@@ -1,4 +1,7 @@
-"""Nothing grows with time: watches a single broker and a cluster, each once idle and once under a steady load with retention."""
+"""Nothing grows with time: watches a single broker and a cluster, each once idle and once under a steady load with retention.
+
+Under load, Kafka's producers and groups come and go. A partition remembers 10,000 producers, which is far below the slack of memory.
+"""
 
 import collections
 import json
@@ -14,16 +17,20 @@ from deployment import Deployment
 from proxies import Route
 from rig import KEYS, Rig, wait_until
 from verdicts import Verdicts, say, side_by_side
+from visitors import GROUP_EXPIRY_MS, Visitors
 
 # In seconds. A shorter run would be all warm-up.
 SHORTEST = 60
 # How much the floor of a series may rise from one quarter of the run to the next. Memory and disk are in KiB.
 SLACK = {"memory": 4096, "descriptors": 10, "threads": 10, "disk": 1024, "objects": 10, "connections": 10, "streams": 10}
+SLACK |= {"series": 20, "groups": 5}
 # Retention comes once a minute and a checkpoint every 45 s, so a short run sees only the rising side of their saw-teeth.
 SLACK_UNDER_LOAD = SLACK | {"memory": 8192, "disk": 4096, "objects": 200}
 # Each of four queues gets a job every three seconds. Without retention, that is 10 MB in each quarter of an hour.
 JOB_BYTES = 8192
 PAUSE_SECONDS = 3
+# Without expiry, a quarter of two minutes would add ten groups, and about 30 series.
+VISIT_SECONDS = 3
 
 
 class Watch:
@@ -31,8 +38,9 @@ class Watch:
 
     def __init__(self, rig: Rig, *, is_cluster: bool, is_busy: bool) -> None:
         name = f"{'busy' if is_busy else 'idle'}-{'cluster' if is_cluster else 'broker'}"
-        self.deployment, self.is_busy = Deployment(rig, name, is_cluster=is_cluster), is_busy
-        self.crews = list[Crew]()
+        env = {"NARAD_TOPIC_GROUP_EXPIRY_MS": str(GROUP_EXPIRY_MS)}
+        self.deployment, self.is_busy = Deployment(rig, name, is_cluster=is_cluster, env=env), is_busy
+        self.crews, self.visitors = list[Crew](), Visitors(self.deployment, VISIT_SECONDS)
         self.samples = collections.defaultdict[str, dict[str, list[float]]](dict)
 
     def start(self) -> None:
@@ -40,17 +48,20 @@ class Watch:
         self.deployment.start()
         routes = [Route(node.name, node.port, node.sqs_port) for node in self.deployment.nodes]
         self.crews = start_crews(self.deployment, routes, job_bytes=JOB_BYTES, pause=PAUSE_SECONDS, lease_seconds=30)
+        self.visitors.start()
         wait_for_jobs(self.crews, 1)
         if not self.is_busy:
             self.stop_load()
 
     def stop_load(self) -> None:
+        self.visitors.stop()
         for crew in self.crews:
             crew.stop()
 
     def sample(self, s3: Any) -> None:
         deployment = self.deployment
-        now = {node.name: gauges.of_process(node) for node in deployment.nodes}
+        now = {node.name: gauges.of_node(node) for node in deployment.nodes}
+        now[deployment.nodes[0].name]["groups"] = len(self.visitors.groups())
         for etcd, url in zip(deployment.etcd, deployment.etcd_urls, strict=True):
             now[f"{deployment.name}-etcd"] = gauges.of_process(etcd) | gauges.of_etcd(url)
         now[f"{deployment.name}-bucket"] = gauges.of_bucket(s3, deployment.name)
@@ -76,6 +87,8 @@ class Watch:
                 for crew in self.crews:
                     crew.has_enough.set()
                 wait_until("retention has deleted messages of each queue", self.has_deleted, 180)
+        with verdicts.check(f"{self.deployment.name} forgets the groups of Kafka's clients that have left"):
+            self.visitors.wait_until_forgotten()
         self.stop_load()
         self.deployment.end()
 
@@ -108,6 +121,9 @@ def run(rig: Rig, verdicts: Verdicts, seconds: int) -> None:
     # The rig keeps its directory if a check fails.
     (rig.root / "samples.json").write_text(json.dumps([watch.samples for watch in watches]))
 
+    for watch in watches:
+        watch.visitors.stop()
+    say(", ".join(f"{watch.visitors.visits} visits of Kafka's clients at {watch.deployment.name}" for watch in watches if watch.is_busy))
     say(f"first and last values in {seconds} s:\n{table(watches)}")
     for watch in watches:
         watch.judge(verdicts)

@@ -1,4 +1,7 @@
-"""Each job is done once: behind proxies, while brokers get SIGHUP, restart in order, and cannot write their log."""
+"""Each job is done once: behind proxies, while brokers get SIGHUP, restart in order, and cannot write their log.
+
+Kafka's clients go through the same, behind a TCP proxy.
+"""
 
 import contextlib
 import http.client
@@ -10,8 +13,9 @@ from collections.abc import Callable
 from brokers import PASSWORD
 from crew import DEAD_LETTER_TOPICS, Crew, start_crews, wait_for_jobs
 from deployment import Deployed, Deployment
+from kafka_load import PROTOCOLS, Group, KafkaLoad
 from proxies import SHUTDOWN_DELAY, Proxies
-from rig import Failure, Rig, require, wait_until
+from rig import Failure, Rig, free_port, require, wait_until
 from verdicts import Verdicts, say, side_by_side
 
 # No lease ends by its time during a run. So a job that comes again, or dies, has lost its lease.
@@ -56,22 +60,32 @@ class Site:
     def __init__(self, rig: Rig, verdicts: Verdicts, env: dict[str, str], *, is_cluster: bool) -> None:
         self.name, self.verdicts = "cluster" if is_cluster else "broker", verdicts
         self.deployment = Deployment(rig, self.name, is_cluster=is_cluster, env=env)
-        self.proxies = Proxies(rig, self.deployment)
+        tcp = dict[int, int]()
+        for node in self.deployment.nodes:
+            port = free_port()
+            tcp[port], node.env["NARAD_KAFKA_ADVERTISE"] = node.kafka_port, f"127.0.0.1:{port}"
+        self.proxies = Proxies(rig, self.deployment, tcp)
         self.crews = list[Crew]()
+        self.kafka: KafkaLoad | None = None
 
     def run(self) -> None:
         try:
             self.deployment.start()
             self.proxies.start()
             self.crews = start_crews(self.deployment, self.proxies.routes, job_bytes=100, pause=1.5, lease_seconds=LEASE_SECONDS)
+            groups = [Group(protocol, protocol) for protocol in PROTOCOLS]
+            self.kafka = KafkaLoad(self.deployment.nodes[0], self.deployment.kafka_settings(), groups, pause=1)
             self.disturb("proxies close connections", lambda: wait_for_jobs(self.crews, 3))
             self.disturb("SIGHUP comes", self.hang_up)
             self.disturb("it restarts in order", lambda: stop_in_order(self.deployment.nodes[0]))
             self.disturb("its log reader pauses, and it restarts", self.pause_log_reader)
+            self.finish_kafka(self.kafka)
             self.finish()
         finally:
             for crew in self.crews:
                 crew.stop()
+            if self.kafka:
+                self.kafka.stop()
             self.proxies.end()
             self.deployment.end()
 
@@ -85,6 +99,8 @@ class Site:
             disturbance()
         except Failure as failure:
             faults.append(str(failure))
+        assert self.kafka
+        records = self.kafka.send_round()
         for node in self.deployment.nodes:
             if not node.is_running():
                 node.start()
@@ -92,6 +108,8 @@ class Site:
         self.proxies.settle()
         side_by_side(Crew.ack_held, self.crews)
         self.verdicts.add(f"{self.name}: leases hold while {what}", faults + self.take_faults())
+        with self.verdicts.check(f"{self.name}: Kafka's clients go on after {what}"):
+            self.kafka.wait_for(records)
 
     def take_faults(self) -> list[str]:
         faults = list[str]()
@@ -115,6 +133,14 @@ class Site:
         with node.log_reader_paused():
             overfill_log(node)
             stop_in_order(node)
+
+    def finish_kafka(self, kafka: KafkaLoad) -> None:
+        with self.verdicts.check(f"{self.name}: Kafka's clients know only the proxy"):
+            named = {f"{broker.host}:{broker.port}" for broker in kafka.producer.list_topics(timeout=60).brokers.values()}
+            require(named == {f"127.0.0.1:{port}" for port in self.proxies.tcp}, f"Metadata names the ports of the proxy: {named}")
+        with self.verdicts.check(f"{self.name}: no record of Kafka is lost, stored twice or out of order, and no commit is lost"):
+            say(f"{self.name}: {kafka.finish()}")
+            kafka.require_stored(self.deployment.nodes[0])
 
     def finish(self) -> None:
         for crew in self.crews:

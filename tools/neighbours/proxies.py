@@ -27,6 +27,15 @@ listen stats
     stats enable
     stats uri /
 """
+# As in docs/operate/proxy.md.
+TCP = """
+listen port{port}
+    mode tcp
+    bind 127.0.0.1:{port}
+    timeout client 11m
+    timeout server 11m
+    server one 127.0.0.1:{target}
+"""
 NGINX = """
 daemon off;
 pid nginx.pid;
@@ -84,8 +93,9 @@ class Nginx(Process):
 class Proxies:
     """One HAProxy and one nginx. Each route has a port for `/v1` and one for SQS."""
 
-    def __init__(self, rig: Rig, deployment: Backend) -> None:
-        self.deployment, self.stats_port = deployment, free_port()
+    def __init__(self, rig: Rig, deployment: Backend, tcp: dict[int, int] | None = None) -> None:
+        """HAProxy also passes TCP connections on, from each key of `tcp` to the port that is its value."""
+        self.deployment, self.stats_port, self.tcp = deployment, free_port(), tcp or {}
         self.of_haproxy, self.of_nginx = (
             [Route(name, free_port(), free_port()), Route(f"{name} with a connection for each request", free_port(), free_port(), 1)]
             for name in ("HAProxy", "nginx")
@@ -112,6 +122,7 @@ class Proxies:
                 for node, target in zip(self.deployment.nodes, targets, strict=True):
                     check = f" check port {node.port}" if self.deployment.is_cluster else ""
                     lines += [f"    server {node.name} 127.0.0.1:{target}{check}"]
+        lines += [TCP.format(port=port, target=target) for port, target in self.tcp.items()]
         return "\n".join(lines) + "\n"
 
     def nginx_config(self) -> str:
