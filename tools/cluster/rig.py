@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import pathlib
+import re
 import secrets
 import shutil
 import signal
@@ -130,6 +131,16 @@ def etcd_cluster(root: pathlib.Path, name: str, size: int) -> tuple[list[Process
     return servers, clients
 
 
+def spins(store: Process) -> bool:
+    """Returns true if SeaweedFS has lost a race at its start, which happens often on a busy machine.
+
+    One of its parts has then connected to its master again before the first connection was removed. The removal closes the channel of
+    the second connection, and the master sends empty messages in a loop for ever. That takes a core, and slows each request down.
+    """
+    changes = re.findall(r"([+-]) client (\S+)", store.log.read_text(errors="replace"))
+    return any("++" in "".join(sign for sign, name in changes if name == client) for _, client in changes)
+
+
 class Rig:
     """The processes of one cluster."""
 
@@ -182,6 +193,14 @@ class Rig:
     def start_services(self) -> None:
         for process in [self.store, *self.etcd]:
             process.start()
+        for _ in range(10):
+            wait_until("the store answers", lambda: spins(self.store) or self.run("bucket", "check", "s3://test/check"), 180)
+            if not spins(self.store):
+                return
+            self.store.end()
+            shutil.rmtree(self.store.dir)
+            self.store.log.unlink()
+            self.store.start()
         wait_until("the store answers", lambda: self.run("bucket", "check", "s3://test/check"), 180)
 
     def start_nodes(self) -> None:
