@@ -12,6 +12,7 @@ use tokio::{
 
 use super::{
     access::{Access, group_fault},
+    member_ids::MemberIds,
     protocol::Group,
 };
 use crate::{context::Shared, fault::Result};
@@ -22,6 +23,7 @@ pub(crate) struct Groups {
     live: Mutex<BTreeMap<String, Arc<Live>>>,
     /// A watch of the broker's metadata, and how often it has reported a change.
     metadata: Mutex<Option<(OwnerWatch, u64)>>,
+    pub(super) member_ids: MemberIds,
 }
 
 struct Live {
@@ -81,6 +83,12 @@ impl Groups {
                 Err(unused) => change = unused,
             }
         }
+    }
+
+    /// Returns true if an earlier coordinator had this member, and nobody has joined since. It may still commit, as before
+    /// any rebalance. A client that is told it is a stranger drops its progress, and Quix Streams then ends.
+    pub(super) fn is_left_over(&self, id: &str, member_id: &str) -> bool {
+        self.member_ids.is_inherited(member_id) && !self.read(id, Group::has_members)
     }
 
     /// Returns the ids of the groups that have members.

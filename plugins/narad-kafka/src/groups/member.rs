@@ -50,12 +50,6 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// Returns a member id that was never given before, also not by an earlier process (KA-55).
-pub(super) fn new_member_id(prefix: &str) -> String {
-    let prefix: String = prefix.chars().take(200).collect();
-    format!("{prefix}-{}", uuid::Uuid::from_u128(rand::random()))
-}
-
 /// Returns the generation or epoch after `epoch`. It is never below 1, because those numbers have other meanings.
 pub(super) fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)

@@ -8,6 +8,7 @@
 //! | `live` | keeps the groups that have members, and runs their timers |
 //! | `protocol` | a group of any of the three kinds |
 //! | `classic`, `consumer`, `share` | the members of each kind, as state machines without I/O |
+//! | `member_ids` | makes the ids of members, and knows those of an earlier coordinator |
 //! | `embedded` | reads the topics in the opaque bytes of classic consumers |
 
 mod access;
@@ -16,6 +17,7 @@ mod consumer;
 mod embedded;
 mod live;
 mod member;
+mod member_ids;
 mod protocol;
 mod requests;
 mod share;

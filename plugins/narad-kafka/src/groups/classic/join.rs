@@ -23,6 +23,8 @@ use crate::{
 pub(in crate::groups) struct Join {
     /// Empty for a new member, and for a static one that has started again.
     pub(in crate::groups) member_id: String,
+    /// True if an earlier coordinator has made `member_id`.
+    pub(in crate::groups) is_inherited: bool,
     /// The id that it gets if it has none.
     pub(in crate::groups) new_id: String,
     pub(in crate::groups) instance_id: Option<String>,
@@ -156,6 +158,10 @@ impl Group {
         let instance_id = join.instance_id.as_deref();
         if join.member_id.is_empty() {
             return Ok(instance_id.and_then(|id| self.id_of_instance(id)).map(str::to_owned));
+        }
+        // With a new id, a worker of Connect takes itself for one that has left, and stops its tasks for five minutes.
+        if join.is_inherited && self.members.is_empty() {
+            return Ok(None);
         }
         if instance_id.is_none() && self.offered.contains_key(&join.member_id) {
             return Ok(None);

@@ -19,7 +19,7 @@ use crate::{
         access::{Access, code_of},
         classic::{Answer, Group, Join, JoinRefusal, Joined, Protocol, Synced},
         embedded,
-        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender, new_member_id},
+        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender},
     },
     ids::text,
 };
@@ -95,9 +95,11 @@ fn join_of(access: &Access<'_>, request: &JoinGroupRequest) -> Result<Join, Resp
         topics.extend(named.map(str::to_owned));
     }
     let session_timeout = Duration::from_millis(request.session_timeout_ms.unsigned_abs().into());
+    let name = request.group_instance_id.as_ref().unwrap_or(&access.context.client_id);
     Ok(Join {
         member_id: request.member_id.to_string(),
-        new_id: new_member_id(request.group_instance_id.as_ref().unwrap_or(&access.context.client_id)),
+        is_inherited: access.groups().member_ids.is_inherited(&request.member_id),
+        new_id: access.groups().member_ids.make(name),
         instance_id: request.group_instance_id.as_deref().map(str::to_owned),
         client: access.client(),
         session_timeout,
@@ -136,7 +138,12 @@ async fn sync(context: &Context, request: &SyncGroupRequest) -> Result<Synced, R
 pub(crate) async fn heartbeat(context: &Context, request: HeartbeatRequest) -> HeartbeatResponse {
     let sender = Sender::new(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
     let access = Access::open(context, &request.group_id).await.map_err(ResponseError::from);
-    let outcome = access.and_then(|access| as_member(&access, |group, now| group.heartbeat(now, sender)));
+    let outcome = access.and_then(|access| {
+        if access.groups().is_left_over(access.id, sender.member_id) {
+            return Err(ResponseError::RebalanceInProgress);
+        }
+        as_member(&access, |group, now| group.heartbeat(now, sender))
+    });
     HeartbeatResponse::default().with_error_code(code_of(&outcome))
 }
 

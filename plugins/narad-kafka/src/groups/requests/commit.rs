@@ -63,6 +63,9 @@ async fn open_to_commit<'a>(
     request: &'a OffsetCommitRequest,
 ) -> Result<Access<'a>, ResponseError> {
     let access = Access::open(context, &request.group_id).await?;
+    if access.groups().is_left_over(access.id, &request.member_id) {
+        return Ok(access);
+    }
     let sender = Sender::new(
         &request.member_id,
         request.group_instance_id.as_deref(),

@@ -19,7 +19,7 @@ use crate::{
     groups::{
         access::Access,
         consumer::{Assignor, Heartbeat, Reply, by_topic},
-        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender, new_member_id},
+        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender},
         protocol::Group,
     },
 };
@@ -30,7 +30,8 @@ pub(crate) async fn consumer_group_heartbeat(
 ) -> ConsumerGroupHeartbeatResponse {
     // From version 1 on, the client makes its id.
     let needs_id = context.version == 0 && request.member_epoch == 0 && request.member_id.is_empty();
-    let member_id = if needs_id { new_member_id(&context.client_id) } else { request.member_id.to_string() };
+    let ids = &context.shared.groups.member_ids;
+    let member_id = if needs_id { ids.make(&context.client_id) } else { request.member_id.to_string() };
     let answer = ConsumerGroupHeartbeatResponse::default();
     let reply = match heartbeat(context, &member_id, &request).await {
         Ok(reply) => reply,

@@ -168,8 +168,41 @@ async fn ka_55_a_shutdown_ends_a_wait_and_members_join_again_with_new_ids() {
 
     assert_eq!(error(waiting.receive::<JoinGroupRequest>().await.unwrap().error_code), Some(NotCoordinator));
     let mut leader = bed.client().await;
-    assert_eq!(leader.heartbeat("g", &before, 1).await, Some(UnknownMemberId));
     assert_ne!(leader.lead(join("g", "t"), "t").await, before);
+    let again = leader.call(3, join("g", "t").with_member_id(text(&before))).await;
+    assert_eq!(error(again.error_code), Some(UnknownMemberId));
+}
+
+#[tokio::test]
+async fn ka_55_the_first_member_that_joins_again_keeps_its_id() {
+    let bed = Bed::start().await;
+    let before = bed.client().await.lead(join("g", "t"), "t").await;
+
+    let bed = bed.restart().await;
+
+    let again = bed.client().await.call(9, join("g", "t").with_member_id(text(&before))).await;
+    assert_eq!((error(again.error_code), &*again.member_id), (None, &*before));
+}
+
+#[tokio::test]
+async fn ka_55_a_member_from_before_a_restart_commits_until_the_group_has_members_again() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let before = bed.client().await.lead(join("g", "t"), "t").await;
+    let up_to = |offset| {
+        commit("g", &[("t", 0, offset)]).with_member_id(text(&before)).with_generation_id_or_member_epoch(1)
+    };
+
+    let bed = bed.restart().await;
+
+    let mut client = bed.client().await;
+    assert_eq!(client.heartbeat("g", &before, 1).await, Some(RebalanceInProgress));
+    assert_eq!(client.heartbeat("g", "stranger", 1).await, Some(UnknownMemberId));
+    assert_eq!(client.commit(up_to(5)).await, [None]);
+    client.lead(join("g", "t"), "t").await;
+    assert_eq!(client.heartbeat("g", &before, 1).await, Some(UnknownMemberId));
+    assert_eq!(client.commit(up_to(6)).await, [Some(UnknownMemberId)]);
+    assert_eq!(client.committed("g", "t").await, Ok(5));
 }
 
 #[tokio::test]
