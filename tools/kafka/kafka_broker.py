@@ -15,8 +15,11 @@ import brokers
 import rig
 
 Failure = rig.Failure
+Process = rig.Process
+free_port = rig.free_port
 require = rig.require
 wait_until = rig.wait_until
+request = brokers.request
 sqs_call = brokers.sqs_call
 PASSWORD = brokers.PASSWORD
 # How long a check waits for something that must happen, in seconds.
