@@ -80,7 +80,8 @@ async fn the_disk_use_is_bounded_while_a_partition_fails_or_hangs() {
             for _ in 0..10 {
                 produce_log.produce(vec![message(SOUND, "x".repeat(1000))]).await.unwrap();
             }
-            until("the deletion", || produce_log_bytes(&disk) < 3000).await;
+            // The active segment stays. If a slow commit got its message parked too, up to two segments of copies stay.
+            until("the deletion", || produce_log_bytes(&disk) < 5000).await;
         }
 
         gate.open();
