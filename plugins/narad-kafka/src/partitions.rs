@@ -37,7 +37,7 @@ pub(crate) fn partition_id(index: i32) -> PartitionId {
     PartitionId(index.cast_unsigned())
 }
 
-/// Returns the error of a partition in Produce, Fetch or ListOffsets.
+/// Returns the error of a partition in a request for records.
 pub(crate) fn fault_of(error: BrokerError, is_node: bool) -> Fault {
     let code = match &error {
         BrokerError::TopicName(_) => ResponseError::UnknownTopicOrPartition,
@@ -64,9 +64,23 @@ pub(crate) fn fault_of(error: BrokerError, is_node: bool) -> Fault {
     Fault::new(code, error.to_string())
 }
 
-/// Returns the code of `fault` for a client that may not know `KAFKA_STORAGE_ERROR`, and would not try again after it.
-pub(crate) fn code_of(fault: &Fault, knows_storage_error: bool) -> i16 {
+/// Returns the error that a partition gets for `fault` in Fetch, ShareFetch or ListOffsets.
+///
+/// Consumers try again only after a few errors. After any other, even `REQUEST_TIMED_OUT`, Java's `poll` throws and
+/// librdkafka tells its application. A read can always be repeated, so only a missing grant gets that far.
+pub(crate) fn read_error(fault: &Fault) -> ResponseError {
     match fault.error {
+        known @ (ResponseError::NotLeaderOrFollower
+        | ResponseError::UnknownTopicOrPartition
+        | ResponseError::UnknownTopicId
+        | ResponseError::TopicAuthorizationFailed) => known,
+        _ => ResponseError::KafkaStorageError,
+    }
+}
+
+/// Returns the code of `error` for a client that may not know `KAFKA_STORAGE_ERROR`, and would not try again after it.
+pub(crate) fn code_of(error: ResponseError, knows_storage_error: bool) -> i16 {
+    match error {
         ResponseError::KafkaStorageError if !knows_storage_error => ResponseError::NotLeaderOrFollower.code(),
         other => other.code(),
     }

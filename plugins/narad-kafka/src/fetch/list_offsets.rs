@@ -15,7 +15,7 @@ use narad_broker::{BrokerError, Created};
 
 use crate::{
     context::Context,
-    partitions::{fault_of, is_node, partition_id, short_name},
+    partitions::{fault_of, is_node, partition_id, read_error, short_name},
 };
 
 /// The timestamps that stand for a question.
@@ -57,7 +57,7 @@ async fn answer(
 ) -> ListOffsetsPartitionResponse {
     let answer = ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
     let partition = partition_id(asked.partition_index);
-    let failed = |error| fault_of(error, is_node(context)).code();
+    let failed = |error| read_error(&fault_of(error, is_node(context))).code();
     let wanted = match asked.timestamp {
         _ if is_repeated => return answer.with_error_code(ResponseError::InvalidRequest.code()),
         end @ (LATEST | EARLIEST) => {

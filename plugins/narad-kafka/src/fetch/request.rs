@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     batch::Writer,
     context::Context,
-    partitions::{code_of, fault_of, is_node, millis, partition_id, short_name},
+    partitions::{code_of, fault_of, is_node, millis, partition_id, read_error, short_name},
 };
 
 const MAX_ANSWER_BYTES: usize = 16 << 20;
@@ -139,7 +139,7 @@ impl Answer<'_> {
             Ok(run) => run,
             Err(error) => {
                 let fault = fault_of(error, is_node(self.context));
-                let code = code_of(&fault, self.context.version >= KNOWS_STORAGE_ERROR);
+                let code = code_of(read_error(&fault), self.context.version >= KNOWS_STORAGE_ERROR);
                 return PartitionData::default().with_error_code(code).with_high_watermark(-1);
             }
         };

@@ -197,7 +197,7 @@ impl Request {
                         .with_batch_index_error_message(fault.message())
                 });
                 answer
-                    .with_error_code(code_of(&fault, self.version >= KNOWS_STORAGE_ERROR))
+                    .with_error_code(code_of(fault.error, self.version >= KNOWS_STORAGE_ERROR))
                     .with_base_offset(-1)
                     .with_record_errors(named.into_iter().collect())
                     .with_error_message(fault.message())

@@ -15,7 +15,7 @@ use crate::{
     batch::Writer,
     fault::{Fault, Reasons},
     ids,
-    partitions::millis,
+    partitions::{millis, read_error},
 };
 
 /// The most bytes of the records of an answer. A larger record comes alone.
@@ -66,7 +66,7 @@ impl Answer {
         for place in places {
             let message = self.reasons.limit(fault).message();
             let partition = self.partition(place);
-            partition.error_code = fault.code();
+            partition.error_code = read_error(fault).code();
             partition.error_message = message;
         }
     }
@@ -124,4 +124,33 @@ fn acquired(deliveries: &[Delivery]) -> Vec<AcquiredRecords> {
             .with_delivery_count(first.deliveries.try_into().unwrap_or(i16::MAX))
     };
     runs.filter_map(|run| run.first().zip(run.last())).map(range).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::ResponseError::{KafkaStorageError, NotLeaderOrFollower, TopicAuthorizationFailed};
+    use narad_broker::BrokerError;
+
+    use super::*;
+
+    #[test]
+    fn ka_61_clients_try_a_partition_again_unless_a_grant_is_missing() {
+        for (error, expected) in [
+            (BrokerError::Stopped, KafkaStorageError),
+            (BrokerError::Unconfirmed, KafkaStorageError),
+            (BrokerError::InDoubt("no answer".into()), KafkaStorageError),
+            (BrokerError::GroupExists { topic: "t".into(), group: "g".into() }, KafkaStorageError),
+            (BrokerError::Moved(1), NotLeaderOrFollower),
+            (BrokerError::Forbidden("no grant".into()), TopicAuthorizationFailed),
+        ] {
+            let fault = Fault::from(error);
+            let place = (Uuid::nil(), 0);
+            let mut answer = Answer::default();
+
+            answer.fail([place].into_iter(), &fault);
+
+            let partition = answer.partition(place);
+            assert_eq!((partition.error_code, &partition.error_message), (expected.code(), &fault.message()));
+        }
+    }
 }
