@@ -27,6 +27,8 @@ use crate::{
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// From this version on, a topic can be named by its id alone.
 const BY_ID: i16 = 12;
+/// The most topics that one request creates. Each costs an fsync, and the client asks again for the others.
+const MAX_CREATED: usize = 100;
 
 /// The field that names a topic. The other field of the request does not make it another topic.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -58,12 +60,14 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
     match request.topics.as_ref().filter(|topics| !topics.is_empty() || context.version > 0) {
         Some(topics) => {
             let mut seen = HashSet::new();
+            let mut created = 0;
             for asked in topics {
                 let wanted = Wanted::of(asked, context.version);
                 if !seen.insert(wanted) {
                     continue;
                 }
-                let described = match find(context, wanted, request.allow_auto_topic_creation).await {
+                let may_create = request.allow_auto_topic_creation;
+                let described = match find(context, wanted, may_create, &mut created).await {
                     Ok(topic) => describe(&topic).await,
                     Err(fault) => Err(fault),
                 };
@@ -90,7 +94,8 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
     response.with_controller_id(nodes.controller).with_brokers(nodes.all.into_iter().map(broker).collect())
 }
 
-async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool) -> Result<Topic> {
+/// Returns a topic, or creates it. `created` counts the topics that the request has created.
+async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool, created: &mut usize) -> Result<Topic> {
     let session = &context.session;
     let name = match wanted {
         Wanted::Name(name) => name,
@@ -110,9 +115,12 @@ async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool) -> Result
     if !may_create || !context.shared.settings.auto_create_topics || INTERNAL.contains(&name) {
         return Err(missing.into());
     }
+    if *created >= MAX_CREATED {
+        return Err(Fault::new(ResponseError::LeaderNotAvailable, "a later request creates the topic"));
+    }
     match session.create_topic(NewTopic { name: name.to_owned(), ..NewTopic::default() }).await {
         Err(BrokerError::TopicExists { .. }) => Ok(session.topic(name).await?),
-        created => Ok(created?),
+        outcome => Ok(outcome.inspect(|_| *created += 1)?),
     }
 }
 

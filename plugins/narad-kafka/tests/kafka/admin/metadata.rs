@@ -2,7 +2,8 @@
 
 use kafka_protocol::{
     ResponseError::{
-        InvalidTopicException, TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition,
+        InvalidTopicException, LeaderNotAvailable, TopicAuthorizationFailed, UnknownTopicId,
+        UnknownTopicOrPartition,
     },
     messages::{
         DescribeClusterRequest, MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic,
@@ -78,6 +79,22 @@ async fn ka_42_a_missing_topic_is_created_if_the_request_and_the_setting_allow_i
         [None, Some(InvalidTopicException), Some(InvalidTopicException), Some(UnknownTopicOrPartition)]
     );
     assert_eq!(asked.topics[0].partitions.len(), 5);
+}
+
+#[tokio::test]
+async fn ka_42_a_request_creates_at_most_100_topics_and_the_next_one_goes_on() {
+    let bed = Bed::start_with(|broker, _| broker.topic.default_partitions = 1).await;
+    let mut client = bed.client().await;
+    let names = Vec::from_iter((0..=100).map(|number| format!("t{number}")));
+    let request = metadata_of(&Vec::from_iter(names.iter().map(String::as_str)));
+    let errors = |answer: MetadataResponse| {
+        Vec::from_iter(answer.topics.iter().filter_map(|topic| error(topic.error_code)))
+    };
+
+    assert_eq!(errors(client.call(12, request.clone()).await), [LeaderNotAvailable]);
+    assert!(bed.session.topic("t100").await.is_err());
+
+    assert_eq!(errors(client.call(12, request).await), []);
 }
 
 #[tokio::test]
