@@ -138,6 +138,7 @@ impl TopicConfigs {
     }
 
     /// Returns what the topic needs for `changes`. The change of the table fails if another one has come first.
+    /// Retention is not in the table, so of two simultaneous changes from here and from `/v1`, the later one holds.
     pub(crate) fn change(&self, changes: &Changes<'_>) -> Result<(GivenSettings, TableChange)> {
         let new = self.changed(changes)?;
         let mut table = TableChange::default();
@@ -153,6 +154,10 @@ impl TopicConfigs {
         let policy = new.policy();
         if policy != self.policy() {
             table.set_compaction(policy.as_ref());
+            // The new policy is made from the old one, which `/v1` may change meanwhile.
+            for key in TableChange::default().set_compaction(None).keys() {
+                table.only_if(key, self.table.as_ref().and_then(|table| table.get(key)).cloned());
+            }
         }
         let retention = new.retention();
         if self.has_foreign_retention && (retention != self.retention() || new.only_compacts()) {

@@ -12,10 +12,11 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, TableChange, TopicEdit};
+use narad_core::testkit::{CallKind, Fault, Gate};
 use serde_json::{Value, json};
 
 use super::requests::{create, error, new_topic};
-use crate::rig::{Batch, Bed, Client, text};
+use crate::rig::{Batch, Bed, Client, text, until};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -321,6 +322,32 @@ async fn ka_43_changes_of_two_clients_at_once_both_hold() {
 
     assert_eq!(errors, (None, None));
     assert_eq!(given(&mut one).await, json!({ "retention.ms": "7200000", "retention.bytes": "5000" }));
+}
+
+#[tokio::test]
+async fn ka_44_a_change_keeps_what_v1_does_to_the_compaction_policy_meanwhile() {
+    let (bed, mut client) = start(&[("cleanup.policy", "compact")]).await;
+    let gate = Gate::new();
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("meta.redb").onwards());
+    let in_v1 = edit_in_v1(&bed, json!({}), Some(json!({ "name": "latest", "tombstone_life": "5ms" })));
+    let in_kafka = async {
+        until(async || gate.arrived() > 0).await;
+        client.send(1, changes(&[(SET, "min.compaction.lag.ms", "7")])).await;
+        // Each of these reads the topic, as the change does first.
+        let mut other = bed.client().await;
+        for _ in 0..10 {
+            assert_eq!(given(&mut other).await, json!({ "cleanup.policy": "compact" }));
+        }
+        gate.open();
+        client.receive::<IncrementalAlterConfigsRequest>().await.unwrap().responses[0].error_code
+    };
+
+    assert_eq!(tokio::join!(in_v1, in_kafka).1, 0);
+
+    assert_eq!(
+        policies(&bed).await[2],
+        json!({ "name": "latest", "tombstone_life": "5ms", "min_delay": "7ms" })
+    );
 }
 
 #[tokio::test]
