@@ -1,11 +1,12 @@
 //! The batches that Produce takes and refuses.
 
-use std::io::Write;
+use std::{io::Write, pin::pin};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use kafka_protocol::ResponseError::{self, CorruptMessage, InvalidRecord, MessageTooLarge};
 
-use crate::rig::{Batch, Bed, Client, Rec, produce_request};
+use crate::rig::{Batch, Bed, Client, Rec, occupy_a_blocking_thread, produce_request};
 
 /// The name of a compression, its number, and a function that compresses.
 type Compression = (&'static str, u16, fn(&[u8]) -> Vec<u8>);
@@ -213,4 +214,29 @@ async fn ka_14_decompression_stops_at_16_mib() {
 
     assert_eq!(client.put("t", above).await, Err(MessageTooLarge.code()));
     assert_eq!(client.put("t", largest).await, Ok(0));
+}
+
+#[test]
+fn ka_14_a_long_decompression_blocks_no_other_connection() {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(async {
+        let (bed, mut client) = start().await;
+        // These are refused, so nothing but their decompression needs a thread once the topic is looked up.
+        let small = Batch { attributes: 4, ..Batch::of_values(&["not zstd"]) };
+        let large =
+            compressed(Batch { body: vec![0; 17 << 20], ..Batch::of_values(&["x"]) }, COMPRESSIONS[4]);
+        client.put("t", small.clone()).await.unwrap_err();
+        let busy = occupy_a_blocking_thread();
+
+        client.send_batch("t", large).await;
+        let mut other = bed.client().await;
+        for _ in 0..20 {
+            assert_eq!(other.put("t", small.clone()).await, Err(CorruptMessage.code()));
+        }
+
+        let mut answer = pin!(client.put_answer());
+        assert_eq!(answer.as_mut().now_or_never(), None, "the thread of the connections has decompressed it");
+        drop(busy);
+        assert_eq!(answer.await, Err(MessageTooLarge.code()));
+    });
 }

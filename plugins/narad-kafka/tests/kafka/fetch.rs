@@ -10,12 +10,13 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, Consume, DeliverTime, Message, Offset, PartitionId, Settle};
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::testkit::{CallKind, Failure, Fault, Gate};
 use serde_json::json;
 
 use crate::{
+    memory::as_client,
     produce::{create_compacted, keyed},
-    rig::{Batch, Bed, Client, Rec, fetch_request, fetched, name, produce_request, until},
+    rig::{Batch, Bed, Client, Rec, fetch_request, fetched, name, produce_request, until, without_timers},
     sequences::large,
 };
 
@@ -31,7 +32,7 @@ async fn with_topics(names: &[&str]) -> (Bed, Client) {
 }
 
 /// Returns the error code, the offset and the timestamp that ListOffsets answers for partition 0.
-async fn list(client: &mut Client, version: i16, topic: &str, timestamp: i64) -> (i16, i64, i64) {
+pub(crate) async fn list(client: &mut Client, version: i16, topic: &str, timestamp: i64) -> (i16, i64, i64) {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let answer = client.call(version, ListOffsetsRequest::default().with_topics(vec![topic])).await;
@@ -190,6 +191,58 @@ async fn ka_31_a_partition_whose_files_are_missing_is_never_out_of_range() {
 }
 
 #[tokio::test]
+async fn ka_31_the_end_of_a_partition_is_judged_after_the_messages_in_the_lane() {
+    let bed = Bed::start_with(|broker, _| broker.storage.direct_produce = false).await;
+    bed.create_topic("t", 1).await;
+    let mut reader = bed.client().await;
+    let mut lister = bed.client().await;
+    reader.put("t", Batch::of_values(&["first"])).await.unwrap();
+    let gate = Gate::new();
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
+    let message = Message { payload: "accepted".into(), ..Message::default() };
+    bed.session.producer("t").unwrap().produce(message).await.unwrap();
+    until(async || gate.arrived() > 0).await;
+
+    let (found, end, ()) = without_timers(async {
+        let release = async {
+            // Each of these fetches takes the same steps as the others, but need not wait.
+            let mut other = bed.client().await;
+            for _ in 0..10 {
+                assert_eq!(other.get("t", 0).await.values(), ["first"]);
+            }
+            gate.open();
+        };
+        let beyond = reader.fetch_all(fetch_request(&[("t", 0, 2)]));
+        tokio::join!(beyond, list(&mut lister, 7, "t", -1), release)
+    })
+    .await;
+
+    assert_eq!((found[0].error_code, found[0].high_watermark), (0, 2));
+    assert_eq!(end, (0, 2, -1));
+}
+
+#[tokio::test]
+async fn ka_32_a_commit_wakes_a_fetch_without_any_timer() {
+    let (bed, mut reader) = with_topics(&["t"]).await;
+    let mut writer = bed.client().await;
+    let batch = Batch::of_values(&[&"x".repeat(500_000)]);
+    let room = || as_client(&bed).response_room();
+    let all = room();
+    writer.put("t", batch.clone()).await.unwrap();
+    reader.send(12, fetch_request(&[("t", 0, 0)]).with_min_bytes(600_000).with_max_wait_ms(AN_HOUR_MS)).await;
+    // The fetch holds the first record, and waits.
+    until(async || (400_000..600_000).contains(&all.saturating_sub(room()))).await;
+
+    let answer = without_timers(async {
+        writer.put("t", batch).await.unwrap();
+        reader.receive::<FetchRequest>().await.unwrap()
+    })
+    .await;
+
+    assert_eq!(fetched(&answer.responses[0].partitions[0].records).offsets, [0, 1]);
+}
+
+#[tokio::test]
 async fn ka_32_a_fetch_waits_for_min_bytes_of_several_topics_and_counts_as_one_consume() {
     let bed = Bed::start_with(|broker, _| broker.max_consumes_in_flight = 1).await;
     bed.create_topic("a", 1).await;
@@ -256,7 +309,8 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
     assert_eq!(list(&mut client, 6, "t", -3).await.0, UnsupportedVersion.code());
     let message = Message { payload: "v1".into(), ..Message::default() };
     bed.session.producer("t").unwrap().produce(message).await.unwrap();
-    assert_eq!(list(&mut client, 7, "t", 71).await, (0, 6, bed.broker.unix_ms()));
+    // The wait for the lane has a timeout.
+    assert_eq!(without_timers(list(&mut client, 7, "t", 71)).await, (0, 6, bed.broker.unix_ms()));
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod batches;
 mod cluster;
 mod conformance;
 mod connections;
+mod encryption;
 mod fetch;
 mod fuzz;
 mod groups;

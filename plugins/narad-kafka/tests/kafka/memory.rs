@@ -149,7 +149,7 @@ async fn ka_05_a_produce_that_has_timed_out_keeps_its_memory_until_its_commit_en
     client.put("t", Batch::of_values(&["first"])).await.unwrap();
     let has_room = || bed.broker.memory().hold(800_000, &as_client(&bed).identity()).is_ok();
     let gate = Gate::new();
-    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log"));
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
 
     let large = produce_request("t", &[(0, Batch::of_values(&[&"x".repeat(500_000)]))]);
     client.send(9, large.with_timeout_ms(1)).await;
@@ -186,9 +186,9 @@ async fn ka_05_the_records_of_a_fetch_that_waits_for_more_count_against_the_budg
     let bed = with_small_budgets().await;
     bed.create_topic("t", 1).await;
     let mut reader = bed.client().await;
-    reader.put("t", Batch::of_values(&[&"x".repeat(500_000)])).await.unwrap();
     let room = || as_client(&bed).response_room();
     let all = room();
+    reader.put("t", Batch::of_values(&[&"x".repeat(500_000)])).await.unwrap();
 
     reader.send(12, fetch_request(&[("t", 0, 0)]).with_min_bytes(600_000).with_max_wait_ms(3_600_000)).await;
 

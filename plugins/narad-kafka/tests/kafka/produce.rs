@@ -189,7 +189,7 @@ async fn ka_22_a_failed_commit_can_be_tried_again_and_an_unknown_outcome_is_a_ti
         assert!(!answer.error_message.as_deref().unwrap_or_default().contains("/data"));
     }
     let gate = Gate::new();
-    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log"));
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
     client.send(9, produce_request("t", &[(0, batch(1))]).with_timeout_ms(1)).await;
     assert_eq!(client.put_answer().await, refused(RequestTimedOut));
     client.send_batch("t", batch(1)).await;

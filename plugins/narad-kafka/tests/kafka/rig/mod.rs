@@ -4,10 +4,12 @@ mod batches;
 mod bed;
 mod client;
 mod records;
+mod runtime;
 
 pub(crate) use self::{
     batches::{Batch, Fetched, Rec, fetched},
     bed::{Bed, Listening, PATIENCE, open_broker, registry, skip, until},
     client::{Client, name, text},
     records::{fetch_request, produce_request},
+    runtime::{occupy_a_blocking_thread, without_timers},
 };
