@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from kafka_broker import Broker, require, running
+from kafka_delay import kafka_delay, v1_delay
 from kafka_speed_jobs import PARTITIONS, RECORDS, V1, VALUE, Kafka
 
 KCAT_RECORDS = 1_000_000
@@ -23,7 +24,7 @@ ROWS = [
     ("produce in batches of 1,000, µs of CPU, against `/v1`", "{:.2f}", "Kafka produce", "V1 produce"),
     ("fetch from the start", "{:.2f}", "Kafka fetch", "V1 fetch"),
     ("share fetch and accept, 100 at a time", "{:.2f}", "Kafka lease", "V1 lease"),
-    ("from a produce to a waiting consumer, median in ms", "{:.2f}", "Kafka delay", "V1 delay"),
+    ("from a produce to a waiting consumer, median in ms", "{:.2f}", "kafka_delay", "v1_delay"),
 ]
 
 
@@ -64,10 +65,14 @@ def with_kcat(narad: str, inputs: pathlib.Path, name: str) -> dict[str, float]:
 
 def with_client(narad: str, client: type[Kafka] | type[V1]) -> dict[str, float]:
     with running(narad) as broker:
-        bulk, single = (client(broker, broker.create(topic, partitions=PARTITIONS)) for topic in ("bulk", "single"))
+        bulk = client(broker, broker.create("bulk", partitions=PARTITIONS))
         results = {job.__name__: cpu_for_a_record(broker, job) for job in (bulk.produce, bulk.fetch, bulk.lease)}
-        results["delay"] = single.delay() * 1000
     return {f"{client.__name__} {job}": result for job, result in results.items()}
+
+
+def waiting(narad: str, delay: Callable[[Broker, str], float]) -> dict[str, float]:
+    with running(narad) as broker:
+        return {delay.__name__: delay(broker, broker.create("single", partitions=PARTITIONS)) * 1000}
 
 
 def main() -> None:
@@ -86,6 +91,7 @@ def main() -> None:
             order = -1 if number % 2 else 1
             turns = [with_kcat(options.narad, inputs, name) for name in ["mock", "kcat", "keys"][::order]]
             turns += [with_client(options.narad, client) for client in (Kafka, V1)[::order]]
+            turns += [waiting(options.narad, delay) for delay in (kafka_delay, v1_delay)[::order]]
             for name, result in (pair for turn in turns for pair in turn.items()):
                 results[name].append(result)
 
