@@ -150,6 +150,12 @@ pub trait Replica: Debug + Send + Sync {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 
+    /// Returns true if the files in `dir` are as durable as the replica makes them, whatever the local disk loses.
+    #[doc(hidden)]
+    fn keeps(&self, _dir: &Path) -> bool {
+        false
+    }
+
     /// Keeps a directory out of the replica: what is in it stays on this disk. The directory need not exist yet. It can
     /// be moved only as a whole. Wait for [`settled`](Self::settled) before you rely on its content.
     ///

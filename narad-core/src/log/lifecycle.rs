@@ -77,6 +77,10 @@ impl Inner {
             _ = remove_index(disk, path)
                 .inspect_err(|error| tracing::warn!(%error, "could not remove an old index"));
         }
+        let needs_sync = survey.stated.is_none();
+        if let Some(frame) = survey.last_frame.take().filter(|_| needs_sync) {
+            tail::write_again(disk, &frame)?;
+        }
         let mut has_copies = survey.has_copies;
         let is_damaged = survey.active.as_ref().is_some_and(|active| active.is_damaged);
         if is_damaged {
@@ -87,7 +91,6 @@ impl Inner {
         }
         let boundary = survey.high_watermark();
         let lost_at_open = survey.committed.since(survey.next);
-        let needs_sync = survey.stated.is_none();
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
         let mut writer = Writer::new(WatermarkFile::new(disk, dir), floor, options.prepare_segments);
         // Without a watermark in `hwm`, the boundary comes from frames that a dead process may never have synced. Sync

@@ -122,6 +122,8 @@ pub(super) struct Survey {
     pub(super) next: Offset,
     /// The commit time of the newest record, if it could be read.
     pub(super) newest_ms: Option<i64>,
+    /// The newest frame, unless its segment was sealed. The fsync of its commit may have failed.
+    pub(super) last_frame: Option<LastFrame>,
     /// The high watermark from `hwm`, if it is plausible.
     pub(super) stated: Option<Offset>,
     /// The offset in `hwm`, even if the segments end before it. Zero if there is none.
@@ -230,8 +232,8 @@ fn survey_segments(
     let found = watermark::read(context.disk, dir);
     let committed = found.committed();
     let bounds = Bounds::active(committed);
-    let (mut active, newest) = walk(context, last, mode, read_throttle, bounds)?;
-    let mut newest_ms = newest.map(|newest| last_commit_ms(context, &newest)).transpose()?;
+    let (mut active, mut newest) = walk(context, last, mode, read_throttle, bounds)?;
+    let mut newest_ms = newest.as_ref().map(|newest| last_commit_ms(context, newest)).transpose()?;
     active.log_damages();
     let (mut next, mut damages) = (active.place.expected, active.damages.len() as u64);
     let mut keep_active = true;
@@ -250,7 +252,8 @@ fn survey_segments(
         // previous segment is intact.
         keep_active = before.is_damaged || before.place.expected <= next;
         next = if keep_active { next } else { before.place.expected };
-        newest_ms = last_frame.map(|newest| last_commit_ms(context, &newest)).transpose()?;
+        newest_ms = last_frame.as_ref().map(|newest| last_commit_ms(context, newest)).transpose()?;
+        newest = last_frame.filter(|_| !keep_active);
     }
     if floors.next > next {
         // An earlier open or a trim died before it created the next segment.
@@ -281,6 +284,7 @@ fn survey_segments(
         passed_over,
         next,
         newest_ms: newest_ms.and_then(Result::ok),
+        last_frame: newest,
         stated,
         committed,
         invalid_state_files,
@@ -300,11 +304,12 @@ fn without_active(disk: &dyn Disk, dir: &Path, sealed: Vec<SegmentFile>, floors:
 }
 
 /// The last valid frame of a segment.
-struct LastFrame {
-    path: PathBuf,
+#[derive(Debug)]
+pub(super) struct LastFrame {
+    pub(super) path: PathBuf,
     file: Arc<dyn File>,
-    pos: u64,
-    header: FrameHeader,
+    pub(super) pos: u64,
+    pub(super) header: FrameHeader,
 }
 
 /// Reads a segment from end to end.

@@ -357,8 +357,8 @@ impl Writer {
     }
 
     /// Like `drop_unsynced`, after a failed fsync, and also cuts the file. The page cache may hold bytes that look
-    /// written and never reach the disk. If this process died, the next one to open the log would show them, and find
-    /// nothing to sync. The cut is best effort, on a file that has just failed; the reopen cuts it again, durably.
+    /// written and never reach the disk. If this process died, the next one to open the log would show these refused
+    /// records. The cut is best effort, on a file that has just failed; the reopen cuts it again, durably.
     pub(super) fn drop_refused(&mut self) {
         self.drop_unsynced();
         let file = self.active.as_ref().and_then(Active::file_if_open);

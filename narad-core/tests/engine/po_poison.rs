@@ -229,6 +229,60 @@ fn po_03_a_log_that_is_not_poisoned_is_left_alone() {
     assert!(matches!(log.reopen(), Err(Error::Closed)));
 }
 
+/// Returns a payload of many sectors, however it is compressed.
+fn long_text() -> String {
+    (0..1000_u64).map(|number| number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_string()).collect()
+}
+
+fn assert_a_power_loss_keeps_what_an_open_shows(bench: &Bench) {
+    let log = bench.open_with(options());
+    assert_eq!(log.high_watermark(), offset(2));
+    log.commit(record("b")).unwrap();
+
+    let (_, after) = bench.after_power_loss(Survival::Nothing);
+
+    assert_eq!(payloads(&after), ["a", long_text().as_str(), "b"]);
+}
+
+#[test]
+fn hw_04_a_frame_that_neither_an_fsync_nor_a_truncate_has_reached_is_written_again() {
+    let bench = Bench::new(1);
+    let log = bench.open_with(options());
+    log.commit(record("a")).unwrap();
+    bench.fail(CallKind::SyncData, Failure::Io, "*.log");
+    bench.fail(CallKind::SetLen, Failure::Io, "*.log");
+    log.commit(record(&long_text())).unwrap_err();
+    bench.disk.crash_process();
+
+    assert_a_power_loss_keeps_what_an_open_shows(&bench);
+}
+
+#[test]
+fn hw_04_a_frame_whose_fsync_has_failed_in_an_open_is_written_again() {
+    let bench = Bench::new(1);
+    let log = bench.open_with(options());
+    log.commit(record("a")).unwrap();
+    log.append(&record(&long_text())).unwrap();
+    bench.pass(Duration::from_millis(100));
+    bench.disk.crash_process();
+    bench.fail(CallKind::SyncData, Failure::Io, "*.log");
+    bench.try_open(options()).unwrap_err();
+
+    assert_a_power_loss_keeps_what_an_open_shows(&bench);
+}
+
+#[test]
+fn hw_04_a_log_opens_on_a_disk_that_is_too_full_to_write_a_frame_again() {
+    let bench = Bench::new(1);
+    let log = bench.open_with(options());
+    log.commit(record("a")).unwrap();
+    bench.disk.crash_process();
+
+    bench.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).onwards());
+
+    assert_eq!(payloads(&bench.open_with(options())), ["a"]);
+}
+
 #[test]
 fn po_01_what_a_failed_fsync_has_refused_is_not_shown_by_the_next_process_and_then_lost() {
     for number in 1..40 {

@@ -346,6 +346,10 @@ impl Replica for BucketDisk {
         Box::pin(async { self.shared.prove_ownership().await.map_err(|_| replaced()) })
     }
 
+    fn keeps(&self, dir: &Path) -> bool {
+        self.shared.name_below(dir).is_ok_and(|name| self.shared.is_kept_dir(&name))
+    }
+
     fn exclude(&self, dir: &Path) -> io::Result<()> {
         self.shared.exclude(&self.shared.name_below(dir)?)
     }

@@ -133,12 +133,16 @@ impl History {
 
     /// Lets all calls fail from some point on, and then kills the process or cuts the power.
     async fn fail_and_crash(&mut self) {
-        self.disk.take_calls();
-        self.disk.inject(Fault::fail_all(Failure::Io).at(self.random.random_range(1..12)).onwards());
+        if self.random.random_bool(0.3) {
+            // The frame of the failed commit stays in the page cache.
+            for kind in [CallKind::SyncData, CallKind::SetLen] {
+                self.disk.inject(Fault::fail(kind, Failure::Io).named("p00000/*.log").onwards());
+            }
+        } else {
+            self.disk.inject(Fault::fail_all(Failure::Io).at(self.random.random_range(1..12)).onwards());
+        }
         self.send(0.7).await;
-        // After a failed fsync, a failed truncate and a kill, a log shows records that the next power loss removes.
-        let has_synced = self.disk.count_on(CallKind::SyncData, "p00000/*.log") > 0;
-        if has_synced || self.random.random_bool(0.5) {
+        if self.random.random_bool(0.5) {
             self.disk.power_loss();
         } else {
             self.disk.crash_process();

@@ -167,6 +167,24 @@ async fn ka_24_sequences_survive_a_restart_a_power_loss_and_the_loss_of_their_su
 }
 
 #[tokio::test]
+async fn ka_24_a_confirmed_repeat_of_a_batch_whose_fsync_failed_survives_a_power_loss() {
+    let bed = with_topic().await;
+    let mut client = bed.client().await;
+    client.put("t", pair(7, 0)).await.unwrap();
+    for kind in [CallKind::SyncData, CallKind::SetLen] {
+        bed.disk.inject(Fault::fail(kind, Failure::Io).named("p00000/*.log").onwards());
+    }
+    let batch = large().by(7, 0, 2);
+    client.put("t", batch.clone()).await.unwrap_err();
+    let bed = bed.kill().await;
+
+    assert_eq!(bed.client().await.put("t", batch).await, Ok(2));
+    let bed = bed.crash().await;
+
+    assert_eq!(bed.client().await.get("t", 0).await.offsets, [0, 1, 2]);
+}
+
+#[tokio::test]
 async fn ka_24_a_start_does_not_read_the_sealed_segments() {
     let bed = Bed::start().await;
     bed.create_topic_with(

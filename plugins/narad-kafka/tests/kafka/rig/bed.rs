@@ -139,6 +139,17 @@ impl Bed {
     /// Cuts the power, and starts another broker on the same disk, at another port.
     pub(crate) async fn crash(self) -> Self {
         self.disk.power_loss();
+        self.start_another().await
+    }
+
+    /// Kills the process, ends the disk's faults, and starts another broker. The page cache stays.
+    pub(crate) async fn kill(self) -> Self {
+        self.disk.crash_process();
+        self.disk.clear_faults();
+        self.start_another().await
+    }
+
+    async fn start_another(self) -> Self {
         self.kafka.serving.abort();
         let killed = self.broker.clone();
         tokio::spawn(async move { killed.close(Duration::ZERO).await });
