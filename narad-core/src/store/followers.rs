@@ -48,6 +48,15 @@ pub trait Followers: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Called before retention or compaction deletes records of `log` below `end`. May do I/O.
+    ///
+    /// # Errors
+    /// Nothing is deleted then, and a later sweep or pass calls again.
+    #[doc(hidden)]
+    fn before_deleting(&self, _log: &Log, _end: Offset) -> Result<()> {
+        Ok(())
+    }
+
     /// Called after retention or compaction has deleted records of a topic. Must do no I/O and must not block.
     fn swept(&self, _incarnation: Incarnation) {}
 }
@@ -179,8 +188,11 @@ impl Inner {
                 consumers,
                 log: Some(log),
             });
+            let held = held.into_iter().chain(spared).min();
+            let last = not_held(segments, &|_| held).last();
+            let is_refused = last.is_some_and(|last| followers.before_deleting(log, last.end).is_err());
             // If a reader has joined or a position is no longer known, leave the decision to the next sweep.
-            if settled() < frontier { Some(Offset::ZERO) } else { held.into_iter().chain(spared).min() }
+            if is_refused || settled() < frontier { Some(Offset::ZERO) } else { held }
         });
         if log.oldest_offset() > oldest {
             followers.swept(incarnation);

@@ -53,6 +53,8 @@ pub(crate) struct Order<'a> {
     pub(crate) is_full: bool,
     /// Returns the offset from which tombstones stay, because a reader still needs them.
     pub(crate) unread_from: &'a dyn Fn() -> Offset,
+    /// Called before a pass removes records below this offset. An error fails the pass.
+    pub(crate) before_removing: &'a dyn Fn(Offset) -> Result<()>,
     /// Called for each frame. An error ends the pass.
     pub(crate) goes_on: &'a dyn Fn() -> Result<()>,
 }
@@ -124,6 +126,7 @@ impl Log {
             reach,
             is_full: false,
             unread_from: &|| Offset::MAX,
+            before_removing: &|_| Ok(()),
             goes_on: &goes_on,
         }))
     }

@@ -85,6 +85,7 @@ impl<'a> Pass<'a> {
     pub(super) fn run(&self, marks: Marks, below: Offset, done: &mut Compacted) -> Result<Marks, Halt> {
         let below = below.max(marks.clean_below()).min(self.log.high_watermark());
         let below = self.seal_below(below)?;
+        (self.order.before_removing)(below)?;
         let sources: Vec<_> = {
             let view = self.log.view.read();
             view.sealed()

@@ -118,7 +118,7 @@ impl Shard {
     ) -> Result<Offset, BrokerError> {
         let spec = hosted.spec()?;
         let trim = |log: Log| async move {
-            self.sum_up_before_trim(hosted, &log, before).await;
+            self.sum_up_before_trim(&log, before).await?;
             log.trim_async(before).await.map(|_| log.oldest_offset())
         };
         let trimmed = with_open_log(|_| self.store.log_async(spec, partition), trim);

@@ -190,10 +190,11 @@ impl History {
                 self.disk.clear_faults();
                 self.pass_a_minute().await;
             }
-            // The background must not meet this fault: it would delete the batches anyway.
-            2 if self.deleter == Deleter::Trim => {
-                self.disk.inject(Fault::fail(kind, failure).named("producers.tmp"));
-                self.send(0.3).await;
+            // A full disk would let the batches be deleted.
+            2 => {
+                self.disk.inject(Fault::fail(kind, Failure::Io).named("producers.tmp").onwards());
+                self.send(0.7).await;
+                self.delete().await;
                 self.disk.clear_faults();
             }
             3 => self.kill(kind).await,

@@ -255,6 +255,55 @@ async fn ka_24_a_repeat_never_brings_a_compacted_value_back() {
 }
 
 #[tokio::test]
+async fn ka_24_nothing_deletes_a_batch_while_its_sequence_cannot_be_saved() {
+    let bed = Bed::start().await;
+    create_compacted(&bed, "compacted").await;
+    bed.create_topic_with("t", json!({"partitions": 1, "retention_ms": 3_600_000})).await;
+    let mut client = bed.client().await;
+    for name in ["compacted", "t"] {
+        client.put(name, pair(7, 0)).await.unwrap();
+    }
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("producers.tmp").onwards());
+
+    bed.session.compact(&bed.session.topic("compacted").await.unwrap()).await.unwrap_err();
+    let topic = bed.session.topic("t").await.unwrap();
+    bed.session.trim(&topic, PartitionId(0), Offset::from(2)).await.unwrap_err();
+    bed.disk.take_calls();
+    bed.clock.advance(DAY / 8);
+    until(async || {
+        bed.clock.advance(Duration::from_secs(1));
+        // One attempt may follow a roll. The others are of sweeps, and the first of those has ended.
+        bed.disk.count_on(CallKind::Write, "t/p00000/producers.tmp") >= 3
+    })
+    .await;
+
+    assert_eq!(oldest(&bed).await, 0);
+    assert_eq!(client.get("compacted", 0).await.offsets, [0, 1]);
+    bed.clock.advance(DAY);
+    until(async || {
+        bed.clock.advance(Duration::from_secs(1));
+        oldest(&bed).await == 2
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn ka_24_a_sequence_that_a_full_disk_has_refused_is_saved_later() {
+    let bed = with_topic().await;
+    bed.client().await.put("t", pair(7, 0)).await.unwrap();
+    let before = bed.disk.contents(SUMMARY);
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("producers.tmp").onwards());
+    bed.session.trim(&bed.session.topic("t").await.unwrap(), PartitionId(0), Offset::from(2)).await.unwrap();
+
+    bed.disk.clear_faults();
+    bed.client().await.put("t", pair(8, 0)).await.unwrap();
+    until(async || bed.disk.contents(SUMMARY) != before).await;
+    let bed = bed.kill().await;
+
+    assert_eq!(bed.client().await.put("t", pair(7, 0)).await, Ok(0));
+}
+
+#[tokio::test]
 async fn ka_24_a_producer_goes_on_after_its_batch_was_deleted_on_a_full_disk() {
     let bed = with_topic().await;
     let topic = bed.session.topic("t").await.unwrap();
@@ -265,8 +314,7 @@ async fn ka_24_a_producer_goes_on_after_its_batch_was_deleted_on_a_full_disk() {
 
     bed.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("producers.tmp").onwards());
     bed.session.trim(&topic, PartitionId(0), Offset::from(4)).await.unwrap();
-    bed.disk.clear_faults();
-    let bed = bed.crash().await;
+    let bed = bed.kill().await;
 
     let mut client = bed.client().await;
     assert_eq!(client.put("t", pair(7, 4)).await, refused(NotLeaderOrFollower));

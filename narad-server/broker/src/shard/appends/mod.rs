@@ -21,5 +21,5 @@ pub use self::{line::Appended, mark::Sequence};
 pub(super) use self::{
     line::Line,
     sequences::Sequences,
-    upkeep::{before_compaction, before_deleting, sum_up_periodically},
+    upkeep::{before_deleting, sum_up_periodically},
 };

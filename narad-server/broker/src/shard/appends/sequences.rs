@@ -65,6 +65,11 @@ impl Sequences {
         self.is_unused
     }
 
+    /// Returns true if records were deleted that the summary does not cover. Only the memory has their marks.
+    pub(super) fn lacks_deleted(&self) -> bool {
+        self.loaded.as_ref().is_some_and(|loaded| loaded.saved < loaded.log.oldest_offset())
+    }
+
     /// Frees the memory of producers whose log is closed.
     pub(super) fn release(&mut self) {
         self.loaded.take_if(|loaded| loaded.log.is_closed());

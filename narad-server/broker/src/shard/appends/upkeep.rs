@@ -1,21 +1,17 @@
 //! Writes the summary of a partition's producers: after a roll, and before retention, compaction or a trim deletes marks.
 //!
-//! A failure is only logged. Deleting must go on while the disk is full, and the next load notices what is missing.
+//! If that fails, the marks stay. Only a full disk lets them go, and the summary then catches up when it has room.
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{
-    Error,
-    format::Offset,
-    identity::PartitionId,
-    log::Log,
-    runtime::Runtime,
-    store::{Store, TopicSpec},
-};
+use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, runtime::Runtime};
 
-use super::sequences::{Place, Sequences, Shape};
+use super::{
+    producers::KEPT_MS,
+    sequences::{Place, Shape},
+};
 use crate::{
-    shard::{Hosted, Shard},
+    shard::{Hosted, Shard, topics::catalog::Catalog},
     tasks::{blocking, periodically},
 };
 
@@ -26,63 +22,62 @@ pub(super) fn place(runtime: &Runtime, hosted: &Hosted, partition: PartitionId, 
     Place { runtime: runtime.clone(), log, start: hosted.history.of(partition).start }
 }
 
-/// Sums up the marks below `end`. Blocks.
-pub(in crate::shard) fn before_deleting(runtime: &Runtime, hosted: &Hosted, log: &Log, end: Offset) {
+/// Sums up the marks below `end`, and logs a failure. Blocks.
+fn sum_up(runtime: &Runtime, hosted: &Hosted, log: &Log, end: Offset) -> Result<(), Error> {
     let partition = log.identity().partition;
-    let Some(state) = hosted.partition(partition) else { return };
-    match state.sequences.lock().sum_up(&place(runtime, hosted, partition, log.clone()), end) {
-        Ok(()) | Err(Error::Closed) => {}
-        Err(error) => {
-            tracing::warn!(log = %log.identity(), %error, "the summary of the producers could not be written");
-        }
+    let Some(state) = hosted.partition(partition) else { return Ok(()) };
+    let outcome = state.sequences.lock().sum_up(&place(runtime, hosted, partition, log.clone()), end);
+    if let Err(error) = &outcome
+        && !matches!(error, Error::Closed)
+    {
+        tracing::warn!(log = %log.identity(), %error, "the summary of the producers could not be written");
     }
+    outcome
 }
 
-/// Sums up all marks of a partition, if its log is open. Blocks.
-pub(in crate::shard) fn before_compaction(
-    runtime: &Runtime,
-    store: &Store,
-    hosted: &Hosted,
-    partition: PartitionId,
-) {
-    let (Some(state), Ok(spec)) = (hosted.partition(partition), hosted.spec()) else { return };
-    let log = open_log(&state.sequences.lock(), store, spec, partition);
-    if let Some(log) = log {
-        before_deleting(runtime, hosted, &log, log.high_watermark());
+/// Sums up the marks below `end`. Blocks.
+///
+/// # Errors
+/// The records must not be deleted yet.
+pub(in crate::shard) fn before_deleting(catalog: &Catalog, log: &Log, end: Offset) -> Result<(), Error> {
+    let identity = log.identity();
+    let hosted = identity.incarnation.and_then(|id| catalog.cached(&identity.name, id));
+    let Some(hosted) = hosted else { return Ok(()) };
+    let are_forgotten = || {
+        let now_ms = catalog.runtime().clock().unix_ms();
+        let last = log.segments().into_iter().find(|segment| segment.end >= end);
+        last.is_some_and(|last| now_ms.saturating_sub(last.last_write_ms) >= KEPT_MS)
+    };
+    match sum_up(catalog.runtime(), &hosted, log, end) {
+        Err(error) if error.is_disk_full() || are_forgotten() => Ok(()),
+        outcome => outcome,
     }
-}
-
-/// Returns the open log of a partition that may have marks. Asks the store rarely, because that keeps an idle log open.
-fn open_log(sequences: &Sequences, store: &Store, spec: &TopicSpec, partition: PartitionId) -> Option<Log> {
-    if sequences.is_unused() {
-        return None;
-    }
-    sequences.log().cloned().or_else(|| store.opened(spec, partition))
 }
 
 impl Shard {
-    /// Sums up the marks that a trim is about to delete.
-    pub(in crate::shard) async fn sum_up_before_trim(&self, hosted: &Hosted, log: &Log, before: Offset) {
-        let Some(hosted) = self.catalog.cached(&hosted.topic.name, hosted.topic.id) else { return };
-        let runtime = self.runtime.clone();
+    /// Like [`before_deleting`], for a task.
+    pub(in crate::shard) async fn sum_up_before_trim(&self, log: &Log, before: Offset) -> Result<(), Error> {
+        let catalog = Arc::clone(&self.catalog);
         let log = log.clone();
-        _ = blocking(move || before_deleting(&runtime, &hosted, &log, before)).await;
+        let summed_up = blocking(move || before_deleting(&catalog, &log, before)).await;
+        summed_up.unwrap_or(Err(Error::Internal { what: "the producers were not summed up" }))
     }
 
-    /// Sums up the sealed segments of a partition, if its log has rolled since the last call.
+    /// Sums up the sealed and the deleted segments of a partition, if that is due.
     pub(super) async fn sum_up_sealed(&self, hosted: &Arc<Hosted>, partition: PartitionId) {
-        let Some(log) = self.rolled_log(hosted, partition) else { return };
+        let Some(log) = self.log_to_sum_up(hosted, partition) else { return };
         let runtime = self.runtime.clone();
         let hosted = Arc::clone(hosted);
         let work = move || {
-            if let Some(sealed) = log.segments().iter().rfind(|segment| segment.sealed) {
-                before_deleting(&runtime, &hosted, &log, sealed.end);
-            }
+            let sealed = log.segments().into_iter().rfind(|segment| segment.sealed);
+            let end = sealed.map_or(Offset::ZERO, |sealed| sealed.end).max(log.oldest_offset());
+            sum_up(&runtime, &hosted, &log, end)
         };
         _ = blocking(work).await;
     }
 
-    fn rolled_log(&self, hosted: &Hosted, partition: PartitionId) -> Option<Log> {
+    /// Returns the log if it has rolled since the last call, or has deleted marks that the summary lacks.
+    fn log_to_sum_up(&self, hosted: &Hosted, partition: PartitionId) -> Option<Log> {
         let spec = hosted.spec().ok()?;
         // The holder of the lock is loading the producers or summing them up.
         let mut sequences = hosted.partition(partition)?.sequences.try_lock()?;
@@ -90,10 +85,14 @@ impl Shard {
         if sequences.is_unused() {
             return None;
         }
+        if sequences.lacks_deleted() {
+            return sequences.log().cloned();
+        }
         let stats = self.store.open_stats(spec, partition).filter(|stats| stats.segments > 1)?;
         let shape: Shape = (stats.segments, stats.oldest);
         let has_rolled = std::mem::replace(&mut sequences.summed_up_at, shape) != shape;
-        has_rolled.then(|| open_log(&sequences, &self.store, spec, partition))?
+        // Asking the store keeps an idle log open.
+        has_rolled.then(|| sequences.log().cloned().or_else(|| self.store.opened(spec, partition)))?
     }
 }
 

@@ -3,8 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use narad_core::{
+    Error,
     format::Offset,
     identity::{Incarnation, PartitionId},
+    log::Log,
     store::{Expired, Followed, Followers, TopicSpec},
     units::duration::millis,
 };
@@ -84,11 +86,6 @@ fn first_not_due(
 impl Followers for Needs {
     fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
         let Some(catalog) = self.catalog.upgrade() else { return Followed::Unknown };
-        // A pass asks this after it has fixed its range and before it removes a record, and makes no other call then.
-        // So this one case writes a file, in the store's background thread.
-        if let Some(entry) = catalog.cached(topic, incarnation).filter(|entry| entry.is_compacted) {
-            appends::before_compaction(catalog.runtime(), catalog.store(), &entry, partition);
-        }
         let mut followed = self.children.followed(topic, incarnation, partition);
         for group in catalog.readers.groups.of(incarnation) {
             let known = catalog.readers.queues.frontier(incarnation, group.queue(), partition);
@@ -120,12 +117,11 @@ impl Followers for Needs {
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
-        let held = [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min();
-        let deleted = expired.segments.iter().rfind(|one| held.is_none_or(|held| one.end <= held));
-        if let Some((log, last)) = expired.log.zip(deleted) {
-            appends::before_deleting(catalog.runtime(), &entry, log, last.end);
-        }
-        held
+        [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min()
+    }
+
+    fn before_deleting(&self, log: &Log, end: Offset) -> Result<(), Error> {
+        appends::before_deleting(&*self.catalog.upgrade().ok_or(Error::Closed)?, log, end)
     }
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {
