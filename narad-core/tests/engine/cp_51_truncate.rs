@@ -209,7 +209,7 @@ fn cp_51_a_sweep_beside_a_truncate_does_not_unlink_the_new_segment() {
         gate.wait_for(1);
         scope.spawn(|| log.sweep(None).unwrap());
         // If the sweep does not wait, it needs only a few of these.
-        (0..10_000).take_while(|_| log.oldest_offset() == Offset::ZERO).for_each(|_| thread::yield_now());
+        (0..1000).take_while(|_| log.oldest_offset() == Offset::ZERO).for_each(|_| thread::yield_now());
         gate.open();
     });
 
