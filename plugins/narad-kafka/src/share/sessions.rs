@@ -65,9 +65,9 @@ pub(super) async fn enter(
     let member = member.map_or("", StrBytes::as_str);
     check_member_id(member)?;
     let key = Key { user: context.session.caller().name().cloned(), group, member: member.to_owned() };
-    let own = sessions.find(&key);
+    let known = sessions.find(&key).or_else(|| context.shared.share.find(&key));
     let handle = if epoch == OPEN {
-        if let Some(old) = &own {
+        if let Some(old) = &known {
             end(&context.shared, old).await;
         }
         let broker = context.shared.broker.session(Caller::anybody());
@@ -77,7 +77,7 @@ pub(super) async fn enter(
         handle
     } else {
         let not_found = || Fault::new(ResponseError::ShareSessionNotFound, "the member has no share session");
-        own.or_else(|| context.shared.share.find(&key)).ok_or_else(not_found)?
+        known.ok_or_else(not_found)?
     };
     handle.lock().advance(epoch)?;
     Ok(handle)

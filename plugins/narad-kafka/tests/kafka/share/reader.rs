@@ -23,6 +23,8 @@ pub(super) const RENEW: i8 = 4;
 pub(super) struct Reader {
     pub(super) client: Client,
     group: String,
+    /// The member id that names its session.
+    session: String,
     /// The partitions that its session opens with.
     pub(super) assigned: Vec<(Uuid, Vec<i32>)>,
     /// The epoch of its next request.
@@ -84,7 +86,13 @@ impl Reader {
 
     pub(super) fn new(client: Client, group: &str, assigned: Vec<TopicPartitions>) -> Self {
         let assigned = assigned.into_iter().map(|topic| (topic.topic_id, topic.partitions)).collect();
-        Self { client, group: group.to_owned(), assigned, epoch: 0 }
+        Self {
+            client,
+            group: group.to_owned(),
+            session: rand::random::<u64>().to_string(),
+            assigned,
+            epoch: 0,
+        }
     }
 
     /// Returns its next ShareFetch, which does not wait.
@@ -96,7 +104,7 @@ impl Reader {
         });
         let request = ShareFetchRequest::default()
             .with_group_id(Some(GroupId(text(&self.group))))
-            .with_member_id(Some(text("m")))
+            .with_member_id(Some(text(&self.session)))
             .with_share_session_epoch(self.epoch)
             .with_max_records(100)
             .with_topics(topics.collect());
@@ -135,7 +143,7 @@ impl Reader {
         self.epoch += 1;
         ShareAcknowledgeRequest::default()
             .with_group_id(Some(GroupId(text(&self.group))))
-            .with_member_id(Some(text("m")))
+            .with_member_id(Some(text(&self.session)))
             .with_share_session_epoch(self.epoch - 1)
             .with_is_renew_ack(renews)
             .with_topics(vec![topic])

@@ -165,6 +165,20 @@ async fn ka_63_leases_go_back_also_after_their_grant_was_taken_away() {
 
 /// franz-go fetches on one connection, and acknowledges on another.
 #[tokio::test]
+async fn ka_63_a_session_on_a_new_connection_replaces_that_of_one_that_is_still_open() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    append(&bed, "t", 0, &["v"]).await;
+    reader.wait().await;
+
+    let _half_open = std::mem::replace(&mut reader.client, bed.client().await);
+    reader.epoch = 0;
+
+    assert_eq!(reader.poll().await, ["v#2"]);
+}
+
+#[tokio::test]
 async fn ka_63_another_connection_acknowledges_and_closes_a_session() {
     let bed = Bed::start().await;
     bed.create_topic("t", 1).await;
