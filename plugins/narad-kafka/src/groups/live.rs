@@ -88,7 +88,9 @@ impl Groups {
     /// Returns true if an earlier coordinator had this member, and nobody has joined since. It may still commit, as before
     /// any rebalance. A client that is told it is a stranger drops its progress, and Quix Streams then ends.
     pub(super) fn is_left_over(&self, id: &str, member_id: &str) -> bool {
-        self.member_ids.is_inherited(member_id) && !self.read(id, Group::has_members)
+        self.member_ids.is_inherited(member_id)
+            && !self.read(id, Group::has_members)
+            && !self.member_ids.has_ended(id)
     }
 
     /// Returns the ids of the groups that have members.
@@ -139,7 +141,11 @@ impl Groups {
     fn change<T, F: FnOnce(&mut Group, Instant) -> T>(&self, live: &Arc<Live>, change: F) -> Result<T, F> {
         let mut guard = live.open.lock();
         let Some(open) = guard.as_mut() else { return Err(change) };
+        let had_members = open.group.has_members();
         let outcome = change(&mut open.group, Instant::now());
+        if had_members && !open.group.has_members() {
+            self.member_ids.note_end(&live.id);
+        }
         match open.group.deadline() {
             Some(deadline) if deadline < open.timer_at => live.changed.notify_one(),
             Some(_) => {}

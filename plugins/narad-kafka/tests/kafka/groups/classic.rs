@@ -198,10 +198,14 @@ async fn ka_55_a_member_from_before_a_restart_commits_until_the_group_has_member
     let mut client = bed.client().await;
     assert_eq!(client.heartbeat("g", &before, 1).await, Some(RebalanceInProgress));
     assert_eq!(client.heartbeat("g", "stranger", 1).await, Some(UnknownMemberId));
+    let of_a_client = text("123e4567-e89b-42d3-a456-426614174000");
+    assert_eq!(client.commit(up_to(4).with_member_id(of_a_client)).await, [Some(UnknownMemberId)]);
     assert_eq!(client.commit(up_to(5)).await, [None]);
-    client.lead(join("g", "t"), "t").await;
+    let successor = client.lead(join("g", "t"), "t").await;
     assert_eq!(client.heartbeat("g", &before, 1).await, Some(UnknownMemberId));
     assert_eq!(client.commit(up_to(6)).await, [Some(UnknownMemberId)]);
+    assert_eq!(client.leave("g", &successor).await, None);
+    assert_eq!(client.commit(up_to(7)).await, [Some(UnknownMemberId)]);
     assert_eq!(client.committed("g", "t").await, Ok(5));
 }
 
