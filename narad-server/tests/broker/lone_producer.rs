@@ -25,19 +25,27 @@ impl Wake for Witness {
     }
 }
 
-/// Produces until 20 wakes in a row come from the expected side. On a busy machine, some messages take the produce log.
+/// Checks who wakes a produce, and who wakes an append.
 async fn expect_wakes(simulated: &Simulated, by_engine: bool, before_each: impl AsyncFn()) {
+    let producer = simulated.session.producer("orders").unwrap();
+    let produce = async || _ = producer.produce_batch(vec![message("x")]).await.unwrap();
+    expect_wakes_of(produce, by_engine, &before_each).await;
+    let append = async || _ = producer.append_here(PartitionId(0), vec![message("x")]).await.unwrap();
+    expect_wakes_of(append, by_engine, &before_each).await;
+}
+
+/// Writes until 20 wakes in a row come from the expected side. On a busy machine, some messages take the produce log.
+async fn expect_wakes_of(write: impl AsyncFn(), by_engine: bool, before_each: impl AsyncFn()) {
     let ((report, wakes), mut in_a_row) = (mpsc::channel(), 0);
     let produce = async {
         while in_a_row < 20 {
             before_each().await;
-            let producer = simulated.session.producer("orders").unwrap();
-            let mut produce = pin!(producer.produce_batch(vec![message("x")]));
+            let mut produce = pin!(write());
             let witnessed = poll_fn(|cx| {
                 let waker = Arc::new(Witness(cx.waker().clone(), report.clone())).into();
                 produce.as_mut().poll(&mut Context::from_waker(&waker))
             });
-            witnessed.await.unwrap();
+            witnessed.await;
             for wake in wakes.try_iter() {
                 in_a_row = if wake == by_engine { in_a_row + 1 } else { 0 };
             }

@@ -56,6 +56,8 @@ pub(crate) struct Direct {
     bulk_slots: Arc<Semaphore>,
     /// Each bulk commit that is over its time holds a clone.
     late: Arc<()>,
+    /// Each running append holds a clone.
+    appends: Arc<()>,
 }
 
 /// The result of a lone message's commit.
@@ -87,6 +89,7 @@ impl Direct {
             copy_waits: Mutex::default(),
             bulk_slots,
             late: Arc::default(),
+            appends: Arc::default(),
         }
     }
 
@@ -202,15 +205,34 @@ impl Direct {
         let route = messages.first().filter(|_| has_one_partition(messages)).map(Route::of);
         let route = route.ok_or_else(|| invalid("messages", "they must be for one partition"))?;
         let bytes = messages.iter().map(Staged::size).sum();
+        let _running = Arc::clone(&self.appends);
         if let Some((log, _turn)) = self.free_turn(&route) {
             self.prevent_repeats(&route).await?;
-            match commit(&log, messages, bytes, expected).await {
-                // The log was closed for being idle.
+            let outcome = match (messages, expected) {
+                ([lone], None) if self.is_lone_append(&log, messages) => self.append_lone(log, lone).await,
+                _ => commit(&log, messages, bytes, expected).await,
+            };
+            match outcome {
+                // The log was closed for being idle, or the serving thread was needed after all.
                 Err(Error::Closed) => {}
                 outcome => return outcome.map_err(refuse),
             }
         }
         Box::pin(self.wait_and_append(route, messages, bytes, expected)).await
+    }
+
+    /// Returns true if no other append, produce or commit to `log` runs, and the messages are small.
+    fn is_lone_append(&self, log: &Log, messages: &[Staged]) -> bool {
+        Arc::strong_count(&self.appends) == 2
+            && self.way(messages, self.lanes.has_no_pending()).tries_lone
+            && log.committing_for().is_none()
+    }
+
+    async fn append_lone(&self, log: Log, message: &Staged) -> Result<Offset, Error> {
+        let began = Instant::now();
+        let outcome = self.begin_lone(log, message, None).await;
+        self.may_borrow.store(pace::may_borrow_thread(began.elapsed()), Ordering::Relaxed);
+        outcome
     }
 
     /// Appends once the lane has committed its earlier messages, and the log is open.

@@ -25,7 +25,7 @@ impl Lanes {
             if timeout(wait.linger, woken).await.is_ok() {
                 return None;
             }
-            let is_idle = self.pending.available_permits() >= self.options.pending_bytes as usize;
+            let is_idle = self.has_no_pending();
             let now = clock.monotonic();
             self.state.lock().arrivals.note_linger(wait.linger, is_idle, now);
         }

@@ -178,6 +178,11 @@ impl Lanes {
         self.backlog.load(Ordering::Acquire)
     }
 
+    /// Returns true if no message waits for an fsync of the produce log.
+    pub(super) fn has_no_pending(&self) -> bool {
+        self.pending.available_permits() >= self.options.pending_bytes as usize
+    }
+
     /// Returns the first message of the produce log that is neither in its partition nor parked. Also forgets the unused
     /// lanes and the topics that have paused.
     pub(crate) fn checkpoint(&self) -> Offset {
