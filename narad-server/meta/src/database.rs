@@ -58,6 +58,15 @@ impl std::fmt::Debug for Inner {
     }
 }
 
+impl Drop for Inner {
+    /// redb syncs a file that it closes. With a replica, that sync waits for tasks of tokio, so it must not block their thread.
+    fn drop(&mut self) {
+        if let Some(database) = self.database.get_mut().take_if(|_| self.disk.replica().is_some()) {
+            _ = std::thread::Builder::new().name("narad-meta".into()).spawn(move || drop(database));
+        }
+    }
+}
+
 impl RedbMetaStore {
     /// Returns true if `dir` holds no metadata, not even damaged metadata.
     ///

@@ -7,6 +7,7 @@
 
 mod balance;
 mod batch_acks;
+mod cancelled_open;
 mod changes;
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
