@@ -56,8 +56,6 @@ spec:
   serviceName: narad-pods
   # No pod's start waits for another pod. An update still replaces one at a time.
   podManagementPolicy: Parallel
-  # Time for a new node to get its shards, before an update stops the next one.
-  minReadySeconds: 15
   selector:
     matchLabels: {app.kubernetes.io/name: narad}
   template:
@@ -130,6 +128,9 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: http}
+            # Time for a new node to get its shards, before an update stops the next one. With parallel pods,
+            # Kubernetes ignores minReadySeconds before version 1.34.
+            initialDelaySeconds: 20
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3

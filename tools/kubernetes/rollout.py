@@ -132,6 +132,7 @@ def check_stop_times(pod: Pod, has_peers: bool) -> None:
     probe = pod.container["readinessProbe"]
     if has_peers:
         require(delay > probe["periodSeconds"] * probe["failureThreshold"], "a node serves until its readiness probe has failed")
+        require(probe.get("initialDelaySeconds", 0) >= 15, "a new node has time to get its shards before the next one stops")
 
 
 def roll(name: str, servers: Rig, narad: pathlib.Path) -> None:
