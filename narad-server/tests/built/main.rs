@@ -8,6 +8,8 @@ mod clean_env;
 mod documented;
 #[path = "../http_support/mod.rs"]
 mod http_support;
+#[path = "../kafka_client/mod.rs"]
+mod kafka_client;
 #[path = "../real_broker/mod.rs"]
 mod real_broker;
 #[cfg(feature = "cluster")]
@@ -53,7 +55,7 @@ mod otlp;
 #[cfg(feature = "cluster")]
 mod own_disk;
 mod readme;
-#[cfg(all(feature = "codec-aead", feature = "cluster", feature = "sqs"))]
+#[cfg(all(feature = "codec-aead", feature = "cluster", feature = "kafka", feature = "sqs"))]
 mod releases;
 mod repeated_requests;
 #[cfg(feature = "bucket")]

@@ -1,6 +1,7 @@
 //! What each release has stored opens whole. `tests/releases/write.py` wrote the archives with the programs of the releases.
 
 mod buckets;
+mod kafka;
 mod queues;
 #[path = "../../../examples/survive/src/store.rs"]
 mod store;
@@ -8,6 +9,7 @@ mod store;
 use std::{
     collections::BTreeMap,
     fs,
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
 };
@@ -19,7 +21,7 @@ use serde_json::Value;
 use crate::{clean_env, real_broker::Broker};
 
 /// The releases, oldest first. The first one has no backups and no buckets, and the second one no clusters.
-const RELEASES: [&str; 3] = ["4db3d01", "c0c0e65", "6e924cd7"];
+const RELEASES: [&str; 4] = ["4db3d01", "c0c0e65", "6e924cd7", "388f939d"];
 
 /// What the release was sent, and what it answered.
 #[derive(Deserialize)]
@@ -33,6 +35,7 @@ struct Manifest {
     answers: BTreeMap<String, Value>,
     variables: BTreeMap<String, String>,
     sqs: Option<queues::Queues>,
+    kafka: Option<kafka::Kafka>,
 }
 
 /// One folder of an archive.
@@ -73,7 +76,8 @@ impl Stored {
     async fn serve_with(&self, data_dir: &Path, flags: &[&str]) -> Served<'_> {
         let mut serve = clean_env::narad();
         serve
-            .args(["serve", "--addr", "127.0.0.1:0", "--sqs-addr", "127.0.0.1:0", "--data-dir"])
+            .args(["serve", "--addr", "127.0.0.1:0", "--sqs-addr", "127.0.0.1:0"])
+            .args(["--kafka-addr", "127.0.0.1:0", "--data-dir"])
             .arg(data_dir)
             .args(flags);
         // The archives get older, and their group must not expire.
@@ -170,6 +174,9 @@ impl Served<'_> {
         if let Some(queues) = &self.manifest.sqs {
             queues.assert_whole(&self.broker).await;
         }
+        if let Some(kafka) = &self.manifest.kafka {
+            kafka.assert_whole(&self.broker).await;
+        }
         for (topic, sent) in &self.manifest.sent {
             self.assert_delivers(&format!("{topic}/consume?"), sent, may_repeat).await;
         }
@@ -183,6 +190,13 @@ impl Served<'_> {
         let first = self.get("/v1/topics/unused/consume?wait=10s").await;
         assert_eq!((&first["payload"], &first["offset"]), (&"new".into(), &0.into()));
     }
+}
+
+/// Returns the address of a front end.
+async fn listening_on(broker: &Broker, front_end: &str) -> SocketAddr {
+    let words = format!("{front_end}: listening on ");
+    broker.until_said(&words).await;
+    broker.said().lines().find_map(|line| line.strip_prefix(&words)).unwrap().parse().unwrap()
 }
 
 /// Returns true if `now` equals `then`, apart from new fields.
@@ -209,6 +223,25 @@ async fn the_data_directories_of_each_release_open_whole() {
 
             served.assert_whole(folder == "crashed").await;
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_tombstone_deletes_the_value_that_a_release_has_stored() {
+    for release in &RELEASES[3..] {
+        let stored = Stored::unpack(release, "clean");
+        let served = stored.serve(&stored.dir).await;
+        let post = async |path: &str| {
+            let request = served.request(Method::POST, path, &stored.manifest.logins[0]);
+            request.send().await.unwrap().error_for_status().unwrap()
+        };
+
+        for key in ["apple", "pear", "fig", "lime", "date"] {
+            post(&format!("/v1/topics/prices/produce?key={key}&tombstone=true")).await;
+        }
+
+        let pass: Value = post("/v1/topics/prices/compact").await.json().await.unwrap();
+        assert_eq!(pass["removed_messages"], 5);
     }
 }
 

@@ -2,13 +2,14 @@
 
 The result is RELEASE.tar.gz beside this file. Each folder in it is one way to leave data behind. FOLDER.json says what was sent,
 and what the release answered. An archive is never written again: a new release gets one of its own.
-This needs `curl`, and `etcd` for the folder `cluster`.
+This needs `curl`, Debian's `libfaketime`, and `etcd` for the folder `cluster`.
 
 With the further argument `quiet`, the result is RELEASE-quiet.tar.gz: a topic before and after a message that skips the produce log.
 """
 
 import base64
 import contextlib
+import functools
 import http.client
 import http.server
 import json
@@ -21,15 +22,19 @@ import tempfile
 import threading
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+
+import kafka_wire
 
 NARAD, RELEASE = Path(sys.argv[1]).resolve(), sys.argv[2]
 # The first release has no groups, tokens, headers, backups or buckets.
 IS_FIRST = RELEASE == "4db3d01"
 # The first two have no SQS and no clusters.
 HAS_SQS = HAS_CLUSTERS = RELEASE not in ["4db3d01", "c0c0e65"]
+# The first three have no Kafka, compaction, trim or parked messages.
+HAS_KAFKA = HAS_COMPACTION = HAS_PARKING = RELEASE not in ["4db3d01", "c0c0e65", "6e924cd7"]
 SECRETS = {
     "NARAD_ADMIN_PASSWORD": "admin-password",
     "NARAD_AEAD_KEYS": "1:" + base64.b64encode(bytes(range(32))).decode(),
@@ -51,6 +56,15 @@ def wait_for(process: subprocess.Popen[bytes], url: str) -> None:
         time.sleep(0.1)
 
 
+def until_accepted(request: Callable[[], int]) -> None:
+    """Repeats a request of Kafka until it has no error. A node may still be opening its shards."""
+    for _ in range(300):
+        if not (error := request()):
+            return
+        time.sleep(0.1)
+    raise AssertionError(error)
+
+
 class Broker:
     """A running release, with what it was sent."""
 
@@ -62,14 +76,17 @@ class Broker:
         self.access_key: list[str] = []
         self.start()
 
-    def start(self) -> None:
+    def start(self, **for_this_run: str) -> None:
         """Starts the process, and waits until it is ready."""
         self.address, self.sqs_address = free_address(), free_address()
+        if HAS_KAFKA:
+            self.variables["NARAD_KAFKA_ADDR"] = free_address()
         if HAS_SQS:
             self.variables["NARAD_SQS_ADDR"] = self.sqs_address
         if "NARAD_CLUSTER_ETCD" in self.variables:
             self.variables |= {"NARAD_CLUSTER_ADDR": free_address(), "NARAD_CLUSTER_ADVERTISE": f"http://{self.address}"}
-        self.process = subprocess.Popen([NARAD, "serve", "--addr", self.address, "--data-dir", self.data], env=self.variables)
+        command: list[str | Path] = [NARAD, "serve", "--addr", self.address, "--data-dir", self.data]
+        self.process = subprocess.Popen(command, env=self.variables | for_this_run)
         wait_for(self.process, f"{self.address}/readyz")
 
     def stop(self, crash: bool = False) -> None:
@@ -153,6 +170,57 @@ class Broker:
             attributes["ApproximateReceiveCount"] = str(int(attributes["ApproximateReceiveCount"]) + 1)
         return {"Messages": messages, **self.sqs("GetQueueAttributes", queue, AttributeNames=["All"]), **self.sqs("ListQueueTags", queue)}
 
+    def fill_records(self) -> dict[str, Any]:
+        """Sends two batches of an idempotent producer of Kafka. Returns the last one, and the position of a group."""
+        self.create("records", partitions=1)
+        self.sent["records"] = [f"records-{number}" for number in range(5)]
+        # A partition forgets a producer after a day, and the archive gets older. So the clock of this run is far ahead.
+        self.stop()
+        faketime = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+        self.start(LD_PRELOAD=str(faketime), FAKETIME="+70y", FAKETIME_DONT_FAKE_MONOTONIC="1")
+        kafka = kafka_wire.Connection(self.variables["NARAD_KAFKA_ADDR"])
+        producer = kafka.new_producer()
+        last = kafka_wire.batch(producer, 2, self.sent["records"][2:])
+        for batch in [kafka_wire.batch(producer, 0, self.sent["records"][:2]), last]:
+            until_accepted(functools.partial(kafka.produce, "records", batch))
+        self.stop()
+        self.start()
+        kafka = kafka_wire.Connection(self.variables["NARAD_KAFKA_ADDR"])
+        until_accepted(lambda: kafka.commit("billing", "records", 3, "a note"))
+        return {"last_batch": base64.b64encode(last).decode(), "its_offset": 2, "group": "billing", "committed": 3, "note": "a note"}
+
+    def trim_and_compact(self) -> list[str]:
+        """Trims one topic, and compacts another. Returns the replays that show the result."""
+        self.create("trimmed", partitions=1)
+        self.send("trimmed", 5)
+        self.call("POST", "/v1/topics/trimmed/trim", {"partition": 0, "before": 2})
+        del self.sent["trimmed"][:2]
+        self.call("POST", "/v1/topics", {"name": "prices", "compaction": {"name": "latest", "tombstone_life": "36500d"}})
+        for price in range(3):
+            for key in ["apple", "pear", "plum", "fig", "lime", "date"]:
+                self.call("POST", f"/v1/topics/prices/produce?key={key}", price)
+        self.call("POST", "/v1/topics/prices/produce?key=plum&tombstone=true")
+        assert self.call("POST", "/v1/topics/prices/compact")["removed_messages"] == 13
+        return [f"/v1/topics/prices/consume?partition={partition}&offset=0&max=100" for partition in range(3)]
+
+    def park(self) -> None:
+        """Sends messages to a partition that cannot be opened, until `unblock`."""
+        self.create("stuck", partitions=1)
+        self.send("stuck", 1)
+        self.stop()
+        partition = self.data / "topics/stuck/p00000"
+        partition.symlink_to(partition.rename(self.data.with_suffix(".stuck")))
+        self.start()
+        self.send("stuck", 3)
+        while not any(segment.stat().st_size for segment in self.data.glob("ingress/produce/parked/*.log")):
+            time.sleep(0.1)
+
+    def unblock(self) -> None:
+        """Gives the stopped broker its partition back."""
+        partition = self.data / "topics/stuck/p00000"
+        partition.unlink()
+        self.data.with_suffix(".stuck").rename(partition)
+
     def move_partition(self) -> None:
         """Moves a partition with messages and acks to the shard of another one."""
         shard = self.call("GET", "/v1/topics/orders")["partition_stats"][1]["shard"]
@@ -160,8 +228,10 @@ class Broker:
         while self.call("GET", "/v1/cluster/moves")["moves"]:
             time.sleep(0.1)
 
-    def fill(self) -> dict[str, Any]:
+    def fill(self, parks: bool) -> dict[str, Any]:
         """Uses each feature that stores something. Returns what a later release must find."""
+        if parks:
+            self.park()
         self.create("orders", partitions=4, visibility_timeout_ms=60000)
         self.create("unused-before-restart")
         self.create("deleted")
@@ -199,6 +269,8 @@ class Broker:
             self.move_partition()
         queues = self.fill_queues() if HAS_SQS else {}
         paths = ["/v1/users", "/v1/topics", "/v1/topics/checked/schema", *["/v1/users/worker/keys"] * HAS_SQS]
+        if HAS_COMPACTION:
+            paths += self.trim_and_compact()
         answers = {path: self.call("GET", path) for path in paths}
         if not IS_FIRST:
             replays = [f"/v1/topics/jobs/consume?partition={partition}&offset=0&max=10" for partition in range(3)]
@@ -265,7 +337,7 @@ def start_store() -> dict[str, str]:
 
 @contextlib.contextmanager
 def cluster(scratch: Path, bucket: dict[str, str]) -> Iterator[dict[str, str]]:
-    """Runs etcd and one node, and kills both in the end. Gives the variables with which another node joins."""
+    """Runs etcd, and kills it in the end. Gives the variables with which a node joins."""
     client, peer = f"http://{free_address()}", f"http://{free_address()}"
     command = ["etcd", f"--data-dir={scratch}/etcd", f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
     command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]
@@ -274,7 +346,6 @@ def cluster(scratch: Path, bucket: dict[str, str]) -> Iterator[dict[str, str]]:
         etcd = running.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
         running.callback(etcd.kill)
         wait_for(etcd, f"{client}/health")
-        running.callback(Broker(scratch / "other", variables | {"NARAD_NODE_ID": "other"}).stop, crash=True)
         yield variables
 
 
@@ -282,14 +353,24 @@ def write(root: Path, way: str) -> None:
     """Fills the folder `way` and its manifest."""
     variables = start_store() if way in ["bucket", "cluster"] else {}
     with contextlib.ExitStack() as running:
-        broker = Broker(root.parent / way, running.enter_context(cluster(root.parent, variables)) if way == "cluster" else variables)
+        if way == "cluster":
+            variables = running.enter_context(cluster(root.parent, variables))
+        broker = Broker(root.parent / way, variables)
         running.callback(broker.stop, crash=way != "clean")
-        expected = broker.fill()
+        # While it is the only node, it owns the partition and the group.
+        kafka = broker.fill_records() if HAS_KAFKA else None
+        if way == "cluster":
+            running.callback(Broker(root.parent / "other", variables | {"NARAD_NODE_ID": "other"}).stop, crash=True)
+        # A backup fails without a partition, and a bucket would bring it back.
+        parks = HAS_PARKING and way in ["clean", "crashed"]
+        expected = broker.fill(parks) | {"kafka": kafka}
         if way == "backup":
             backup = broker.call("POST", "/v1/backups", {"to": str(root / way)})
             while (state := broker.call("GET", f"/v1/backups/{backup['id']}")["state"]) != "done":
                 assert state == "running"
                 time.sleep(0.1)
+    if parks:
+        broker.unblock()
     if way in ["bucket", "cluster"]:
         for name, content in Store.objects.items():
             (root / way / name).parent.mkdir(parents=True, exist_ok=True)

@@ -1,15 +1,12 @@
 //! The SQS queues of a release, read with one of its access keys.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeMap;
 
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::has_all_of;
+use super::{has_all_of, listening_on};
 use crate::{clean_env, real_broker::Broker};
 
 #[derive(Deserialize)]
@@ -22,7 +19,7 @@ pub(super) struct Queues {
 
 impl Queues {
     pub(super) async fn assert_whole(&self, broker: &Broker) {
-        let addr = sqs_addr(broker).await;
+        let addr = listening_on(broker, "sqs").await.to_string();
         for (queue, then) in &self.queues {
             let call = async |action, mut fields: Value| {
                 fields["QueueUrl"] = format!("http://{addr}/000000000000/{queue}").into();
@@ -53,16 +50,5 @@ impl Queues {
         let answer = signed.body(fields.to_string()).send().await.unwrap();
         assert_eq!(answer.status(), 200, "{action} {fields}: {:?}", answer.text().await);
         answer.json().await.unwrap()
-    }
-}
-
-async fn sqs_addr(broker: &Broker) -> String {
-    let began = Instant::now();
-    loop {
-        if let Some(addr) = broker.said().lines().find_map(|line| line.strip_prefix("sqs: listening on ")) {
-            return addr.to_owned();
-        }
-        assert!(began.elapsed() < Duration::from_secs(30), "{}", broker.said());
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
