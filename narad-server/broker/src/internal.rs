@@ -12,7 +12,10 @@ use crate::{
     hooks::{Authenticate, MessageCheck},
 };
 pub use crate::{
-    apply::{Applied, AppliedChange, ApplyError, Declarations, apply, apply_at_start, parse_start},
+    apply::{
+        Applied, AppliedChange, ApplyError, CheckedFile, Declarations, apply, apply_at_start,
+        check_may_apply, parse_start,
+    },
     hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
     routing::{NewRestore, RestoreReport},
     session::{ack_dead_letter, begin_restore, create_topic, purge_topic, read_run, restore_report, seek},

@@ -36,6 +36,7 @@ pub mod internal;
 mod link;
 mod memory;
 mod messages;
+mod nesting;
 mod node;
 mod observe;
 mod parts;

@@ -1,18 +1,27 @@
-//! Limits the total memory of request bodies, or of responses.
+//! The guard of all front ends. It limits the memory of requests or of responses, and the threads that read requests.
 //!
 //! The first 64 KiB of a body are not counted, so small bodies never wait for large ones. The rest is charged to a
-//! budget as the bytes arrive; the announced length reserves nothing. One caller gets at most half of the budget, so
-//! one user's slow clients do not block other users.
+//! budget as the bytes arrive; the announced length reserves nothing. What a front end makes of these bytes counts too.
+//! Work that can take long runs off the async threads, a few at a time. One caller gets at most half of the memory and
+//! of these threads, so one user's clients do not block other users.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use dashmap::DashMap;
+use futures_util::future::BoxFuture;
+use narad_core::{format::Record, internal::trace::Scope};
 use narad_security::quotas::Identity;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
+
+use crate::BrokerError;
 
 /// The part of each body that is not counted, in bytes.
 const FREE: usize = 64 << 10;
@@ -22,6 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const KIB: usize = 1 << 10;
 /// Once this many callers are tracked, those that hold no memory are removed.
 const MANY: usize = 1024;
+/// The most threads that read requests at a time. What a reader needs only while it runs is not counted.
+const THREADS: usize = 8;
 
 /// The memory budget for all request bodies. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -30,10 +41,17 @@ pub struct Memory(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     bytes: u64,
+    kib: Pool,
+    threads: Pool,
+}
+
+/// Something of which each caller gets at most half.
+#[derive(Debug)]
+struct Pool {
     all: Arc<Semaphore>,
     /// What one caller may hold.
     share: usize,
-    /// The memory that each caller can still take.
+    /// What each caller can still take.
     callers: DashMap<Identity, Arc<Semaphore>>,
 }
 
@@ -52,6 +70,16 @@ struct Permits {
     of_all: OwnedSemaphorePermit,
 }
 
+/// Tells [`Memory::compute_steps`] that its work can go on.
+#[derive(Default)]
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
+
 /// A body that counts against a budget.
 struct Counted {
     body: Vec<u8>,
@@ -68,12 +96,14 @@ impl Memory {
     /// The part of each body that is not counted, in bytes.
     pub const FREE: usize = FREE;
 
+    /// What a record takes beside its key, payload and headers, in bytes: its place in a list that doubles, and the
+    /// fields of its stored form.
+    pub const RECORD: usize = 2 * size_of::<Record>() + 48;
+
     /// Creates a budget of `bytes`.
     pub fn new(bytes: u64) -> Self {
         let units = usize::try_from(bytes).unwrap_or(usize::MAX) / KIB;
-        let all = Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS)));
-        let share = (units / 2).min(Semaphore::MAX_PERMITS);
-        Self(Arc::new(Inner { bytes, all, share, callers: DashMap::new() }))
+        Self(Arc::new(Inner { bytes, kib: Pool::new(units), threads: Pool::new(THREADS) }))
     }
 
     /// Returns the size of the budget in bytes.
@@ -90,17 +120,65 @@ impl Memory {
         if more == 0 {
             return Ok(());
         }
-        let (caller, all) = (self.caller(caller), Arc::clone(&self.0.all));
-        let waiting = async {
-            // Acquire the caller's share first, so that a caller at its limit does not block others in the shared
-            // queue.
-            let of_caller = caller.acquire_many_owned(more).await.ok()?;
-            let of_all = all.acquire_many_owned(more).await.ok()?;
-            Some(Permits { of_caller, of_all })
-        };
-        let permits = timeout(PATIENCE, waiting).await.ok().flatten().ok_or(NoMemory)?;
+        let permits =
+            timeout(PATIENCE, self.0.kib.take(more, caller)).await.ok().flatten().ok_or(NoMemory)?;
         held.add(permits);
         Ok(())
+    }
+
+    /// Reserves memory for what a request makes of its body, such as a tree. Waits briefly if there is not enough.
+    ///
+    /// It takes at most a quarter of the budget, because the body needs a part of the caller's half too.
+    ///
+    /// # Errors
+    /// The wait times out.
+    pub async fn reserve(&self, bytes: usize, caller: &Identity) -> Result<Held, NoMemory> {
+        let most = usize::try_from(self.0.bytes / 4).unwrap_or(usize::MAX);
+        let mut held = Held::default();
+        self.grow(&mut held, bytes.min(most), caller).await.map(|()| held)
+    }
+
+    /// Runs `work` off the async threads, when it is the caller's turn. Use it for all input that can take long to read.
+    ///
+    /// # Errors
+    /// `Stopped` if the runtime ends, or `work` panics.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        caller: &Identity,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, BrokerError> {
+        let turn = self.0.threads.take(1, caller).await;
+        let scope = Scope::current();
+        let work = move || {
+            // Held until the work is done, even if the client has gone.
+            let _turn = turn;
+            scope.call(work)
+        };
+        tokio::task::spawn_blocking(work).await.map_err(|_| BrokerError::Stopped)
+    }
+
+    /// Like [`compute`](Self::compute), for work that also waits. It has a thread only between its waits.
+    ///
+    /// # Errors
+    /// As `compute`.
+    pub async fn compute_steps<T: Send + 'static>(
+        &self,
+        caller: &Identity,
+        mut work: BoxFuture<'static, T>,
+    ) -> Result<T, BrokerError> {
+        let woken = Arc::new(Woken::default());
+        loop {
+            let waker = Waker::from(Arc::clone(&woken));
+            let step = move || match work.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(outcome) => Ok(outcome),
+                Poll::Pending => Err(work),
+            };
+            match self.compute(caller, step).await? {
+                Ok(outcome) => return Ok(outcome),
+                Err(unfinished) => work = unfinished,
+            }
+            woken.0.notified().await;
+        }
     }
 
     /// Reserves memory for a body of `bytes` that is already in memory. Never waits.
@@ -112,15 +190,16 @@ impl Memory {
         if units == 0 {
             return Ok(Held::default());
         }
-        let of_caller = self.caller(caller).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
-        let of_all = Arc::clone(&self.0.all).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
+        let of_caller = self.0.kib.caller(caller).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
+        let of_all = Arc::clone(&self.0.kib.all).try_acquire_many_owned(units).map_err(|_| NoMemory)?;
         Ok(Held(Some(Permits { of_caller, of_all })))
     }
 
     /// Returns the size of the largest body for which `caller` finds memory now.
     pub(crate) fn room(&self, caller: &Identity) -> usize {
-        let share = self.0.callers.get(caller).map_or(self.0.share, |left| left.available_permits());
-        (share.min(self.0.all.available_permits()) * KIB).saturating_add(FREE)
+        let pool = &self.0.kib;
+        let share = pool.callers.get(caller).map_or(pool.share, |left| left.available_permits());
+        (share.min(pool.all.available_permits()) * KIB).saturating_add(FREE)
     }
 
     /// Counts `body` until the result is dropped, as far as there is room.
@@ -148,14 +227,29 @@ impl Memory {
             }
         }
     }
+}
+
+impl Pool {
+    fn new(units: usize) -> Self {
+        let all = Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS)));
+        Self { all, share: (units / 2).min(Semaphore::MAX_PERMITS), callers: DashMap::new() }
+    }
+
+    /// Waits for `units`. The semaphores are never closed, so there is always a result.
+    async fn take(&self, units: u32, caller: &Identity) -> Option<Permits> {
+        // Acquire the caller's share first, so that a caller at its limit does not block others in the shared queue.
+        let of_caller = self.caller(caller).acquire_many_owned(units).await.ok()?;
+        let of_all = Arc::clone(&self.all).acquire_many_owned(units).await.ok()?;
+        Some(Permits { of_caller, of_all })
+    }
 
     fn caller(&self, caller: &Identity) -> Arc<Semaphore> {
-        let callers = &self.0.callers;
+        let callers = &self.callers;
         if callers.len() >= MANY {
             // Each permit refers to its semaphore. A count of 1 means that the caller holds nothing.
             callers.retain(|_, left| Arc::strong_count(left) > 1);
         }
-        let new = || Arc::new(Semaphore::new(self.0.share));
+        let new = || Arc::new(Semaphore::new(self.share));
         Arc::clone(&callers.entry(caller.clone()).or_insert_with(new))
     }
 }
@@ -247,6 +341,57 @@ mod tests {
         assert_eq!(room(), [2 * MIB; 3]);
     }
 
+    #[tokio::test]
+    async fn one_caller_gets_half_of_the_threads() {
+        let memory = memory(4);
+        let (begun, mut running) = tokio::sync::mpsc::unbounded_channel();
+        let gate = Arc::new(parking_lot::RwLock::new(()));
+        let (open, opened) = std::sync::mpsc::channel::<()>();
+        let (closed, is_closed) = tokio::sync::oneshot::channel();
+        let keeper = Arc::clone(&gate);
+        std::thread::spawn(move || {
+            let _closed = keeper.write();
+            _ = closed.send(());
+            _ = opened.recv();
+        });
+        is_closed.await.unwrap();
+        for _ in 0..THREADS {
+            let (memory, begun, gate) = (memory.clone(), begun.clone(), Arc::clone(&gate));
+            let work = move || drop((begun.send(()), gate.read()));
+            tokio::spawn(async move { memory.compute(&ann(), work).await });
+        }
+        for _ in 0..THREADS / 2 {
+            running.recv().await;
+        }
+
+        assert_eq!(memory.compute(&bob(), || 7).await.unwrap(), 7);
+
+        assert!(running.is_empty());
+        drop(open);
+        for _ in 0..THREADS / 2 {
+            running.recv().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn work_that_waits_has_no_thread_meanwhile_and_never_runs_on_an_async_one() {
+        let memory = memory(4);
+        let all_wait = Arc::new(tokio::sync::Barrier::new(2 * THREADS));
+        let work = async |all_wait: Arc<tokio::sync::Barrier>| {
+            let steps = async move {
+                let before = std::thread::current().id();
+                all_wait.wait().await;
+                [before, std::thread::current().id()]
+            };
+            memory.compute_steps(&ann(), Box::pin(steps)).await.unwrap()
+        };
+
+        let threads =
+            futures_util::future::join_all((0..2 * THREADS).map(|_| work(Arc::clone(&all_wait)))).await;
+
+        assert!(!threads.as_flattened().contains(&std::thread::current().id()));
+    }
+
     #[test]
     fn callers_that_hold_nothing_are_forgotten() {
         let memory = memory(1024);
@@ -254,7 +399,7 @@ mod tests {
         for number in 0..2 * MANY {
             drop(memory.hold(MIB, &Identity::User(number.to_string().into())).unwrap());
         }
-        assert!(memory.0.callers.len() <= MANY && memory.0.callers.contains_key(&ann()));
+        assert!(memory.0.kib.callers.len() <= MANY && memory.0.kib.callers.contains_key(&ann()));
         drop(held);
     }
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use figment::value::{Dict, Value};
+use narad_broker::front_end::check_toml;
 use narad_core::units::text;
 
 use super::{AnySection, ConfigError, Source, keys, source::Layer, typed::NULL, unique::Unique};
@@ -59,10 +60,16 @@ fn parse(path: &Path) -> Result<Dict, ConfigError> {
     let text = text::as_str(&bytes).map_err(unreadable)?;
     let malformed = |reason: String| ConfigError::Malformed { path: path.to_owned(), reason };
     match path.extension().and_then(|extension| extension.to_str()) {
-        Some("toml") => toml::from_str(text).map_err(|error: toml::de::Error| {
-            let is_null = error.span().and_then(|span| text.get(span)) == Some("null");
-            malformed(if is_null { format!("{error}{NULL}") } else { error.to_string() })
-        }),
+        Some("toml") => {
+            check_toml(text).map_err(|refusal| {
+                let line = text.bytes().take(refusal.span.start).filter(|byte| *byte == b'\n').count() + 1;
+                malformed(format!("line {line}: {refusal}"))
+            })?;
+            toml::from_str(text).map_err(|error: toml::de::Error| {
+                let is_null = error.span().and_then(|span| text.get(span)) == Some("null");
+                malformed(if is_null { format!("{error}{NULL}") } else { error.to_string() })
+            })
+        }
         Some("json") => {
             let settings = serde_json::from_str::<Unique>(text).and_then(|_| serde_json::from_str(text));
             settings.map_err(|error| malformed(error.to_string()))

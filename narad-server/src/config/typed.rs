@@ -9,7 +9,7 @@ use figment::{
     providers::Serialized,
     value::{Dict, Value},
 };
-use narad_broker::front_end::check_field_names;
+use narad_broker::front_end::check_json;
 use narad_core::units::{duration, size};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -46,7 +46,7 @@ fn over<'a, T: Serialize + DeserializeOwned>(
 ) -> Result<T, Box<figment::Error>> {
     let mut dict = Dict::new();
     for (key, value) in settings {
-        check_field_names(&serde_json::to_vec(value).unwrap_or_default()).map_err(figment::Error::from)?;
+        check_json(&serde_json::to_vec(value).unwrap_or_default()).map_err(figment::Error::from)?;
         let (section, name) = key.split_once('.').unwrap_or((key, ""));
         let body = dict.entry(section.to_owned()).or_insert_with(|| Value::from(Dict::new()));
         if let Value::Dict(_, body) = body {

@@ -39,6 +39,7 @@ mod manual;
 mod messages;
 mod misplaced;
 mod missing;
+mod nesting;
 mod offset_groups;
 mod openapi;
 mod quotas;

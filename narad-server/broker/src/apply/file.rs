@@ -1,9 +1,9 @@
 //! Reads a file of topics. It finds each mistake that can be found without a broker.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use narad_core::units::text::{self, escaped};
-use narad_meta::{GivenSettings, GroupStart, TableChange, TopicName};
+use narad_meta::{Action, GivenSettings, GroupStart, TableChange, TopicName};
 use serde_json::{Map, Value, json};
 use toml::de::DeTable;
 
@@ -11,13 +11,22 @@ use super::{
     ApplyError,
     values::{Field, Lines},
 };
-use crate::{BrokerError, topics::check_group_name};
+use crate::{BrokerError, nesting::check_toml, session::Session, topics::check_group_name};
 
 const TOPIC_KEYS: &str = "partitions, retention, codec, compaction, schema, visibility_timeout, ordered, dead_letter, \
     max_deliveries, parent, fanout_delay, durability, spread, max_in_flight_per_partition, max_acked_ahead_per_partition, \
     max_bytes, max_bytes_per_second, max_messages_per_second or groups";
 const QUEUE_KEYS: &str =
     "an attribute of SQS such as VisibilityTimeout, dead_letter, max_deliveries, tags or groups";
+/// How often a string of the file is in memory at most, also with escapes in JSON or in an error.
+const TEXT_COPIES: usize = 16;
+
+/// The text of a file that keeps the limits of nesting.
+#[derive(Debug)]
+pub struct CheckedFile {
+    text: String,
+    bytes: usize,
+}
 
 /// The topics and queues of a file, in its order.
 #[derive(Debug)]
@@ -65,16 +74,56 @@ impl Declarations {
     /// # Errors
     /// The first mistake, with its line.
     pub fn parse(file: &[u8]) -> Result<Self, ApplyError> {
+        CheckedFile::new(file)?.parse()
+    }
+}
+
+/// Refuses a caller without any grant. Call it before the caller's file is read.
+///
+/// # Errors
+/// `Forbidden`.
+pub fn check_may_apply(session: &Session) -> Result<(), BrokerError> {
+    let actions = [Action::Create, Action::Consume, Action::Produce];
+    if actions.into_iter().any(|action| session.caller().may_some(action)) {
+        return Ok(());
+    }
+    Err(BrokerError::forbidden("a user without any grant cannot apply a file"))
+}
+
+fn malformed(text: &str, span: Range<usize>, reason: &str) -> ApplyError {
+    let line = Lines::of(text).line(&span);
+    let place = text.get(span).filter(|place| (1..=200).contains(&place.trim().len()));
+    let place = place.map(|place| format!("{}: ", escaped(place))).unwrap_or_default();
+    ApplyError::at(line, format_args!("{place}{reason}"))
+}
+
+impl CheckedFile {
+    /// The first step of [`Declarations::parse`]. It builds no tree.
+    ///
+    /// # Errors
+    /// The file is malformed, nests too deep, or has too many tables and values.
+    pub fn new(file: &[u8]) -> Result<Self, ApplyError> {
         let unreadable = |error: std::io::Error| ApplyError { message: error.to_string(), cause: None };
         let file = text::to_utf8(file).map_err(unreadable)?;
         let text = text::as_str(&file).map_err(unreadable)?;
+        let tree = check_toml(text).map_err(|refusal| malformed(text, refusal.span, &refusal.reason))?;
+        Ok(Self { text: text.to_owned(), bytes: tree + TEXT_COPIES * text.len() })
+    }
+
+    /// Returns how many bytes of memory [`parse`](Self::parse) takes at most.
+    pub fn memory(&self) -> usize {
+        self.bytes
+    }
+
+    /// The second step of [`Declarations::parse`].
+    ///
+    /// # Errors
+    /// The first mistake, with its line.
+    pub fn parse(&self) -> Result<Declarations, ApplyError> {
+        let text = &*self.text;
         let lines = Lines::of(text);
-        let table = DeTable::parse(text).map_err(|error| {
-            let span = error.span().unwrap_or_default();
-            let place = text.get(span.clone()).filter(|place| (1..=200).contains(&place.trim().len()));
-            let place = place.map(|place| format!("{}: ", escaped(place))).unwrap_or_default();
-            ApplyError::at(lines.line(&span), format_args!("{place}{}", error.message()))
-        })?;
+        let table = DeTable::parse(text)
+            .map_err(|error| malformed(text, error.span().unwrap_or_default(), error.message()))?;
         let mut entries = Vec::new();
         for section in lines.fields(table.get_ref()) {
             let read = match section.key {
@@ -98,7 +147,7 @@ impl Declarations {
                 return Err(ApplyError::at(entry.line, reason));
             }
         }
-        Ok(Self(entries))
+        Ok(Declarations(entries))
     }
 }
 

@@ -13,7 +13,7 @@ mod values;
 
 pub use self::{
     error::ApplyError,
-    file::Declarations,
+    file::{CheckedFile, Declarations, check_may_apply},
     report::{Applied, AppliedChange},
     run::{apply, apply_at_start},
     values::parse_start,

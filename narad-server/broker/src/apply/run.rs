@@ -1,6 +1,9 @@
 //! Applies a file: rehearses all its changes, and then makes them one by one.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::future::BoxFuture;
 use narad_meta::{Action, GroupStart, MetaError, internal::MAX_GROUPS};
@@ -77,6 +80,7 @@ impl Run<'_> {
         let mut waiting: BTreeMap<&str, &Entry> = file.0.iter().map(|entry| (&*entry.name, entry)).collect();
         let needs = |entry: &'f Entry| [entry.dead_letter.as_deref(), entry.parent()].into_iter().flatten();
         let mut ordered = Vec::new();
+        let mut unordered: BTreeSet<&str> = waiting.keys().copied().collect();
         for first in &file.0 {
             let mut path = Vec::from_iter(waiting.remove(&*first.name));
             while let Some(&entry) = path.last() {
@@ -84,7 +88,7 @@ impl Run<'_> {
                     path.push(needed);
                     continue;
                 }
-                for name in needs(entry).filter(|name| path.iter().any(|earlier| earlier.name == *name)) {
+                for name in needs(entry).filter(|name| unordered.contains(name)) {
                     // The checks of routes decide about a topic that exists.
                     if let Err(BrokerError::NoTopic(_)) = self.session.parts().topics.get(name).await {
                         let key = if entry.parent() == Some(name) { "parent" } else { "dead_letter" };
@@ -97,6 +101,7 @@ impl Run<'_> {
                         return Err(ApplyError::at(entry.line_of(key), reason));
                     }
                 }
+                unordered.remove(&*entry.name);
                 ordered.extend(path.pop());
             }
         }
@@ -104,6 +109,8 @@ impl Run<'_> {
     }
 
     async fn difference(&self, entry: &Entry, planned: &Planned) -> Result<Difference, ApplyError> {
+        // A file has thousands of entries, and most comparisons wait for nothing.
+        tokio::task::coop::consume_budget().await;
         Comparison { session: self.session, planned, entry, only_creates: self.only_creates }
             .difference()
             .await

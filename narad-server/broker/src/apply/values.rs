@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use toml::de::{DeTable, DeValue};
 
 use super::ApplyError;
+use crate::nesting::check_json;
 
 /// Finds the line of a place in a text.
 pub(super) struct Lines(Vec<usize>);
@@ -78,7 +79,11 @@ impl<'a> Field<'a> {
     }
 
     pub(super) fn json(&self) -> Result<Value, ApplyError> {
-        json_of(self.value).ok_or_else(|| self.mistake("the number is out of range"))
+        let value = json_of(self.value).ok_or_else(|| self.mistake("the number is out of range"))?;
+        if value.is_object() || value.is_array() {
+            check_json(value.to_string().as_bytes()).map_err(|reason| self.mistake(reason))?;
+        }
+        Ok(value)
     }
 
     /// Returns a string as it is, and every other value as JSON.
@@ -128,7 +133,7 @@ pub fn parse_start(text: &str) -> Result<GroupStart, String> {
     }
 }
 
-/// Returns `None` for a number that JSON does not have. The parser limits how deep values nest.
+/// Returns `None` for a number that JSON does not have. `check_toml` has limited how deep values nest.
 fn json_of(value: &DeValue<'_>) -> Option<Value> {
     Some(match value {
         DeValue::String(text) => Value::from(&**text),

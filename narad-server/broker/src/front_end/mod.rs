@@ -44,10 +44,10 @@ pub use address::{Address, AddressError};
 pub use contract::FrontEnd;
 pub use error::ListenError;
 pub use listener::Listener;
-#[doc(hidden)]
-pub use narad_schema::check_field_names;
 pub use section::{Section, SectionError};
 pub use socket::Socket;
 pub use stop::{Stop, Stopper};
 
 pub use crate::memory::{Held, Memory, NoMemory};
+#[doc(hidden)]
+pub use crate::nesting::{TomlRefusal, check_json, check_toml};

@@ -319,8 +319,10 @@ pub(crate) async fn update(
     body: Bytes,
 ) -> Result<Response, ApiError> {
     let topic = session.own_topic(&topic).await?;
+    let parsed: UpdateBody = json_body(&body)?;
+    // Only now: `json_body` has checked that the body can become a tree.
     let has_null_policy = compaction::is_null_in(&body);
-    let body: UpdateBody = json_body(&body)?;
+    let body = parsed;
     let edit = TopicEdit {
         settings: body.settings,
         schema: body.schema.map(text_of),

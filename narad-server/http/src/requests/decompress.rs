@@ -31,10 +31,18 @@ pub(super) fn zstd(body: &[u8], limit: usize) -> Result<Vec<u8>, ApiError> {
     }
     let mut out = Vec::with_capacity(limit);
     match DCtx::create().decompress(&mut out, body) {
-        Ok(_) => Ok(out),
+        Ok(_) => Ok(fitted(out)),
         Err(code) if code == zstd_code(ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall) => Err(too_large(limit)),
         Err(code) => Err(malformed("zstd", zstd_safe::get_error_name(code))),
     }
+}
+
+/// Frees what a result has not used of its buffer, if that is most of it. The memory budget counts the length.
+fn fitted(mut out: Vec<u8>) -> Vec<u8> {
+    if out.len() < out.capacity() / 2 {
+        out.shrink_to_fit();
+    }
+    out
 }
 
 /// zstd returns its errors as negative sizes.
@@ -86,7 +94,7 @@ pub(super) fn gzip(mut body: &[u8], limit: usize) -> Result<Vec<u8>, ApiError> {
             .ok_or_else(|| malformed("gzip", "wrong checksum"))?;
         if body.is_empty() {
             inflater.out.truncate(inflater.len);
-            return Ok(inflater.out);
+            return Ok(fitted(inflater.out));
         }
     }
 }

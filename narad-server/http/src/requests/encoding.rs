@@ -4,21 +4,16 @@
 //! whatever size the body declares. A body that is malformed, truncated or has trailing data is rejected. Several gzip
 //! members or zstd frames form one body.
 
-use std::sync::Arc;
-
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use narad_broker::{
     Identity,
     front_end::{Held, Memory},
 };
-use tokio::sync::Semaphore;
 
 use super::decompress;
 use crate::ApiError;
 
-/// The maximum number of bodies that are processed off the async threads at a time.
-const AT_ONCE: usize = 4;
 /// The largest plain body that is parsed on the async thread, in bytes. A full batch of small messages fits, and so
 /// needs no change of threads.
 const SMALL: usize = 512 << 10;
@@ -71,14 +66,13 @@ fn unsupported() -> ApiError {
 /// Decodes and parses bodies, a few at a time.
 #[derive(Debug, Clone)]
 pub(crate) struct Decoders {
-    turns: Arc<Semaphore>,
     memory: Memory,
 }
 
 impl Decoders {
     /// Creates decoders that take the memory of decoded bodies from `memory`.
     pub(crate) fn new(memory: Memory) -> Self {
-        Self { turns: Arc::new(Semaphore::new(AT_ONCE)), memory }
+        Self { memory }
     }
 
     /// Decodes a body from `caller` to at most `limit` bytes, and passes it to `parse`. Returns the result and its
@@ -98,22 +92,19 @@ impl Decoders {
         if encoding == Encoding::Plain && body.len() <= SMALL {
             return Ok((parse(&body)?, Held::default()));
         }
-        let stopped = || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the body could not be read");
-        let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| stopped())?;
         let memory = self.memory.clone();
+        let payer = caller.clone();
         let work = move || {
-            // Held until the work is done, even if the client has gone.
-            let _turn = turn;
             let decoded = encoding.undo(body, limit)?;
             // The memory of a plain body is held already.
             let held = match encoding {
                 Encoding::Plain => Held::default(),
                 // Waiting for memory here would delay the other bodies.
-                Encoding::Zstd | Encoding::Gzip => memory.hold(decoded.len(), &caller)?,
+                Encoding::Zstd | Encoding::Gzip => memory.hold(decoded.len(), &payer)?,
             };
             Ok((parse(&decoded)?, held))
         };
-        tokio::task::spawn_blocking(work).await.map_err(|_| stopped())?
+        self.memory.compute(&caller, work).await?
     }
 }
 

@@ -9,7 +9,7 @@ use axum::{
     http::request::Parts,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use narad_broker::front_end::check_field_names;
+use narad_broker::front_end::check_json;
 use narad_core::{
     format::Offset,
     identity::PartitionId,
@@ -205,7 +205,7 @@ pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError>
 }
 
 fn checked_object<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    check_field_names(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))?;
+    check_json(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))?;
     json_object(body)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use narad_broker::{GivenSettings, TableChange, UpTo, front_end::check_field_names};
+use narad_broker::{GivenSettings, TableChange, UpTo, front_end::check_json};
 use serde_json::{Value, json};
 
 use super::{
@@ -58,7 +58,7 @@ impl Edit {
     pub(crate) fn check(given: BTreeMap<String, String>, name: &str, is_fifo: bool) -> Result<Self> {
         let mut edit = Self { is_fifo, ..Self::default() };
         for (attribute, text) in given {
-            check_field_names(text.as_bytes()).map_err(|why| {
+            check_json(text.as_bytes()).map_err(|why| {
                 BAD_ATTRIBUTE_VALUE
                     .says(format!("Invalid value for the parameter {attribute}. Reason: {why}."))
             })?;

@@ -24,7 +24,7 @@ use super::{
     configured::{AGE, retention_of},
     stored_sizes,
 };
-use crate::{BrokerError, settings::Storage};
+use crate::{BrokerError, nesting::check_depth, settings::Storage};
 
 /// The largest plugin configuration that a topic can have, in bytes as JSON.
 const MAX_SPEC_BYTES: usize = 16 << 10;
@@ -329,6 +329,7 @@ fn probe(by_admin: bool) -> PluginContext<'static> {
 }
 
 fn check_size(name: &'static str, spec: &Value) -> Result<(), BrokerError> {
+    check_depth(spec).map_err(|reason| BrokerError::invalid(name, reason))?;
     match spec.to_string().len() {
         bytes if bytes > MAX_SPEC_BYTES => {
             Err(BrokerError::invalid(name, format!("{bytes} bytes; at most {MAX_SPEC_BYTES} are kept")))
