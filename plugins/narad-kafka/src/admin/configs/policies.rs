@@ -38,6 +38,24 @@ impl Retention {
         }
     }
 
+    /// Returns the limits that hold whatever else a policy deletes, such as the age beside `consumed`.
+    pub(super) fn limits(topic: &Topic) -> Self {
+        let policy = topic.settings.retention.as_ref();
+        policy.map(|policy| Self::limits_of(policy, topic.settings.partitions)).unwrap_or_default()
+    }
+
+    fn limits_of(policy: &Value, partitions: u32) -> Self {
+        if name(policy) != Some("any") {
+            return Self::of_policy(policy, partitions).unwrap_or_default();
+        }
+        let parts = policy.get("of").and_then(Value::as_array).into_iter().flatten();
+        parts.map(|part| Self::limits_of(part, partitions)).fold(Self::default(), Self::and)
+    }
+
+    fn and(self, other: Self) -> Self {
+        Self { ms: least(self.ms, other.ms), bytes: least(self.bytes, other.bytes) }
+    }
+
     pub(super) fn by_age(retention_ms: u64) -> Self {
         Self { ms: Some(retention_ms).filter(|ms| *ms > 0), bytes: None }
     }
@@ -51,10 +69,11 @@ impl Retention {
                 let share = bytes("topic_max").and_then(|all| all.checked_div(partitions.into()));
                 Some(Self { ms: None, bytes: least(bytes("max"), share) })
             }
-            "any" => policy.get("of")?.as_array()?.iter().try_fold(Self::default(), |all, policy| {
-                let one = Self::of_policy(policy, partitions)?;
-                Some(Self { ms: least(all.ms, one.ms), bytes: least(all.bytes, one.bytes) })
-            }),
+            "any" => {
+                policy.get("of")?.as_array()?.iter().try_fold(Self::default(), |all, policy| {
+                    Some(all.and(Self::of_policy(policy, partitions)?))
+                })
+            }
             _ => None,
         }
     }

@@ -71,7 +71,7 @@ impl TopicConfigs {
         let policy = topic.compaction();
         configs.compaction = policy.as_ref().and_then(policies::name).map(str::to_owned);
         configs.follow_cleanup(retention != Some(Retention::default()));
-        configs.follow_retention(retention.unwrap_or_default());
+        configs.follow_retention(retention.unwrap_or_else(|| Retention::limits(topic)));
         if let Some(policy) = policy.filter(|_| configs.has_delays()) {
             configs.follow_delays(&policy);
         }

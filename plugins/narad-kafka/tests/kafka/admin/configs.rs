@@ -311,6 +311,20 @@ async fn ka_44_compact_alone_is_refused_while_a_policy_of_v1_would_go_on_deletin
 }
 
 #[tokio::test]
+async fn ka_44_the_age_beside_a_policy_of_v1_is_shown_and_can_be_sent_back() {
+    let (bed, mut client) = start(&[]).await;
+    let own = json!({ "name": "all", "of": ["forever"] });
+    let any = json!({ "name": "any", "of": [{ "name": "age", "retention_ms": 60_000 }, own] });
+    edit_in_v1(&bed, json!({ "retention": any }), None).await;
+
+    assert_eq!(given(&mut client).await, json!({ "retention.ms": "60000" }));
+    assert_eq!(alter(&mut client, &[(SET, "retention.ms", "60000")]).await, None);
+    assert_eq!(alter(&mut client, &[(SET, "retention.ms", "-1")]).await, Some(InvalidConfig));
+
+    assert_eq!(policies(&bed).await, json!([0, any, null]));
+}
+
+#[tokio::test]
 async fn ka_43_changes_of_two_clients_at_once_both_hold() {
     let (bed, mut one) = start(&[]).await;
     let mut other = bed.client().await;
