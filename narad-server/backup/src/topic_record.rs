@@ -1,6 +1,6 @@
 //! A topic's metadata from a backup. A restore writes it to the topic's directory, and adoption applies it.
 
-use std::{io, path::Path, sync::Arc};
+use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use narad_core::{
     disk::{Disk, FileExt, OpenMode},
@@ -15,9 +15,12 @@ use serde_json::Value;
 /// The name of the file.
 const FILE: &str = "restored.json";
 
-/// A topic's metadata, without its name, id and links.
+/// A topic's metadata, without its id and links.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct TopicRecord {
+    /// Its name in the backup.
+    #[serde(default)]
+    pub name: String,
     /// Its settings.
     pub settings: TopicSettings,
     /// The codecs that it had before, and that its messages may still need.
@@ -35,6 +38,9 @@ pub struct TopicRecord {
     #[serde(default)]
     pub table: Table,
     groups: Vec<GroupRecord>,
+    /// The positions of its offset groups, by their coordinated names.
+    #[serde(default)]
+    pub offset_groups: BTreeMap<String, Table>,
     /// Where the log of each partition begins: above 0 after an accepted loss.
     #[serde(default)]
     starts: Vec<u64>,
@@ -51,10 +57,12 @@ struct GroupRecord {
     start: GroupStart,
     offsets: Vec<u64>,
     last_active_ms: i64,
+    #[serde(default)]
+    is_expired: bool,
 }
 
 impl TopicRecord {
-    /// Creates the record of `topic`. `groups` are those of all topics.
+    /// Creates the record of `topic`, without offset groups. `groups` are those of all topics.
     pub fn new(topic: &Topic, schema: Option<Arc<str>>, groups: &[Group]) -> Self {
         let groups = groups.iter().filter(|group| group.topic == topic.id).map(|group| GroupRecord {
             name: Arc::clone(&group.name),
@@ -62,9 +70,12 @@ impl TopicRecord {
             start: group.start,
             offsets: group.offsets.iter().map(|offset| offset.get()).collect(),
             last_active_ms: group.last_active_ms,
+            is_expired: group.is_expired,
         });
         let history = topic.history.as_deref().unwrap_or_default();
         Self {
+            name: topic.name.to_string(),
+            offset_groups: BTreeMap::new(),
             settings: topic.settings.clone(),
             former_codecs: topic.former_codecs.clone(),
             record_version: topic.record_version,
@@ -139,6 +150,7 @@ impl TopicRecord {
             start: group.start,
             offsets: group.offsets.iter().map(|&at| Offset::new(at).unwrap_or(Offset::MAX)).collect(),
             last_active_ms: group.last_active_ms,
+            is_expired: group.is_expired,
         })
     }
 

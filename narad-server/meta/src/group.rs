@@ -51,6 +51,9 @@ pub struct Group {
     pub offsets: Arc<[Offset]>,
     /// When it was last used, in Unix milliseconds. Not exact.
     pub last_active_ms: i64,
+    /// True if it was not used for long. It then holds no retention, but keeps its position for its next use.
+    #[serde(default)]
+    pub is_expired: bool,
 }
 
 /// Returns true if `text` is a valid group name: 1 to 64 of `A-Z a-z 0-9 . _ -`, but not `.` or `..`.
@@ -66,11 +69,19 @@ struct Stored {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     offsets: Vec<u64>,
     last_active_ms: i64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    expired: bool,
 }
 
 fn encode(group: &Group) -> Result<Vec<u8>, Failure> {
     let offsets = group.offsets.iter().map(|offset| offset.get()).collect();
-    let stored = Stored { id: group.id, start: group.start, offsets, last_active_ms: group.last_active_ms };
+    let stored = Stored {
+        id: group.id,
+        start: group.start,
+        offsets,
+        last_active_ms: group.last_active_ms,
+        expired: group.is_expired,
+    };
     serde_json::to_vec(&stored).map_err(|error| unreadable(&group.name, error.to_string()))
 }
 
@@ -89,6 +100,7 @@ fn decode(topic: &str, name: &str, bytes: &[u8]) -> Result<Group, Failure> {
             .map(|offset| Offset::new(offset).unwrap_or(Offset::MAX))
             .collect(),
         last_active_ms: stored.last_active_ms,
+        is_expired: stored.expired,
     })
 }
 
@@ -148,7 +160,7 @@ pub(super) fn of_topic(transaction: &ReadTransaction, topic: Incarnation) -> Res
     groups.collect()
 }
 
-/// Stores when the groups were last used. Skips groups that no longer exist.
+/// Stores when the groups were last used, and whether they have expired. Skips groups that no longer exist.
 pub(super) fn touch(transaction: &Writing<'_>, used: &[Group]) -> Result<(), Failure> {
     for group in used {
         let mut groups = transaction.groups_of(group.topic)?;

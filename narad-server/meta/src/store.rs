@@ -192,7 +192,7 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         Ok(self.groups().await?.into_iter().filter(|group| group.topic == topic).collect())
     }
 
-    /// Stores when these groups were last used.
+    /// Stores when these groups were last used, and whether they have expired.
     async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
         _ = used;
         Ok(())

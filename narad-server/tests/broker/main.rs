@@ -49,6 +49,7 @@ mod race_delete;
 mod race_durability;
 mod race_links;
 mod race_messages;
+mod readers;
 mod readiness;
 mod retention_consumed;
 mod retention_promises;

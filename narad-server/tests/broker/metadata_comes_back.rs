@@ -190,7 +190,7 @@ async fn ms_22_a_group_serves_no_consumer_while_its_expiry_is_being_stored() {
     let consumed = narad.consumer("t", "g").consume(Default::default()).await;
     gate.open();
 
-    assert!(consumed.unwrap_err().to_string().contains("group g is being removed"));
+    assert!(consumed.unwrap_err().to_string().contains("group g is expiring"));
 }
 
 /// A clock that slows down the store's threads.

@@ -10,7 +10,8 @@ use narad_core::{
 };
 use narad_server::{
     broker::{
-        Action, Broker, BrokerError, Coordinator, ErrorKind, Grant, NewUser, Secret, Session, TableChange,
+        Action, Broker, BrokerError, Coordinator, ErrorKind, Grant, NewUser, Readiness, Secret, Session,
+        TableChange,
         backup::{BackupState, Manifest, restore},
         cluster::Order,
         default_plugins,
@@ -266,29 +267,73 @@ fn cl_32_a_table_survives_a_power_loss_after_each_kind_of_write() {
     });
 }
 
-#[test]
-fn cl_32_a_torn_last_change_is_left_out_and_other_damage_is_an_error() {
-    simulate(async {
-        let disk = SimDisk::new(seed());
-        let (broker, session) = single(&disk).await;
-        let coordinator = session.coordinate("g").await.unwrap();
-        for number in 0..3 {
-            coordinator.update_table(None, set("n", number)).await.unwrap();
-        }
-        broker.close(PATIENCE).await.unwrap();
-        timeout(PATIENCE, coordinator.left()).await.unwrap();
+/// Returns what `/readyz` says about the file of the tables.
+async fn trouble(broker: &Broker) -> Option<String> {
+    until("the broker is ready", async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
+    let Readiness::Ready { degraded } = broker.readiness().await else { unreachable!() };
+    degraded.into_iter().find(|trouble| trouble.contains("coordinators/tables"))
+}
 
-        disk.alter(FILE, |bytes| bytes.truncate(bytes.len() - 3));
+/// Returns a disk on which the key `n` of the name `g` was set to 0, 1 and 2, and the length of the file before the last.
+async fn after_three_changes() -> (SimDisk, usize) {
+    let disk = SimDisk::new(seed());
+    let (broker, session) = single(&disk).await;
+    let coordinator = session.coordinate("g").await.unwrap();
+    let mut before_last = 0;
+    for number in 0..3 {
+        before_last = disk.contents(FILE).unwrap_or_default().len();
+        coordinator.update_table(None, set("n", number)).await.unwrap();
+    }
+    broker.close(PATIENCE).await.unwrap();
+    timeout(PATIENCE, coordinator.left()).await.unwrap();
+    (disk, before_last)
+}
+
+#[test]
+fn cl_32_a_torn_last_change_is_left_out_and_is_no_damage() {
+    simulate(async {
+        let (disk, before_last) = after_three_changes().await;
+
+        disk.alter(FILE, |bytes| bytes.truncate(before_last + 40));
+
         let (broker, session) = single(&disk).await;
         assert_eq!(value(&session, "g", "n").await.unwrap(), "1");
-        broker.close(PATIENCE).await.unwrap();
+        assert_eq!(trouble(&broker).await, None);
+    });
+}
 
-        disk.alter(FILE, |bytes| bytes[60] ^= 1);
-        let (_broker, session) = single(&disk).await;
+#[test]
+fn cl_32_a_flipped_bit_costs_no_value_and_is_reported() {
+    simulate(async {
+        let (disk, before_last) = after_three_changes().await;
+        for at in [3, 60, before_last + 40] {
+            let disk = disk.fork();
+
+            disk.alter(FILE, |bytes| bytes[at] ^= 1);
+
+            let (broker, session) = single(&disk).await;
+            assert_eq!(value(&session, "g", "n").await.unwrap(), "2");
+            session.coordinate("new").await.unwrap().update_table(None, set("n", 9)).await.unwrap();
+            assert!(trouble(&broker).await.unwrap().contains("damaged"));
+            broker.close(PATIENCE).await.unwrap();
+            assert_eq!(trouble(&single(&disk).await.0).await, None);
+        }
+    });
+}
+
+#[test]
+fn cl_32_damage_to_both_copies_of_a_change_is_an_error_and_is_reported() {
+    simulate(async {
+        let (disk, before_last) = after_three_changes().await;
+
+        disk.alter(FILE, |bytes| bytes[before_last - 100..before_last - 20].fill(b'x'));
+
+        let (broker, session) = single(&disk).await;
         let (coordinator, before) = (session.coordinate("g").await.unwrap(), disk.contents(FILE));
         assert!(coordinator.table(None).await.unwrap_err().to_string().contains("damaged"));
         coordinator.update_table(None, set("n", 9)).await.unwrap_err();
         assert_eq!(disk.contents(FILE), before);
+        assert!(trouble(&broker).await.unwrap().contains("cannot work"));
     });
 }
 

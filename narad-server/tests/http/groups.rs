@@ -118,7 +118,7 @@ async fn ms_26_a_deleted_group_answers_those_who_wait_and_begins_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ms_22_an_unused_group_is_removed() {
+async fn ms_22_an_unused_group_expires() {
     let narad = Narad::start_with(|config| config.topic.group_expiry_ms = 1000).await;
     narad.create("t").await;
     narad.put_group("idle", "").await.is(201);

@@ -214,6 +214,8 @@ impl Run<'_> {
             match create.await {
                 Ok((_, true)) => changes.push(new_group(entry, group)),
                 Ok((_, false)) | Err(BrokerError::GroupExists { .. }) => {}
+                // It had expired, and is there again. The log says what it has lost.
+                Err(error) if error.kind() == ErrorKind::Gone => changes.push(new_group(entry, group)),
                 Err(error) => return Err(entry.refused_at(group.line, error)),
             }
         }

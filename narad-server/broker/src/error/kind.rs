@@ -76,6 +76,7 @@ impl BrokerError {
             | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,
+            Self::GroupHasLost { .. } => ErrorKind::Gone,
             Self::LeaseGone | Self::Expired { .. } | Self::Removed { .. } | Self::Unreadable { .. } => {
                 ErrorKind::Gone
             }

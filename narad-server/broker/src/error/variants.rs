@@ -1,8 +1,8 @@
 //! Each error with its text.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
-use narad_core::{format::Offset, plugin::RegistryError, units::count::counted};
+use narad_core::{format::Offset, identity::PartitionId, plugin::RegistryError, units::count::counted};
 use narad_meta::{LinkRefusal, MetaError, TableRefusal};
 
 use super::ErrorKind;
@@ -133,6 +133,21 @@ pub enum BrokerError {
         topic: Arc<str>,
         /// The group.
         group: String,
+    },
+    /// The consumer group had expired, and messages that it had not read were deleted. It is in use again.
+    #[error(
+        "group {group} had expired, and has lost messages, such as the offsets {} to {} of partition {partition}; \
+         its next request goes on with the oldest ones that are kept",
+        .offsets.start,
+        .offsets.end.get().saturating_sub(1)
+    )]
+    GroupHasLost {
+        /// The group.
+        group: String,
+        /// The first partition in which it has lost messages.
+        partition: PartitionId,
+        /// Their offsets.
+        offsets: Range<Offset>,
     },
     /// The offset group has members, so it cannot be moved or deleted.
     #[error("group {0} has members, which would store their own positions again: stop them first")]

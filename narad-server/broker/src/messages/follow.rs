@@ -137,7 +137,11 @@ impl Messages {
     async fn look(&self, one: &mut Followed<'_>) -> Option<BoxFuture<'static, News>> {
         let (entry, run) = one.found.as_mut().ok()?;
         match self.watch(entry, one.rest.partition, run.next).await {
-            Ok((kept, news)) => {
+            Ok((kept, start, news)) => {
+                // A reader passes the gap of an accepted loss, as it passes what compaction has removed.
+                if run.records.is_empty() && kept.start == start {
+                    run.next = run.next.max(start);
+                }
                 run.oldest = kept.start;
                 run.high_watermark = kept.end;
                 run.is_out_of_range = run.records.is_empty() && !(kept.start..=kept.end).contains(&run.next);
@@ -150,14 +154,16 @@ impl Messages {
         }
     }
 
+    /// Returns the offsets that a partition keeps, where its log has begun, and the wait for later commits.
     async fn watch(
         &self,
         entry: &TopicEntry,
         partition: PartitionId,
         reach: Offset,
-    ) -> Result<(Range<Offset>, BoxFuture<'static, News>), BrokerError> {
+    ) -> Result<(Range<Offset>, Offset, BoxFuture<'static, News>), BrokerError> {
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
-        here.shard.watch(&here.hosted, partition, reach).await
+        let (kept, news) = here.shard.watch(&here.hosted, partition, reach).await?;
+        Ok((kept, here.hosted.log_start(partition), news))
     }
 
     /// Reads what a partition has, and adds its size to `bytes`. Returns true if it has more than fits into `room`.

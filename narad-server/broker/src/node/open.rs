@@ -40,6 +40,8 @@ impl Node {
             let local = local::in_use(&home.metadata().all_topics().await.unwrap_or_default());
             let shards = Shards::new(runtime, common, home, None, count <= 1 && local.is_empty());
             shards.served.send_modify(|served| drop(served.insert(0, Arc::clone(&shards.at_home))));
+            // Retention then knows at once if there are none. After a failure, it asks again.
+            _ = shards.coordinating_shards().await;
             let node = Self::new(Arc::clone(&shards));
             let open = async |number| {
                 let dir = shards.dir_of(number);

@@ -3,8 +3,12 @@
 //! The hash of a name picks a slot. A slot gets its shard at its first use, and the metadata keep that. So a name stays
 //! with its tables when the cluster gets more shards, and the metadata do not grow with the names.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
+};
 
+use futures_util::FutureExt;
 use narad_meta::is_local_shard;
 use sha2::{Digest, Sha256};
 
@@ -40,6 +44,29 @@ impl Shards {
         };
         self.coordinators.insert(slot, shard);
         Ok(shard)
+    }
+
+    /// Returns the shards that coordinate any name. A broker without such front ends has none.
+    pub(crate) async fn coordinating_shards(&self) -> Result<BTreeSet<u32>, BrokerError> {
+        if let Some(known) = self.known_coordinating_shards() {
+            return Ok(known);
+        }
+        let picks = self.meta.coordinators().await?;
+        for (&slot, &shard) in &picks {
+            self.coordinators.insert(slot, shard);
+        }
+        self.knows_coordinators.store(true, Ordering::Release);
+        Ok(picks.into_values().collect())
+    }
+
+    /// Like [`coordinating_shards`](Self::coordinating_shards), if that needs no I/O.
+    pub(super) fn known_coordinating_shards(&self) -> Option<BTreeSet<u32>> {
+        if self.is_node() {
+            // Other nodes pick too, and the copy of the metadata is in memory.
+            return Some(self.meta.coordinators().now_or_never()?.ok()?.into_values().collect());
+        }
+        let is_known = self.knows_coordinators.load(Ordering::Acquire);
+        is_known.then(|| self.coordinators.iter().map(|pick| *pick.value()).collect())
     }
 
     /// Returns the tables of a shard that this process serves.

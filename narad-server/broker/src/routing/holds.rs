@@ -56,7 +56,7 @@ pub(crate) enum Lock {
     NoChanges,
     /// At the leader: no node that returns gets its local shards confirmed.
     NoReturns,
-    /// No copy for a child or a dead-letter topic arrives.
+    /// No copy for a child or a dead-letter topic arrives, and no offset group stores a position.
     NoCopies,
     /// Retention counts no message of the topic as settled, until the shard knows the holder's new child or group.
     Retention(TopicRef),
@@ -195,7 +195,9 @@ async fn take(served: &Served, lock: &Lock) -> Box<dyn Any + Send + Sync> {
             }
         },
         Lock::NoReturns => Box::new(Arc::clone(returns).lock_owned().await),
-        Lock::NoCopies => Box::new(Arc::clone(copies).write_owned().await),
+        Lock::NoCopies => {
+            Box::new((Arc::clone(copies).write_owned().await, served.tenure.tables.hold_changes().await))
+        }
         Lock::Retention(topic) => Box::new(served.shard.hold_retention(topic.id)),
     }
 }

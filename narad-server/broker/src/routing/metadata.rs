@@ -29,7 +29,7 @@ use super::{
 use crate::{
     BrokerError, ErrorKind,
     link::wire::Ping,
-    shard::{OtherShards, Parcel},
+    shard::{Census, Cut, OtherShards, Parcel},
 };
 
 /// How long the leader lets a node wait for a change. The node then asks again, so it notices a dead connection.
@@ -125,6 +125,18 @@ impl OtherShards for Shards {
         Box::pin(async move {
             self.last_uses(topic, group).await.into_iter().try_fold(None, |last, used| Ok(last.max(used?)))
         })
+    }
+
+    fn census(self: Arc<Self>) -> Option<Arc<Census>> {
+        self.blocking_census()
+    }
+
+    fn is_read_by_offset(self: Arc<Self>, topic: &Topic) -> BoxFuture<'_, Option<bool>> {
+        Box::pin(async move { self.has_offset_group(topic).await })
+    }
+
+    fn cut(self: Arc<Self>, cut: Cut, can_wait: bool) -> BoxFuture<'static, Result<(), BrokerError>> {
+        Box::pin(self.cut_offset_groups(cut, can_wait))
     }
 
     fn misses_leader(&self) -> bool {

@@ -132,9 +132,9 @@ impl Shards {
 
     /// See [`crate::shard::Shard::partition_gauges`].
     pub(crate) async fn partition_gauges(self: &Arc<Self>, reading: Duration) -> Vec<PartitionGauges> {
-        let lowest = &Arc::new(self.lowest_positions().await);
+        let census = &Arc::new(self.quick_census().await);
         let look = |shard: Arc<crate::shard::Shard>| async move {
-            shard.partition_gauges(reading, Arc::clone(lowest)).await
+            shard.partition_gauges(reading, Arc::clone(census)).await
         };
         let mut all: Vec<_> =
             join_all(self.here().into_iter().map(look)).await.into_iter().flatten().collect();
@@ -189,6 +189,7 @@ impl Shards {
                 (starting, _) => return starting,
             }
         }
+        degraded.extend(self.troubles_of_tables().await);
         Readiness::Ready { degraded }
     }
 

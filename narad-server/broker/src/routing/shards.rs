@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
 };
 
 use dashmap::{DashMap, DashSet};
@@ -13,7 +13,7 @@ use tokio::sync::{Notify, watch};
 
 use super::{
     Restorer, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
-    owners::view_alone, served::Served, snapshots::Parts, totals::Tallies,
+    offset_groups::census::Asked, owners::view_alone, served::Served, snapshots::Parts, totals::Tallies,
 };
 use crate::{
     cluster::{Cluster, View},
@@ -54,6 +54,9 @@ pub(crate) struct Shards {
     pub(super) view_alone: watch::Sender<Arc<View>>,
     /// The shards that coordinate the names of each slot, as far as this process has looked them up.
     pub(super) coordinators: DashMap<u32, u32>,
+    /// True once a single broker has looked up all slots.
+    pub(super) knows_coordinators: AtomicBool,
+    pub(super) asked: Asked,
     /// The id of the metadata, once this process has looked it up.
     pub(super) id: OnceLock<u64>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
@@ -83,6 +86,8 @@ impl Shards {
             at_home,
             view_alone: view_alone(&common.settings.node.id),
             coordinators: DashMap::new(),
+            knows_coordinators: false.into(),
+            asked: Asked::new(),
             home,
             runtime,
             common,
@@ -109,6 +114,7 @@ impl Shards {
     /// Starts the shards that are open. Later ones start as they open.
     pub(crate) fn start(&self, dead_letters: Arc<dyn DeadLetters>) {
         let dead_letters = self.dead_letters.get_or_init(|| dead_letters);
+        self.common.others.has_started.send_replace(true);
         self.here().iter().for_each(|shard| shard.start(Arc::clone(dead_letters)));
     }
 

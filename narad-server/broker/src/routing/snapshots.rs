@@ -1,7 +1,8 @@
 //! Writes each shard's part of a backup, at the node that has the shard.
 //!
-//! Each snapshot has its own instant. Changes of the metadata and copies between shards wait until all are taken, so no
-//! child and no dead-letter topic lacks a message that has left its source.
+//! Each snapshot has its own instant. Changes of the metadata, copies between shards and commits of offsets wait until
+//! all are taken. So no child and no dead-letter topic lacks a message that has left its source, and no offset group is
+//! ahead of its partition.
 
 use std::{
     collections::HashMap,

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Offset groups. A name that has positions or an [`Attendance`] is one. The broker reports its lag and its members,
-/// lets operators move it, and removes its positions when it was not used for `topic.group_expiry_ms`.
+/// and lets operators move it. Retention waits for it until it was not used for `topic.group_expiry_ms`.
 impl Coordinator {
     /// Returns the group's positions in `topic`.
     ///
@@ -68,16 +68,20 @@ impl Coordinator {
     /// Returns all topics in which the group has positions, in order.
     ///
     /// # Errors
-    /// As [`table`](Self::table). `Forbidden` unless the caller may consume each of them.
+    /// As [`table`](Self::table). `Forbidden` unless the caller may consume each of them. A topic in which the
+    /// positions have expired is left out instead.
     pub async fn topics_with_positions(&self) -> Result<Vec<String>, BrokerError> {
         self.check()?;
         let mut topics = Vec::new();
-        for (_, scope, _) in self.tables.positions(Some(&self.name)).await? {
+        for (_, scope, positions) in self.tables.positions(Some(&self.name)).await? {
             let Some(topic) = scope.topic() else { continue };
             match self.session.parts.topics.get(topic).await {
                 Ok(entry) if Scope::of(&entry.topic) == scope => {
-                    self.session.check(Action::Consume, topic)?;
-                    topics.push(topic.to_owned());
+                    match self.session.check(Action::Consume, topic) {
+                        Ok(()) => topics.push(topic.to_owned()),
+                        Err(refusal) if positions.is_live() => return Err(refusal),
+                        Err(_) => {}
+                    }
                 }
                 Ok(_) | Err(BrokerError::NoTopic(_)) => {}
                 Err(error) => return Err(error),

@@ -62,7 +62,7 @@ pub(crate) use self::{
     },
     leases::Outcomes,
     metadata::{Metadata, Seen},
-    offset_groups::{Positions, change_of, sweep_pause},
+    offset_groups::{Census, Cut, Positions, Reaches, change_of, sweep_pause},
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
@@ -73,7 +73,7 @@ pub(crate) use self::{
         shares::{Bookmark, Share, Travelling},
     },
     reports::{
-        partition_gauges::{GroupGauges, LowestPositions, PartitionGauges},
+        partition_gauges::{GroupGauges, PartitionGauges},
         stats::{Usage, total_lag},
     },
     running_calls::RunningCalls,

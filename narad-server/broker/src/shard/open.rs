@@ -37,9 +37,7 @@ use super::{
     repeats::idempotency,
     reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
     startup::{self, Startup},
-    topics::{
-        catalog::Catalog, follow, group_expiry, groups::Groups, retention::Needs, reused_offsets::Readers,
-    },
+    topics::{catalog::Catalog, follow, group_expiry, groups::Groups, readers::Readers, retention::Needs},
 };
 use crate::{
     BrokerError,

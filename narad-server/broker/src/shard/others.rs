@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::BoxFuture;
 use narad_meta::{Group, Topic};
+use tokio::sync::watch;
 
-use super::Parcel;
+use super::{Census, Cut, Parcel};
 use crate::BrokerError;
 
 /// The other shards, wherever they are.
@@ -19,6 +20,16 @@ pub(crate) trait OtherShards: Send + Sync {
         topic: &'a Topic,
         group: &'a Group,
     ) -> BoxFuture<'a, Result<Option<i64>, BrokerError>>;
+
+    /// Returns what the coordinators have known of offset groups a moment ago. Blocks for up to a second, but only if
+    /// the broker has coordinators.
+    fn census(self: Arc<Self>) -> Option<Arc<Census>>;
+
+    /// Returns true if an offset group that has not expired has committed in `topic`. `None` if that is not known.
+    fn is_read_by_offset(self: Arc<Self>, topic: &Topic) -> BoxFuture<'_, Option<bool>>;
+
+    /// Makes a cut at all coordinators. If that fails and `can_wait`, it is made later, and this succeeds.
+    fn cut(self: Arc<Self>, cut: Cut, can_wait: bool) -> BoxFuture<'static, Result<(), BrokerError>>;
 
     /// Returns true if this is a node that does not reach its leader.
     fn misses_leader(&self) -> bool;
@@ -35,16 +46,20 @@ pub(crate) trait OtherShards: Send + Sync {
 
 /// The way to the other shards. It is set after the first shard has opened.
 #[derive(Default)]
-pub(crate) struct Others(OnceLock<Weak<dyn OtherShards>>);
+pub(crate) struct Others {
+    shards: OnceLock<Weak<dyn OtherShards>>,
+    /// True once the broker has started. A single one has opened all its shards then.
+    pub(crate) has_started: watch::Sender<bool>,
+}
 
 impl Others {
     pub(crate) fn set(&self, others: Weak<dyn OtherShards>) {
         // A second call has no effect.
-        _ = self.0.set(others);
+        _ = self.shards.set(others);
     }
 
     pub(super) fn get(&self) -> Result<Arc<dyn OtherShards>, BrokerError> {
-        let others = self.0.get().and_then(Weak::upgrade);
+        let others = self.shards.get().and_then(Weak::upgrade);
         others.ok_or_else(|| BrokerError::Away("the other shards are not open".to_owned()))
     }
 }

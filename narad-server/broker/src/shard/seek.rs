@@ -95,9 +95,8 @@ impl Shard {
     /// be deleted.
     async fn check_default_group(&self, hosted: &Hosted) -> Result<(), BrokerError> {
         let topic = &hosted.topic;
-        let has_other_readers = !topic.children.is_empty() || !self.groups.of(topic.id).is_empty();
         if topic.settings.retention.is_none()
-            || !has_other_readers
+            || !self.catalog.has_readers(topic).await
             || expects_default_group(topic)
             || has_default_group(&self.queues, hosted.spec()?).await
         {

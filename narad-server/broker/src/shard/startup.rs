@@ -121,6 +121,7 @@ async fn open_all(shard: &Shard) -> Result<Vec<OpenFailure>, BrokerError> {
         if let Err(error) = shard.catalog.count_lost_end(entry).await {
             tracing::warn!(topic = %entry.topic.name, %error, "the idempotency keys of lost messages could not be ended");
         }
+        shard.catalog.cut_offset_groups_at_start(entry).await;
         leases::take_up(shard, entry).await;
     }
     Ok(failures)

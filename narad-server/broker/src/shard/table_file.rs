@@ -1,60 +1,89 @@
 //! The file with the tables of a shard's coordinators. All calls block.
 //!
-//! After its first line, each line is one commit: a checksum, a space, and the new values as JSON. So a crash can tear
-//! only the last line.
+//! After its first line, each line is one commit: a checksum, a space, and as JSON the commit's number and its new values.
+//! Each commit is there twice, and an empty line lies between any two lines. So one damaged byte costs no value.
 
 use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
     path::PathBuf,
+    sync::Arc,
 };
 
 use narad_core::disk::{DiskExt, File, FileExt, OpenMode, parent_of};
+use narad_meta::Table;
+use serde::de::DeserializeOwned;
 
-use super::{ShardFiles, repeats::key::digest};
+use super::{Scope, ShardFiles, repeats::key::digest, tables::Key};
 
-const FIRST_LINE: &[u8] = b"narad tables 1\n";
+const FIRST_LINE: &[u8] = b"narad tables 2\n";
+/// Such a file has each commit once, and without its number.
+const FIRST_LINE_1: &[u8] = b"narad tables 1\n";
 /// A file may grow by this much, and by its first length, until it is written anew.
 const SLACK: u64 = 1 << 20;
 
 /// New values of one table: the coordinated name, the scope, and the values by key. `None` removes a key.
-pub(super) type Edit = (String, String, BTreeMap<String, Option<String>>);
+pub(super) type Edit = (String, Scope, BTreeMap<String, Option<String>>);
+
+/// What a file has.
+#[derive(Default)]
+pub(super) struct Contents {
+    /// The tables that are not empty.
+    pub(super) tables: BTreeMap<Key, Table>,
+    /// True if a line is damaged, and no crash can have torn it.
+    pub(super) is_damaged: bool,
+}
+
+impl Contents {
+    fn apply(&mut self, edits: Vec<Edit>) {
+        for (name, scope, values) in edits {
+            let table = Arc::make_mut(self.tables.entry((name, scope)).or_default());
+            for (key, value) in values {
+                match value {
+                    Some(value) => table.insert(key, value),
+                    None => table.remove(&key),
+                };
+            }
+        }
+    }
+}
 
 /// A file that this process has written from its beginning.
 pub(super) struct TableFile {
     file: Box<dyn File>,
     len: u64,
     first_len: u64,
+    /// The number of the next commit.
+    commits: u64,
 }
 
 impl TableFile {
+    /// Its path in a shard.
+    pub(super) const NAME: &str = "coordinators/tables";
+
     pub(super) fn path(files: &ShardFiles) -> PathBuf {
-        files.root.join("coordinators/tables")
+        files.root.join(Self::NAME)
     }
 
-    /// Returns all edits in their order. Fails if a line before the last one is damaged.
-    pub(super) fn read(files: &ShardFiles) -> io::Result<Vec<Edit>> {
+    /// Fails if both copies of a commit are damaged, unless it is the last one.
+    pub(super) fn read(files: &ShardFiles) -> io::Result<Contents> {
         let file = match files.disk.open(&Self::path(files), OpenMode::Read) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Contents::default()),
             file => file?,
         };
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
         file.read_exact_at(&mut bytes, 0)?;
+        let contents = bytes.strip_prefix(FIRST_LINE_1).map_or_else(|| parse(&bytes), parse_1);
         let damaged = || io::Error::new(ErrorKind::InvalidData, "it is damaged, or of a later version");
-        let text = bytes.strip_prefix(FIRST_LINE).ok_or_else(damaged)?;
-        let mut lines: Vec<_> = text.split_inclusive(|&byte| byte == b'\n').map(decode).collect();
-        // The first commit was synced before the file got its name, so no crash can have torn it.
-        if lines.len() > 1 && lines.last().is_some_and(Option::is_none) {
-            lines.pop();
-        }
-        let commits: Option<Vec<_>> = lines.into_iter().collect();
-        Ok(commits.filter(|commits| !commits.is_empty()).ok_or_else(damaged)?.concat())
+        let mut contents = contents.ok_or_else(damaged)?;
+        contents.tables.retain(|_, table| !table.is_empty());
+        Ok(contents)
     }
 
     /// Replaces the file by one with only `edits`. A power loss leaves the old file or the new one.
     pub(super) fn replace(files: &ShardFiles, edits: &[Edit]) -> io::Result<Self> {
         let (disk, path) = (&files.disk, Self::path(files));
-        let (new, bytes) = (path.with_extension("tmp"), [FIRST_LINE, &encode(edits)?].concat());
+        let (new, bytes) = (path.with_extension("tmp"), [FIRST_LINE, &encode(0, edits)?].concat());
         disk.create_dir_all_durable(parent_of(&path))?;
         // An earlier attempt may have created the directory, and failed before this sync.
         disk.sync_dir(&files.root)?;
@@ -69,15 +98,15 @@ impl TableFile {
         disk.rename(&new, &path)?;
         disk.sync_dir(parent_of(&path))?;
         let len = bytes.len() as u64;
-        Ok(Self { file: disk.open(&path, OpenMode::ReadWrite)?, len, first_len: len })
+        Ok(Self { file: disk.open(&path, OpenMode::ReadWrite)?, len, first_len: len, commits: 1 })
     }
 
     /// Adds a commit that survives a power loss. A failure drops the file, because its end is unknown then.
     pub(super) fn append(self, edits: &[Edit]) -> io::Result<Self> {
-        let line = encode(edits)?;
-        self.file.write_all_at(&line, self.len).map_err(|(_, error)| error)?;
+        let lines = encode(self.commits, edits)?;
+        self.file.write_all_at(&lines, self.len).map_err(|(_, error)| error)?;
         self.file.sync_data()?;
-        Ok(Self { len: self.len + line.len() as u64, ..self })
+        Ok(Self { len: self.len + lines.len() as u64, commits: self.commits + 1, ..self })
     }
 
     /// Returns true until old values may fill most of the file.
@@ -86,16 +115,94 @@ impl TableFile {
     }
 }
 
-fn checksum(json: &[u8]) -> String {
-    format!("{:032x} ", digest([json]))
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split_inclusive(|&byte| byte == b'\n')
 }
 
-fn encode(edits: &[Edit]) -> io::Result<Vec<u8>> {
-    let json = serde_json::to_vec(edits)?;
-    Ok([checksum(&json).as_bytes(), &json, b"\n"].concat())
+fn parse(text: &[u8]) -> Option<Contents> {
+    let mut contents = Contents::default();
+    let mut commits = 0;
+    // How many commits were read before the first bad line.
+    let mut before_bad_line = None;
+    let mut last_good: &[u8] = b"\n";
+    for line in lines(text) {
+        if line == last_good || line == b"\n" || line == FIRST_LINE {
+            continue;
+        }
+        // The line of a commit that a crash has torn ends early, or has zeros for its missing sectors.
+        let is_torn = || !line.ends_with(b"\n") || line.windows(2).any(|pair| pair == [0, 0]);
+        let Some((number, edits)) = decode::<(u64, _)>(&[FIRST_LINE], line) else {
+            contents.is_damaged |= !is_torn();
+            before_bad_line.get_or_insert(commits);
+            continue;
+        };
+        if number != commits {
+            return None;
+        }
+        contents.apply(edits);
+        commits += 1;
+        last_good = line;
+    }
+    // A crash can tear only the last commit, and not the first one, which was synced before the file got its name.
+    contents.is_damaged |= before_bad_line.is_some_and(|before| before == 0 || before + 1 < commits);
+    (commits > 0).then_some(contents)
 }
 
-fn decode(line: &[u8]) -> Option<Vec<Edit>> {
+fn parse_1(text: &[u8]) -> Option<Contents> {
+    let mut commits: Vec<_> = lines(text).map(|line| decode(&[], line)).collect();
+    if commits.len() > 1 && commits.last().is_some_and(Option::is_none) {
+        commits.pop();
+    }
+    let mut contents = (!commits.is_empty()).then(Contents::default)?;
+    for edits in commits {
+        contents.apply(edits?);
+    }
+    Some(contents)
+}
+
+/// The checksum also covers `version`, so that a damaged first line differs from that of a later version.
+fn checksum(version: &[&[u8]], json: &[u8]) -> String {
+    format!("{:032x} ", digest(version.iter().copied().chain([json])))
+}
+
+fn encode(number: u64, edits: &[Edit]) -> io::Result<Vec<u8>> {
+    let json = serde_json::to_vec(&(number, edits))?;
+    Ok([b"\n", checksum(&[FIRST_LINE], &json).as_bytes(), &json, b"\n"].concat().repeat(2))
+}
+
+fn decode<T: DeserializeOwned>(version: &[&[u8]], line: &[u8]) -> Option<T> {
     let (stated, json) = line.strip_suffix(b"\n")?.split_at_checked(33)?;
-    (stated == checksum(json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
+    (stated == checksum(version, json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn edit(name: &str, value: &str) -> [Edit; 1] {
+        [(name.to_owned(), Scope::default(), [("key".to_owned(), Some(value.to_owned()))].into())]
+    }
+
+    fn values(contents: &Contents) -> Vec<&str> {
+        contents.tables.values().map(|table| &*table["key"]).collect()
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_a_value() {
+        let commits = [edit("a", "old"), edit("b", "second"), edit("a", "first")];
+        let lines = (0..).zip(&commits).flat_map(|(number, edits)| encode(number, edits).unwrap());
+        let whole: Vec<u8> = FIRST_LINE.iter().copied().chain(lines).collect();
+        assert!(!parse(&whole).unwrap().is_damaged);
+
+        for bit in 0..whole.len() * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+
+            let contents = parse(&bytes).unwrap();
+
+            assert_eq!(values(&contents), ["first", "second"], "bit {bit}");
+            // Without its last line break, the file looks torn.
+            assert!(contents.is_damaged || bit / 8 == whole.len() - 1, "bit {bit}");
+        }
+    }
 }

@@ -3,9 +3,13 @@
 //! A reader sees a change only when it is durable. Changes that wait meanwhile share the next sync.
 
 use std::{
+    any::Any,
     collections::{BTreeMap, BTreeSet},
     io, mem,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -13,6 +17,7 @@ use futures_util::{TryFutureExt, future::BoxFuture};
 use narad_core::{identity::Incarnation, internal::trace::step};
 use narad_meta::{MetaError, Table, TableChange, Topic, internal};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{OnceCell, oneshot, watch},
     time::{Instant, timeout},
@@ -21,8 +26,8 @@ use tokio::{
 use super::{
     Metadata, Seen, Shard, ShardFiles,
     bucket::Bucket,
-    offset_groups::Presence,
-    table_file::{Edit, TableFile},
+    offset_groups::{Index, Presence},
+    table_file::{Contents, Edit, TableFile},
 };
 use crate::{
     BrokerError,
@@ -30,16 +35,19 @@ use crate::{
 };
 
 /// The most bytes of names, keys and values in all tables of a shard.
-const MAX_BYTES: usize = 64 << 20;
+pub(super) const MAX_BYTES: usize = 64 << 20;
 /// What each table and each key counts beside its text.
 const OVERHEAD: usize = 32;
 /// For how long commits do not ask a leader again that has not said which topics are deleted.
 const SWEEP_RETRY: Duration = Duration::from_secs(30);
 /// How long a close waits for the running commit.
 const CLOSING: Duration = Duration::from_secs(5);
+/// How long a readiness check waits for the file.
+const READING: Duration = Duration::from_secs(1);
+const DAMAGED: &str = "it was damaged, and the second copies of its lines were used: check the disk";
 
 /// Tells the tables of one name apart: by their topic, or not at all for the name's own table.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Scope(String);
 
 impl Scope {
@@ -59,7 +67,7 @@ impl Scope {
 }
 
 /// A coordinated name and a scope.
-type Key = (String, Scope);
+pub(super) type Key = (String, Scope);
 type Answer = oneshot::Sender<Result<Table, BrokerError>>;
 
 /// A change that waits for the next commit.
@@ -79,9 +87,13 @@ pub(crate) struct Tables {
     /// Read from the file at the first use.
     all: OnceCell<Mutex<BTreeMap<Key, Table>>>,
     waiting: Mutex<Vec<Waiting>>,
-    writer: tokio::sync::Mutex<Writer>,
+    writer: Arc<tokio::sync::Mutex<Writer>>,
+    /// True if the file had a damaged line when it was read.
+    was_damaged: AtomicBool,
     is_closed: watch::Sender<bool>,
     pub(crate) presence: Presence,
+    /// Locked last.
+    pub(super) index: Mutex<Index>,
 }
 
 #[derive(Default)]
@@ -96,21 +108,21 @@ struct Writer {
     failed_sweep: Option<Instant>,
 }
 
-fn size((name, scope): &Key, table: &Table) -> usize {
+pub(super) fn size((name, scope): &Key, table: &Table) -> usize {
     let entries: usize = table.iter().map(|(key, value)| key.len() + value.len() + OVERHEAD).sum();
     if table.is_empty() { 0 } else { name.len() + scope.0.len() + OVERHEAD + entries }
 }
 
 fn edit<'a>((name, scope): &Key, table: &Table, keys: impl Iterator<Item = &'a str>) -> Edit {
-    (name.clone(), scope.0.clone(), keys.map(|key| (key.to_owned(), table.get(key).cloned())).collect())
+    (name.clone(), scope.clone(), keys.map(|key| (key.to_owned(), table.get(key).cloned())).collect())
 }
 
 impl Tables {
     pub(crate) fn of(shard: &Shard) -> Arc<Self> {
         let (files, bucket, meta) = (shard.files(), shard.bucket.clone(), shard.meta.clone());
-        let (all, waiting, writer, is_closed) = Default::default();
+        let (all, waiting, writer, was_damaged, is_closed, index) = Default::default();
         let presence = Presence::new(&**shard.runtime.clock());
-        Arc::new(Self { files, bucket, meta, all, waiting, writer, is_closed, presence })
+        Arc::new(Self { files, bucket, meta, all, waiting, writer, was_damaged, is_closed, presence, index })
     }
 
     /// Returns a table. It is empty if it was never changed.
@@ -182,8 +194,27 @@ impl Tables {
     }
 
     /// Drops the tables of deleted topics now. Otherwise the next change does that.
-    pub(super) async fn drop_deleted(&self) -> Result<(), BrokerError> {
+    pub(crate) async fn drop_deleted(&self) -> Result<(), BrokerError> {
         self.sweep(&mut *self.writer.lock().await).await.map(drop)
+    }
+
+    /// Makes changes wait until the result is dropped.
+    pub(crate) async fn hold_changes(&self) -> Box<dyn Any + Send + Sync> {
+        Box::new(Arc::clone(&self.writer).lock_owned().await)
+    }
+
+    /// Describes what is wrong with the file. Names no table.
+    pub(crate) async fn trouble(&self) -> Option<String> {
+        let trouble = match timeout(READING, self.all()).await.ok()? {
+            Err(BrokerError::ShuttingDown) => return None,
+            Err(BrokerError::Storage(narad_core::Error::Io { source, .. })) => {
+                format!("its offset groups cannot work, and retention waits for them: {source}")
+            }
+            Err(error) => error.to_string(),
+            Ok(_) if self.was_damaged.load(Ordering::Relaxed) => DAMAGED.to_owned(),
+            Ok(_) => return None,
+        };
+        Some(format!("{}: {trouble}", TableFile::NAME))
     }
 
     /// Refuses all further calls, and waits for the running commit.
@@ -209,18 +240,14 @@ impl Tables {
             return Err(BrokerError::ShuttingDown);
         }
         let read = || async {
-            let mut all = BTreeMap::<Key, Table>::new();
-            for (name, scope, values) in self.on_file("read", TableFile::read).await? {
-                let table = Arc::make_mut(all.entry((name, Scope(scope))).or_default());
-                for (key, value) in values {
-                    match value {
-                        Some(value) => table.insert(key, value),
-                        None => table.remove(&key),
-                    };
-                }
+            let Contents { tables, is_damaged } = self.on_file("read", TableFile::read).await?;
+            if is_damaged {
+                tracing::error!(path = %TableFile::path(&self.files).display(), "{DAMAGED}");
             }
-            all.retain(|_, table| !table.is_empty());
-            Ok(Mutex::new(all))
+            self.was_damaged.store(is_damaged, Ordering::Relaxed);
+            let mut index = self.index.lock();
+            tables.iter().for_each(|(key, table)| index.note(key, table));
+            Ok(Mutex::new(tables))
         };
         self.all.get_or_try_init(read).await
     }
@@ -268,6 +295,7 @@ impl Tables {
         }
         let mut all = all.lock();
         for (key, table) in changed {
+            self.index.lock().note(&key, &table);
             _ = if table.is_empty() { all.remove(&key) } else { all.insert(key, table) };
         }
         writer.bytes = bytes;
@@ -288,7 +316,9 @@ impl Tables {
             let deleted = self.deleted_among(topics).await;
             let mut all = all.lock();
             let is_deleted = |id| deleted.as_ref().is_ok_and(|deleted| deleted.contains(&id));
-            all.retain(|(_, scope), _| !scope.topic_id().is_some_and(is_deleted));
+            for (key, _) in all.extract_if(.., |(_, scope), _| scope.topic_id().is_some_and(is_deleted)) {
+                self.index.lock().note(&key, &Table::default());
+            }
             writer.bytes = all.iter().map(|(key, table)| size(key, table)).sum();
             writer.failed_sweep = deleted.is_err().then(Instant::now);
             writer.swept_at = deleted.map_or(Seen::default(), |_| seen);

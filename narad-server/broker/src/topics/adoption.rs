@@ -196,6 +196,8 @@ impl Topics {
             self.restore(&mut topic, record).await?;
             self.check_compaction(caller, &topic, None).await?;
             self.check_compaction_routes(&topic, &Planned::default()).await?;
+            // A client that finds the topic must find its offsets too.
+            self.shards.restore_offset_groups(&topic, record).await?;
         }
 
         let _held = shard.hold_retention(topic.id);
@@ -211,6 +213,12 @@ impl Topics {
         // Only this shard's own metastore is sure to be stored after the files.
         let topic = shard.metadata().create_topic_with_groups(topic, schema, groups).await?;
         self.shards.reach(topic.version, HAND_OVER).await?;
+        // Until now the topic may have counted as deleted, and a coordinator may have dropped its offsets.
+        if let Some(record) = &record
+            && let Err(error) = self.shards.restore_offset_groups(&topic, record).await
+        {
+            tracing::warn!(topic = %topic.name, %error, "the offset groups of a restored topic could not be checked");
+        }
         let entry = self.same(&topic).await?;
         self.shards.catch_up(&entry.hosted).await?;
         if let Some(hosted) = shard.topic(&topic.name).await? {

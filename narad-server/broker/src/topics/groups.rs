@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, future::BoxFuture, stream};
-use narad_meta::{Group, GroupStart, is_group_name};
+use narad_meta::{Group, GroupStart, MetaError, is_group_name};
 
 use super::{TopicEntry, Topics};
 use crate::{BrokerError, error::check_time, routing::is_offset_group, shard::total_lag};
@@ -29,11 +29,11 @@ pub struct ConsumerGroup {
 
 impl Topics {
     /// Creates a group, unless there is one of this name. Returns it, with true if it is new. The group receives every
-    /// message that is acknowledged after this returns.
+    /// message that is acknowledged after this returns. One that has expired counts as new, and goes on where it was.
     ///
     /// # Errors
     /// `Invalid` for the name, `Meta` if the topic has too many groups. Also fails if a partition cannot be opened,
-    /// because the group begins at its end.
+    /// because the group begins at its end. `GroupHasLost`, once, if an expired group cannot go on where it was.
     pub(crate) fn create_group<'a>(
         self: &'a Arc<Self>,
         entry: &'a Arc<TopicEntry>,
@@ -58,16 +58,56 @@ impl Topics {
                 let _held = topics.shards.hold_retention(&entry.hosted).await;
                 let offsets = topics.shards.starts(&entry.hosted, Some(start)).await?;
                 let (topic, last_active_ms) = (entry.topic.id, topics.runtime.clock().unix_ms());
-                let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms };
-                let group = topics
-                    .commit(&entry, topics.meta.create_group(&entry.topic.name, wanted.clone()))
-                    .await?;
+                let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms, is_expired: false };
+                let group = topics.commit(&entry, topics.store_group(&entry, &wanted)).await?;
+                if group.is_expired {
+                    return Ok((topics.resume_group(&entry, Group { last_active_ms, ..group }).await?, true));
+                }
                 topics.shards.catch_up(&entry.hosted).await?;
                 let is_new = Group { id: 0, ..group.clone() } == wanted;
                 Ok((group, is_new))
             })
             .await
         })
+    }
+
+    /// Stores a new group, or returns the one of its name. In a full topic, the group that has expired first makes room.
+    async fn store_group(&self, entry: &TopicEntry, wanted: &Group) -> Result<Group, MetaError> {
+        let topic = &entry.topic;
+        let stored = self.meta.create_group(&topic.name, wanted.clone()).await;
+        if !matches!(stored, Err(MetaError::TooManyGroups { .. })) {
+            return stored;
+        }
+        let expired = self.meta.groups_of(topic.id).await?.into_iter().filter(|group| group.is_expired);
+        let Some(oldest) = expired.min_by_key(|group| group.last_active_ms) else { return stored };
+        tracing::warn!(topic = %topic.name, group = %oldest.name, "removing an expired consumer group, to make room");
+        self.meta.delete_group(oldest).await?;
+        self.meta.create_group(&topic.name, wanted.clone()).await
+    }
+
+    /// Ends the expiry of a group. Retention must be held.
+    async fn resume_group(&self, entry: &TopicEntry, group: Group) -> Result<Group, BrokerError> {
+        let mut lost = None;
+        for report in self.shards.stats(&entry.hosted, None, Some(&group.name)).await? {
+            let partition = report.partition;
+            if report.stats.is_none() {
+                return Err(BrokerError::Away(format!("partition {partition} is not served")));
+            }
+            let next = report.frontier.map(|last| last.saturating_add(1)).unwrap_or_default();
+            if next < report.oldest() && lost.is_none() {
+                lost = Some(BrokerError::GroupHasLost {
+                    group: group.name.to_string(),
+                    partition,
+                    offsets: next..report.oldest(),
+                });
+            }
+        }
+        let group = Group { is_expired: false, ..group };
+        self.commit(entry, self.meta.touch_groups(vec![group.clone()])).await?;
+        self.shards.catch_up(&entry.hosted).await?;
+        let Some(lost) = lost else { return Ok(group) };
+        tracing::warn!(topic = %entry.topic.name, "{lost}");
+        Err(lost)
     }
 
     /// Returns the groups of a topic, sorted by name.
@@ -85,7 +125,7 @@ impl Topics {
         ConsumerGroup { name: group.name, start: group.start, lag, leased, last_active_ms }
     }
 
-    /// Deletes a group. Its leases end, and waiting consumers get an empty answer.
+    /// Deletes a group, also one that has expired. Its leases end, and waiting consumers get an empty answer.
     ///
     /// # Errors
     /// `NoGroup`; `GroupHasMembers` for an offset group.
@@ -94,10 +134,8 @@ impl Topics {
         if is_offset_group(name) {
             return self.shards.delete_offset_group(&entry.hosted, name).await;
         }
-        let group = self
-            .shards
-            .group(&entry.hosted, name)
-            .ok_or_else(|| BrokerError::no_group(&entry.topic, name))?;
+        let group = self.meta.groups_of(entry.topic.id).await?.into_iter().find(|group| *group.name == *name);
+        let group = group.ok_or_else(|| BrokerError::no_group(&entry.topic, name))?;
         self.change(|topics| async move {
             topics.commit(&entry, topics.meta.delete_group(group)).await?;
             topics.shards.catch_up(&entry.hosted).await

@@ -70,7 +70,7 @@ pub(crate) struct GroupList<'a> {
 struct OffsetGroupObject<'a> {
     /// Its protocol, a colon, and its name there.
     name: &'a str,
-    /// The sum over `partitions`. Absent if that is not known now, or if the group has no position.
+    /// The sum over `partitions`, and all messages of the other partitions. Absent if that is not known now, or if the group has no position.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
     /// Unix seconds.

@@ -266,7 +266,7 @@ static ROUTES: &[Route] = &[
                         answers.subschema_for::<groups::GroupObject<'_>>()
                     }),
                 ],
-                errors: &[404, 409],
+                errors: &[404, 409, 410],
                 ..PUT
             },
             Operation {

@@ -89,6 +89,7 @@ fn group(topic: Incarnation, name: &str) -> Group {
         start: GroupStart::Latest,
         offsets: [].into(),
         last_active_ms: 0,
+        is_expired: false,
     }
 }
 

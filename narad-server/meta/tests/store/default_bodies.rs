@@ -70,6 +70,7 @@ async fn a_store_of_the_first_release_keeps_topics_and_refuses_groups() {
         start: GroupStart::Latest,
         offsets: [].into(),
         last_active_ms: 0,
+        is_expired: false,
     };
     let partitions = vec![(PartitionId(0), PartitionHistory::default().reaching(Offset::ZERO))];
 

@@ -53,8 +53,15 @@ async fn the_default_group_is_noted_once() {
 #[tokio::test]
 async fn a_group_is_created_once() {
     let start = GroupStart::Latest;
-    let group =
-        |topic| Group { topic, name: "g".into(), id: 0, start, offsets: [].into(), last_active_ms: 0 };
+    let group = |topic| Group {
+        topic,
+        name: "g".into(),
+        id: 0,
+        start,
+        offsets: [].into(),
+        last_active_ms: 0,
+        is_expired: false,
+    };
 
     let (store, _) = commits_once(async |store, id| store.create_group("t", group(id)).await).await;
 

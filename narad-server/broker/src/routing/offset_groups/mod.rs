@@ -3,9 +3,10 @@
 //! The group that a front end coordinates as `mail.billing` is called `mail:billing` in reports and requests. No group
 //! with leases can have a colon in its name.
 
+pub(super) mod census;
+pub(super) mod corrections;
 pub(super) mod moves;
 pub(super) mod reports;
-pub(super) mod slowest;
 mod upkeep;
 
 pub use self::reports::{GroupPartition, OffsetGroup};

@@ -80,7 +80,7 @@ impl Shards {
     ) -> Result<Offsets, BrokerError> {
         let no_group = || BrokerError::no_group(&hosted.topic, group);
         let name = coordinated_name(group).ok_or_else(no_group)?;
-        if self.coordinating_shards().await.is_empty() {
+        if self.coordinating_shards().await?.is_empty() {
             return Err(no_group());
         }
         let shard = self.coordinating_shard(&name).await?;

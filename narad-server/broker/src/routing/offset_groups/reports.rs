@@ -34,6 +34,8 @@ pub struct OffsetGroup {
     pub partitions: Vec<GroupPartition>,
     /// When it was last used, in Unix milliseconds.
     pub last_active_ms: i64,
+    /// The kept offsets of the partitions in which it has no position; `None` if that is not known now.
+    pub lag_elsewhere: Option<u64>,
 }
 
 /// The position of an offset group in one partition.
@@ -49,16 +51,23 @@ pub struct GroupPartition {
 }
 
 impl OffsetGroup {
-    /// Adds up the lags of its partitions. Returns `None` if one is not known, or if the group has no position.
+    /// Adds up its lags in all partitions of the topic. Returns `None` if one is not known, or if the group has no position.
     pub fn lag(&self) -> Option<u64> {
         let lags = self.partitions.iter().map(|partition| partition.lag);
-        lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?))).flatten()
+        let sum = lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))??;
+        Some(sum.saturating_add(self.lag_elsewhere?))
     }
 
-    fn measure(&mut self, kept: impl Fn(PartitionId) -> Option<Range<Offset>>) {
+    /// The topic has `count` partitions.
+    fn measure(&mut self, count: u32, kept: impl Fn(PartitionId) -> Option<Range<Offset>>) {
         for one in &mut self.partitions {
             one.lag = kept(one.partition).map(|kept| kept.end.since(one.offset.max(kept.start)));
         }
+        let has_none =
+            |partition: &_| self.partitions.binary_search_by_key(partition, |one| one.partition).is_err();
+        let mut others = (0..count).map(PartitionId).filter(has_none).map(kept);
+        self.lag_elsewhere = others
+            .try_fold(0_u64, |sum, kept| kept.map(|kept| sum.saturating_add(kept.end.since(kept.start))));
     }
 }
 
@@ -72,7 +81,7 @@ impl Shards {
         hosted: &'a Hosted,
     ) -> BoxFuture<'a, Result<Vec<OffsetGroup>, BrokerError>> {
         Box::pin(async move {
-            let shards: Vec<u32> = self.coordinating_shards().await.into_iter().collect();
+            let shards: Vec<u32> = self.coordinating_shards().await?.into_iter().collect();
             let call = ListOffsetGroups { topic: TopicRef::of(&hosted.topic) };
             let answers = self.call_each(&shards, call, SPREAD).await;
             let mut groups: Vec<_> = answers.into_iter().flatten().flatten().collect();
@@ -83,7 +92,10 @@ impl Shards {
             let reports = self.stats(hosted, None, None).await?;
             let known = reports.iter().filter(|report| report.stats.is_some());
             let kept: BTreeMap<_, _> = known.map(|one| (one.partition, one.oldest()..one.end())).collect();
-            groups.iter_mut().for_each(|group| group.measure(|partition| kept.get(&partition).cloned()));
+            let count = hosted.topic.settings.partitions;
+            groups
+                .iter_mut()
+                .for_each(|group| group.measure(count, |partition| kept.get(&partition).cloned()));
             Ok(groups)
         })
     }
@@ -93,13 +105,15 @@ impl Shards {
         Box::pin(async move {
             let mut groups = ByTopic::new();
             let mut shards = BTreeSet::new();
+            let mut counts = BTreeMap::new();
             let collect = async {
                 for tables in self.used_tables_here().await {
                     _ = self.collect_groups(&tables, None, &mut groups).await;
                 }
                 for topic in groups.keys() {
-                    let hosted = self.topic(topic).await.ok().flatten();
-                    shards.extend(hosted.into_iter().flat_map(|hosted| hosted.topic.shards()));
+                    let Ok(Some(hosted)) = self.topic(topic).await else { continue };
+                    shards.extend(hosted.topic.shards());
+                    counts.insert(topic.clone(), hosted.topic.settings.partitions);
                 }
             };
             _ = timeout(SCRAPE_WAIT, collect).await;
@@ -115,7 +129,8 @@ impl Shards {
             }
             for (topic, groups) in &mut groups {
                 let kept = |partition| kept.get(topic)?.get(&partition).cloned();
-                groups.values_mut().for_each(|group| group.measure(kept));
+                let Some(&count) = counts.get(topic) else { continue };
+                groups.values_mut().for_each(|group| group.measure(count, kept));
             }
             groups
         })
@@ -130,6 +145,9 @@ impl Shards {
     ) -> Result<(), BrokerError> {
         let is_wanted = |topic: &&str| only.is_none_or(|only| only == *topic);
         for (name, scope, positions) in tables.positions(None).await? {
+            if !tables.is_reader(&name, &scope, &positions) {
+                continue;
+            }
             let Some((topic, name)) = scope.topic().filter(is_wanted).zip(shown_name(&name)) else {
                 continue;
             };
@@ -167,6 +185,7 @@ fn group_in<'a>(groups: &'a mut ByTopic, topic: &str, name: String) -> &'a mut O
         members: Vec::new(),
         partitions: Vec::new(),
         last_active_ms: 0,
+        lag_elsewhere: None,
     })
 }
 

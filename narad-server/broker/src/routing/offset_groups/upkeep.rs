@@ -1,6 +1,6 @@
 //! Names offset groups, limits their number, and lets them expire.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use crate::{
     BrokerError,
@@ -29,8 +29,16 @@ pub(super) fn coordinated_name(shown: &str) -> Option<String> {
     (!front_end.contains('.')).then(|| format!("{front_end}.{group}"))
 }
 
+async fn count_groups(all: &[Arc<Tables>]) -> usize {
+    let mut count = 0_usize;
+    for tables in all {
+        count = count.saturating_add(tables.count_groups().await.unwrap_or(0));
+    }
+    count
+}
+
 impl Shards {
-    /// Removes unused offset groups until the broker is dropped.
+    /// Lets unused offset groups expire, until the broker is dropped.
     pub(crate) fn expire_offset_groups(self: &Arc<Self>) {
         let expiry = Duration::from_millis(self.common.settings.topic.group_expiry_ms);
         let pause = sweep_pause(expiry);
@@ -50,28 +58,31 @@ impl Shards {
             return Err(BrokerError::invalid("name", "begin it with the name of the front end and a dot"));
         }
         let all = self.open_tables(|_| true);
-        let mut most = 0_usize;
-        for tables in &all {
-            most = most.saturating_add(tables.most_groups().await.unwrap_or(0));
-        }
-        if most < MAX_GROUPS {
+        if count_groups(&all).await < MAX_GROUPS {
             return Ok(());
         }
-        let mut count = 0_usize;
         for tables in &all {
-            count = count.saturating_add(tables.count_groups().await.unwrap_or(0));
+            _ = tables.drop_deleted().await;
         }
-        if count < MAX_GROUPS { Ok(()) } else { Err(BrokerError::TooManyOffsetGroups(MAX_GROUPS)) }
+        if count_groups(&all).await < MAX_GROUPS {
+            return Ok(());
+        }
+        Err(BrokerError::TooManyOffsetGroups(MAX_GROUPS))
     }
 
-    /// Returns the shards that coordinate any name. A broker without such front ends has none.
-    pub(super) async fn coordinating_shards(&self) -> BTreeSet<u32> {
-        self.meta.coordinators().await.unwrap_or_default().into_values().collect()
+    /// Describes what is wrong with the files of the tables that this process has.
+    pub(in crate::routing) async fn troubles_of_tables(&self) -> Vec<String> {
+        let mut troubles = Vec::new();
+        for shard in self.coordinating_shards().await.unwrap_or_default() {
+            let Ok(tables) = self.tables_of(shard) else { continue };
+            troubles.extend(tables.trouble().await.map(|trouble| format!("shard {shard}: {trouble}")));
+        }
+        troubles
     }
 
-    /// Returns the tables of those of these shards that this process serves.
+    /// Returns the tables of the coordinating shards that this process serves.
     pub(super) async fn used_tables_here(&self) -> Vec<Arc<Tables>> {
-        let used = self.coordinating_shards().await;
+        let used = self.coordinating_shards().await.unwrap_or_default();
         self.open_tables(|shard| used.contains(&shard))
     }
 

@@ -170,6 +170,13 @@ fn learned(entry: &Hosted, is_complete: bool) -> Learned {
     Learned { topic: Arc::clone(&entry.topic.name), id: entry.topic.id, partitions, is_complete }
 }
 
+impl Hosted {
+    /// Returns where a partition's log begins. The offsets below were given up when their loss was accepted.
+    pub(crate) fn log_start(&self, partition: PartitionId) -> Offset {
+        self.history.of(partition).start
+    }
+}
+
 impl Shard {
     /// Gives up the messages in partitions whose files are missing, and serves these partitions again.
     pub(crate) async fn accept_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {

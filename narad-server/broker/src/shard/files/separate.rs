@@ -4,6 +4,7 @@
 //! that know no other topic, until they are in their partitions. Then all partitions move to one directory.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -13,6 +14,7 @@ use std::{
 use narad_backup::TopicRecord;
 use narad_core::{
     disk::{Disk, DiskExt, OsDisk, if_there},
+    format::Offset,
     identity::{Incarnation, PartitionId},
     plugin::Registry,
     runtime::{Runtime, RuntimeOptions},
@@ -26,7 +28,10 @@ use super::scratch::Scratch;
 use crate::{
     BrokerError,
     settings::BrokerSettings,
-    shard::{Common, Hosted, Role, Shard, ShardFiles, produce_logs::stuck, startup},
+    shard::{
+        Common, Hosted, Positions, Role, Scope, Shard, ShardFiles, produce_logs::stuck, startup,
+        table_file::TableFile,
+    },
     tasks::blocking,
 };
 
@@ -39,15 +44,16 @@ const LOOK: Duration = Duration::from_millis(10);
 pub fn is_needed_for(topic: &str, path: &Path) -> bool {
     let above = if path.starts_with("shards") { 2 } else { 0 };
     let in_shard: PathBuf = path.iter().skip(above).collect();
-    ["meta", "ingress", "ingress-local"].iter().any(|dir| in_shard.starts_with(dir))
+    ["meta", "coordinators", "ingress", "ingress-local"].iter().any(|dir| in_shard.starts_with(dir))
         || in_shard.starts_with(Path::new("topics").join(topic))
 }
 
 /// Prepares the directory of the topic `name` for [adoption](crate::Session::adopt_topic), which then restores its
-/// messages, consumer positions, consumer groups and settings.
+/// messages, its settings, and its groups of each kind with their positions.
 ///
-/// The data directory in `settings` must contain `meta`, and of each shard the produce logs and `topics/<name>`, and no
-/// other topic. Afterwards, only its `topics/<name>` is usable, which has all partitions. Returns true if the topic's
+/// The data directory in `settings` must contain `meta`, and of each shard `coordinators`, the produce logs and
+/// `topics/<name>`, and no other topic.
+/// Afterwards, only its `topics/<name>` is usable, which has all partitions. Returns true if the topic's
 /// codecs are available and none of its frames is encrypted.
 ///
 /// # Errors
@@ -91,6 +97,8 @@ pub(super) struct Separated {
     pub(super) is_plain: bool,
     /// Why this process could not serve the topic, if it could not.
     pub(super) unserved: Option<BrokerError>,
+    /// The files with offset groups that cannot be read.
+    pub(super) damaged: Vec<String>,
 }
 
 /// Like [`separate_topic`], for the data directory `files`.
@@ -99,21 +107,36 @@ pub(super) async fn separate(
     common: &Common,
     name: &str,
 ) -> Result<Separated, BrokerError> {
-    let (topic, record) = read(files, name).await?;
+    let (topic, mut record, coordinators) = read(files, name).await?;
+    let mut ends = BTreeMap::new();
     let mut options = RuntimeOptions::default();
     options.disk = Arc::clone(&files.disk);
     let runtime = Runtime::new(options);
-    let mut separated = Separated { id: topic.id, is_plain: true, unserved: None };
+    let mut separated = Separated { id: topic.id, is_plain: true, unserved: None, damaged: Vec::new() };
     for shard in topic.shards() {
-        let root = if shard == 0 { files.root.clone() } else { Role::Numbered(shard).dir(&files.root) };
-        let own = ShardFiles { root, ..files.clone() };
+        let own = files_of(files, shard);
         write_metadata(&own, alone_in(shard, &topic, &record)).await?;
         let (hosted, is_plain) =
-            Box::pin(drain(&runtime, &common.for_scratch(own.root.clone()), name)).await?;
+            Box::pin(drain(&runtime, &common.for_scratch(own.root.clone()), name, &mut ends)).await?;
         separated.is_plain &= is_plain;
         separated.unserved = separated.unserved.or(hosted.check_served().err());
         if shard != 0 {
             on_files(files, move |files| files.take_partitions(&own, &hosted)).await?;
+        }
+    }
+    let scope = Scope::of(&topic);
+    for shard in coordinators {
+        match on_files(&files_of(files, shard), TableFile::read).await {
+            Ok(contents) => {
+                let of_topic = contents.tables.into_iter().filter(|((_, other), _)| *other == scope);
+                let groups = of_topic.map(|((name, _), table)| (name, Positions(table).within(&ends)));
+                record.offset_groups.extend(groups.filter(|(_, positions)| !positions.is_empty()));
+            }
+            // The messages matter more.
+            Err(error) => {
+                tracing::error!(shard, %error, "the offset groups of a shard cannot be restored");
+                separated.damaged.push(format!("{} of shard {shard}", TableFile::NAME));
+            }
         }
     }
     let write = move |ShardFiles { disk, root }: &ShardFiles| {
@@ -126,6 +149,12 @@ pub(super) async fn separate(
         record.write(&**disk, &dir)
     };
     on_files(files, write).await.map(|()| separated)
+}
+
+/// Returns the directory of a shard in the data directory `files`.
+fn files_of(files: &ShardFiles, shard: u32) -> ShardFiles {
+    let role = if shard == 0 { Role::First } else { Role::Numbered(shard) };
+    ShardFiles { root: role.dir(&files.root), ..files.clone() }
 }
 
 /// Runs `work` on the files of a restore, off the executor.
@@ -144,14 +173,14 @@ async fn open_metadata(files: &ShardFiles) -> Result<RedbMetaStore, BrokerError>
     Ok(blocking(move || RedbMetaStore::open(disk, &dir)).await??)
 }
 
-/// Reads a topic from the metadata of the backup.
-async fn read(files: &ShardFiles, name: &str) -> Result<(Topic, TopicRecord), BrokerError> {
+/// Reads a topic from the metadata of the backup. Also returns the shards that coordinate offset groups.
+async fn read(files: &ShardFiles, name: &str) -> Result<(Topic, TopicRecord, BTreeSet<u32>), BrokerError> {
     let meta = open_metadata(files).await?;
     let read = async {
         let topic = meta.topic(name).await?.ok_or_else(|| BrokerError::NoTopic(name.to_owned()))?;
         let schema = meta.schema(topic.id, topic.schema_version).await?;
         let record = TopicRecord::new(&topic, schema, &meta.groups().await?);
-        Ok((topic, record))
+        Ok((topic, record, meta.coordinators().await?.into_values().collect()))
     };
     let found = read.await;
     meta.close().await;
@@ -191,11 +220,13 @@ async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerEr
     Ok(created.map(drop)?)
 }
 
-/// Moves the messages of a shard's produce logs to their partitions. Also returns true if no frame there is encrypted.
+/// Moves the messages of a shard's produce logs to their partitions, and adds their `ends`. Also returns true if no
+/// frame there is encrypted.
 async fn drain(
     runtime: &Runtime,
     common: &Arc<Common>,
     name: &str,
+    ends: &mut BTreeMap<PartitionId, Offset>,
 ) -> Result<(Arc<Hosted>, bool), BrokerError> {
     let shard = Shard::open(runtime.clone(), common, Role::First, None).await?;
     startup::open_partitions(&shard);
@@ -206,6 +237,9 @@ async fn drain(
         // The files state a partition's high watermark only after it was opened and closed.
         blocking(move || store.open_all(opened.as_slice(), None)).await?;
         empty_produce_logs(&shard).await?;
+        let end =
+            |partition| Some((partition, shard.store.open_stats(spec.as_ref()?, partition)?.high_watermark?));
+        ends.extend(hosted.partitions_here().filter_map(end));
         let store = shard.store.clone();
         Ok((hosted, blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await?))
     };

@@ -45,7 +45,7 @@ pub(crate) struct BackedUp {
 pub(crate) struct Prepared {
     pub(crate) id: Incarnation,
     pub(crate) codec: Option<Value>,
-    /// The segments that were damaged in the backup.
+    /// The files that were damaged in the backup.
     pub(crate) damaged: Vec<String>,
 }
 
@@ -88,17 +88,19 @@ impl Shard {
         });
         thread.map_err(|error| narad_core::Error::io("restore", &files.root, error))?;
         let copied = copied.await.map_err(|_| BrokerError::Stopped)?;
-        let damaged = copied.map_err(|error| BrokerError::invalid("from", error.to_string()))?;
+        let mut damaged = copied.map_err(|error| BrokerError::invalid("from", error.to_string()))?;
 
         let scratch = ShardFiles { disk: Arc::new(Scratch(Arc::clone(&files.disk))), ..files.clone() };
         let separated = Box::pin(separate(&scratch, &self.common, &source.topic)).await;
-        let Separated { id, is_plain, unserved } = separated.map_err(|error| match error {
-            BrokerError::NoTopic(name) => {
-                BrokerError::invalid("from", format!("the backup has no topic {name}"))
-            }
-            error => error,
-        })?;
+        let Separated { id, is_plain, unserved, damaged: tables } =
+            separated.map_err(|error| match error {
+                BrokerError::NoTopic(name) => {
+                    BrokerError::invalid("from", format!("the backup has no topic {name}"))
+                }
+                error => error,
+            })?;
         unserved.map_or(Ok(()), Err)?;
+        damaged.extend(tables);
         if source.is_copy && !is_plain {
             return Err(BrokerError::invalid("as", NO_COPY));
         }

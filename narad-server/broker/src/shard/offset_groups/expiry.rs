@@ -1,6 +1,8 @@
-//! Stores when offset groups were last used, and removes the positions of those that are no longer used.
+//! Stores when offset groups were last used, and lets those expire that are no longer used.
+//!
+//! An expired group holds no retention, and is in no report. It keeps its positions until the shard needs their room.
 
-use std::{sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use narad_core::{clock::Clock, units::duration::millis};
@@ -9,7 +11,10 @@ use narad_meta::TableChange;
 use super::Positions;
 use crate::{
     BrokerError,
-    shard::{Scope, Tables},
+    shard::{
+        Scope, Tables,
+        tables::{MAX_BYTES, size},
+    },
 };
 
 /// The longest interval between two sweeps.
@@ -20,6 +25,16 @@ const STORED_LAG: Duration = Duration::from_secs(3600);
 const KEPT_AFTER_OPEN: Duration = Duration::from_secs(3600);
 /// How many changes of a sweep can share an fsync.
 const AT_ONCE: usize = 256;
+/// The most tables with expired positions that a shard keeps.
+const MAX_EXPIRED: usize = 100_000;
+
+/// What a sweep does to the positions of a table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Touch,
+    Expire,
+    Forget,
+}
 
 /// Returns the pause between two sweeps.
 pub(crate) fn sweep_pause(expiry: Duration) -> Duration {
@@ -41,15 +56,17 @@ impl Tables {
         Ok(tables.filter(|(.., positions)| !positions.is_empty()).collect())
     }
 
-    /// Removes the positions of groups that were not used for `expiry`. Zero keeps them for ever. What fails is left to
-    /// the next sweep.
+    /// Lets the groups expire that were not used for `expiry`. With zero, none expires. What fails is left to the next
+    /// sweep.
     pub(crate) async fn sweep_groups(self: &Arc<Self>, clock: &dyn Clock, expiry: Duration) {
         let left = self.presence.take_left();
         let Ok(all) = self.positions(None).await else { return };
         let now_ms = clock.unix_ms();
         let stored_lag = millis(if expiry.is_zero() { STORED_LAG } else { STORED_LAG.min(expiry / 4) });
         let is_new_here = clock.monotonic() < self.presence.opened_at.saturating_add(KEPT_AFTER_OPEN);
+        let bytes = self.bytes().await;
         let mut changes = Vec::new();
+        let mut expired = Vec::new();
         for tables in all.chunk_by(|one, next| one.0 == next.0) {
             let Some((name, ..)) = tables.first() else { continue };
             let used_ms = tables.iter().filter_map(|(.., positions)| positions.used_ms()).max();
@@ -59,26 +76,46 @@ impl Tables {
             let is_kept =
                 is_present || expiry.is_zero() || (is_new_here && used_ms < self.presence.opened_ms);
             let must_touch = left.contains(name) || (is_present && idle_ms > stored_lag);
-            if !must_touch && (is_kept || idle_ms < millis(expiry)) {
-                continue;
+            for table @ (name, scope, positions) in tables {
+                if !self.is_reader(name, scope, positions) {
+                    expired.push(table);
+                } else if must_touch || !positions.is_live() {
+                    changes.push(self.store_swept(name, scope, positions.touched(now_ms), Step::Touch));
+                } else if !is_kept && idle_ms >= millis(expiry) {
+                    changes.push(self.store_swept(name, scope, positions.expired(used_ms), Step::Expire));
+                }
             }
-            for (name, scope, positions) in tables {
-                let change = if must_touch { positions.touched(now_ms) } else { positions.removed() };
-                changes.push(self.store_swept(name, scope, change, !must_touch));
+        }
+        // Half of the room stays free for the groups that are in use.
+        let mut excess = bytes.saturating_sub(MAX_BYTES / 2);
+        let too_many = expired.len().saturating_sub(MAX_EXPIRED);
+        expired.sort_by_cached_key(|(.., positions)| Reverse(positions.used_ms()));
+        for (index, (name, scope, positions)) in expired.into_iter().enumerate() {
+            if index >= too_many && excess == 0 {
+                break;
             }
+            excess = excess.saturating_sub(size(&(name.clone(), scope.clone()), &positions.0));
+            changes.push(self.store_swept(name, scope, positions.removed(), Step::Forget));
         }
         stream::iter(changes).for_each_concurrent(AT_ONCE, |change| change).await;
     }
 
-    async fn store_swept(self: &Arc<Self>, name: &str, scope: &Scope, change: TableChange, removes: bool) {
+    async fn bytes(&self) -> usize {
+        self.all().await.map_or(0, |all| all.lock().iter().map(|(key, table)| size(key, table)).sum())
+    }
+
+    async fn store_swept(self: &Arc<Self>, name: &str, scope: &Scope, change: TableChange, step: Step) {
         // A member may have come while earlier changes were stored.
-        if removes && self.presence.has(name) {
+        if step != Step::Touch && self.presence.has(name) {
             return;
         }
         let topic = scope.topic().unwrap_or_default();
-        match self.change(name, scope.clone(), change).await {
-            Ok(_) if removes => tracing::info!(%topic, group = %name, "removed an unused offset group"),
-            Ok(_) => {}
+        match self.change(name, scope.clone(), change).await.map(|_| step) {
+            Ok(Step::Touch) => {}
+            Ok(Step::Expire) => tracing::info!(%topic, group = %name, "an unused offset group has expired"),
+            Ok(Step::Forget) => {
+                tracing::warn!(%topic, group = %name, "removed an expired offset group, to make room");
+            }
             Err(error) => {
                 tracing::debug!(%topic, group = %name, %error, "an offset group could not be swept")
             }

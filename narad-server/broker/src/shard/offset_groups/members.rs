@@ -12,7 +12,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::Positions;
-use crate::{BrokerError, shard::Tables};
+use crate::{
+    BrokerError,
+    shard::{Scope, Tables},
+};
 
 /// A member of an offset group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +92,7 @@ impl Drop for Attendance {
         if self.tables.has_positions(&self.name) {
             presence.left.lock().insert(self.name.clone());
         }
+        self.tables.index.lock().remove(&self.name);
         let mut present = presence.present.lock();
         let Some(lists) = present.get_mut(&self.name) else { return };
         lists.retain(|list| !Arc::ptr_eq(list, &self.list));
@@ -102,28 +106,27 @@ impl Tables {
     /// Marks the group `name` as in use. It can have several attendances.
     pub(crate) fn attend(self: &Arc<Self>, name: &str, list: ListMembers) -> Attendance {
         self.presence.present.lock().entry(name.to_owned()).or_default().push(Arc::clone(&list));
+        self.index.lock().add(name);
         Attendance { tables: Arc::clone(self), name: name.to_owned(), list }
     }
 
-    /// Returns true if the group `name` is in use or has a position.
+    /// Returns true if the group `name` is in use, or has positions that have not expired.
     pub(crate) async fn has_group(&self, name: &str) -> Result<bool, BrokerError> {
         self.all().await?;
-        Ok(self.presence.has(name) || self.has_positions(name))
+        Ok(self.index.lock().has(name))
     }
 
-    /// Returns a number that is not below the count of groups, without looking at them.
-    pub(crate) async fn most_groups(&self) -> Result<usize, BrokerError> {
-        let tables = self.all().await?.lock().len();
-        Ok(tables.saturating_add(self.presence.present.lock().len()))
-    }
-
-    /// Counts the groups that are in use or have a position.
+    /// Counts such groups, without looking at them. Those of deleted topics count until their tables are dropped.
     pub(crate) async fn count_groups(&self) -> Result<usize, BrokerError> {
-        self.drop_deleted().await?;
-        let stored = self.positions(None).await?;
-        let present = self.presence.present.lock();
-        let names: BTreeSet<_> = stored.iter().map(|(name, ..)| name).chain(present.keys()).collect();
-        Ok(names.len())
+        self.all().await?;
+        Ok(self.index.lock().count())
+    }
+
+    /// Returns true unless the `positions` of a group in a topic have expired, and no member has asked for it since.
+    pub(crate) fn is_reader(&self, name: &str, scope: &Scope, positions: &Positions) -> bool {
+        let asks =
+            |member: &GroupMember| scope.topic().is_some_and(|topic| member.topics.contains_key(topic));
+        positions.is_live() || self.presence.members_of(name).iter().any(asks)
     }
 
     fn has_positions(&self, name: &str) -> bool {

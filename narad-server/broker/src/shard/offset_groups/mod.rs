@@ -1,12 +1,19 @@
 //! Groups that read by offset. A front end coordinates their members, and the broker keeps their positions.
 //!
-//! Such a group has no leases, and no retention policy waits for it. Its positions lie in the tables of its name.
+//! Such a group has no leases. Its positions lie in the tables of its name, so often in another shard than its partitions.
+//! Those learn of it from a [`Census`].
 
+mod census;
+mod corrections;
 mod expiry;
+mod index;
 mod members;
 mod positions;
 
+pub(super) use self::index::Index;
 pub(crate) use self::{
+    census::{Census, Reaches},
+    corrections::Cut,
     expiry::sweep_pause,
     members::Presence,
     positions::{Positions, change_of},

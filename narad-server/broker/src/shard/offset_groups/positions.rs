@@ -1,11 +1,14 @@
 //! How a table holds positions: the key is `narad.PARTITION`, and the value `OFFSET USED_MS NOTE`.
 //!
-//! Each value has its own time of use, so a table ends with its last position.
+//! Each value has its own time of use, so a table ends with its last position. When the group expires, each time
+//! becomes the negative number of its seconds. So the table does not grow, and one commit brings the group back.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::{Table, TableChange};
+
+use super::Cut;
 
 const PREFIX: &str = "narad.";
 
@@ -50,6 +53,11 @@ fn value_of(offset: Offset, used_ms: i64, note: &str) -> String {
     format!("{offset} {used_ms} {note}")
 }
 
+/// Returns what stands for the time of use in an expired position.
+fn expired(used_ms: i64) -> i64 {
+    (used_ms / -1000).min(-1)
+}
+
 /// Returns the change that stores positions at the time `now_ms`. `None` removes a position.
 pub(crate) fn change_of(
     positions: impl IntoIterator<Item = (PartitionId, Option<Position>)>,
@@ -84,7 +92,22 @@ impl Positions {
         self.entries().map(|entry| (entry.partition, entry.offset)).collect()
     }
 
-    /// Returns the last stored use in Unix milliseconds, or `None` if there is no position.
+    /// Returns true if there are positions, and they have not expired.
+    pub(crate) fn is_live(&self) -> bool {
+        self.entries().any(|entry| entry.used_ms >= 0)
+    }
+
+    /// Returns a table with only the positions, none of which lies beyond the `ends` of the partitions.
+    pub(in crate::shard) fn within(&self, ends: &BTreeMap<PartitionId, Offset>) -> Table {
+        let within = |entry: Entry<'_>| {
+            let offset = ends.get(&entry.partition).map_or(entry.offset, |&end| end.min(entry.offset));
+            (entry.key.to_owned(), value_of(offset, entry.used_ms, entry.note))
+        };
+        Arc::new(self.entries().map(within).collect())
+    }
+
+    /// Returns the last stored use in Unix milliseconds, or `None` if there is no position. It is negative if they have
+    /// expired: the lower, the later.
     pub(crate) fn used_ms(&self) -> Option<i64> {
         self.entries().map(|entry| entry.used_ms).max()
     }
@@ -95,6 +118,38 @@ impl Positions {
         if let Some(entry) = self.entries().next() {
             change.only_if(entry.key, Some(entry.value.to_owned()));
             change.set(entry.key, Some(value_of(entry.offset, now_ms, entry.note)));
+        }
+        change
+    }
+
+    /// Returns the change that lets all positions expire. It fails if one of them has changed.
+    pub(super) fn expired(&self, used_ms: i64) -> TableChange {
+        let mut change = TableChange::default();
+        for entry in self.entries() {
+            change.only_if(entry.key, Some(entry.value.to_owned()));
+            change.set(entry.key, Some(value_of(entry.offset, expired(used_ms), entry.note)));
+        }
+        change
+    }
+
+    /// Returns the change that makes a cut, if one is needed. It fails rather than undo a later change.
+    pub(super) fn cut(&self, cut: &Cut) -> Option<TableChange> {
+        let (key, value) = self.0.get_key_value(&format!("{PREFIX}{}", cut.partition))?;
+        let entry = Entry::parse(key, value)?;
+        if entry.offset <= cut.end || entry.used_ms > cut.until_ms {
+            return None;
+        }
+        let mut change = TableChange::default();
+        change.only_if(key, Some(value.clone())).set(key, Some(value_of(cut.end, entry.used_ms, entry.note)));
+        Some(change)
+    }
+
+    /// Returns the change that stores these positions at the time `now_ms`. It fails if the table has one of them.
+    pub(crate) fn restored(&self, now_ms: i64, is_live: bool) -> TableChange {
+        let used_ms = if is_live { now_ms } else { expired(now_ms) };
+        let mut change = TableChange::default();
+        for entry in self.entries() {
+            change.only_if(entry.key, None).set(entry.key, Some(value_of(entry.offset, used_ms, entry.note)));
         }
         change
     }

@@ -4,7 +4,7 @@
 //! change until the log is reopened. This never opens a log, and never keeps an idle one open.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     ops::Range,
     sync::Arc,
     time::{Duration, Instant},
@@ -22,7 +22,7 @@ use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
 use crate::shard::{
-    Hosted, Shard,
+    Census, Hosted, Shard,
     topics::groups::{Groups, KnownGroup},
 };
 
@@ -31,9 +31,6 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The id under which the slowest offset group counts among the named groups. Their own ids count up.
 const OFFSET_GROUPS: u64 = u64::MAX;
-
-/// The lowest position that an offset group has in each partition, by topic.
-pub(crate) type LowestPositions = BTreeMap<String, BTreeMap<PartitionId, Offset>>;
 
 /// The series of one partition.
 #[derive(Debug)]
@@ -135,7 +132,7 @@ impl PartitionGaugeCache {
         &self,
         shard: &Shard,
         reading: Duration,
-        lowest: Arc<LowestPositions>,
+        census: Arc<Census>,
     ) -> Vec<PartitionGauges> {
         let waiting = shard.produce_logs.waiting(None).await;
         let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
@@ -153,7 +150,7 @@ impl PartitionGaugeCache {
                 store: &store,
                 queues: &queues,
                 groups: &groups,
-                lowest: &lowest,
+                census: &census,
                 waiting,
                 now_ms,
                 opens,
@@ -182,7 +179,7 @@ struct Look<'a> {
     store: &'a Store,
     queues: &'a Queues,
     groups: &'a Groups,
-    lowest: &'a LowestPositions,
+    census: &'a Census,
     waiting: Waiting,
     now_ms: i64,
     opens: HashMap<(Incarnation, PartitionId), u64>,
@@ -268,12 +265,9 @@ impl Look<'_> {
             (Some(end.since(head) + on_their_way), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
         let (lag, oldest_age) = behind(frontier);
-        let lowest = self.lowest.get(&**name);
-        // An offset group is not behind in a partition in which it has never committed.
-        let of_offset_groups = lowest.map(|lowest| match lowest.get(&partition) {
-            Some(next) => behind(Some(next.get().checked_sub(1).and_then(Offset::new))),
-            None => (Some(0), Some(Duration::ZERO)),
-        });
+        let lowest = self.census.unread_from(&entry.topic, partition);
+        let of_offset_groups =
+            lowest.map(|next| behind(Some(next.get().checked_sub(1).and_then(Offset::new))));
         let uses_default_group = (groups.is_empty() && lowest.is_none())
             || queue.is_some()
             || expects_default_group(&entry.topic)

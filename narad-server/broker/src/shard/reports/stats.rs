@@ -20,7 +20,7 @@ use super::data_dir::Seen;
 use crate::{
     BrokerError,
     cluster::Member,
-    shard::{Hosted, LowestPositions, PartitionGauges, Shard, demand::reading, leases},
+    shard::{Census, Hosted, PartitionGauges, Shard, demand::reading, leases},
 };
 
 /// How long a measurement waits for the disk.
@@ -191,7 +191,11 @@ impl Shard {
         only: Option<PartitionId>,
         group: Option<&str>,
     ) -> Result<Vec<PartitionReport>, BrokerError> {
-        let group = group.map(|name| self.groups.get(&hosted.topic, name)).transpose()?;
+        let find = |name| {
+            let found = self.groups.find_even_expired(hosted.topic.id, name);
+            found.ok_or_else(|| BrokerError::no_group(&hosted.topic, name))
+        };
+        let group = group.map(find).transpose()?;
         let wanted = match only {
             Some(partition) => vec![hosted.check_partition(partition)?],
             None => hosted.partitions_here().collect(),
@@ -263,9 +267,9 @@ impl Shard {
     pub(crate) async fn partition_gauges(
         &self,
         reading: Duration,
-        lowest: Arc<LowestPositions>,
+        census: Arc<Census>,
     ) -> Vec<PartitionGauges> {
-        self.partition_gauges.look(self, reading, lowest).await
+        self.partition_gauges.look(self, reading, census).await
     }
 
     /// Reports the shard as a whole. Answers within seconds, even if the disk hangs.

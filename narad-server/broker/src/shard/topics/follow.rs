@@ -42,9 +42,9 @@ pub(in crate::shard) async fn round(shard: Arc<Shard>, changed: Option<Changed>)
         }
     }
     let versions: HashMap<Incarnation, u64> = topics.iter().map(|topic| (topic.id, topic.version)).collect();
-    let mut groups: HashMap<Incarnation, BTreeSet<u64>> = HashMap::new();
+    let mut groups: HashMap<Incarnation, BTreeSet<(u64, bool)>> = HashMap::new();
     for group in stored_groups {
-        groups.entry(group.topic).or_default().insert(group.id);
+        groups.entry(group.topic).or_default().insert((group.id, group.is_expired));
     }
     let entries = match names {
         Some(names) => names.iter().filter_map(|name| shard.catalog.get(name)).collect(),
@@ -54,7 +54,9 @@ pub(in crate::shard) async fn round(shard: Arc<Shard>, changed: Option<Changed>)
         let id = hosted.topic.id;
         drop_outdated_wish(&shard, &hosted, versions.get(&id).copied()).await?;
         let followed = hosted.state.followed.try_lock().map(|followed| followed.version);
-        let known: BTreeSet<u64> = shard.groups.of(id).iter().map(|group| group.record.id).collect();
+        let known = shard.groups.with_expired(id);
+        let known: BTreeSet<_> =
+            known.iter().map(|group| (group.record.id, group.record.is_expired)).collect();
         if followed.is_ok_and(|followed| versions.get(&id) == Some(&followed))
             && known == groups.remove(&id).unwrap_or_default()
         {

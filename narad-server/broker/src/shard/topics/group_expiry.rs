@@ -1,5 +1,5 @@
-//! Stores when consumer groups were last used, and removes those that are no longer used. Each shard stores the uses
-//! that it sees, and shard 0 removes.
+//! Stores when consumer groups were last used, and lets those expire that are no longer used. Each shard stores the
+//! uses that it sees, and shard 0 stores an expiry.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -23,7 +23,7 @@ const LEADER_WAIT: Duration = Duration::from_millis(300);
 /// The stored time of last use may lag by the expiry divided by this: one hour for an expiry of seven days.
 const STORED_PART: u32 = 168;
 
-/// Removes groups that were not used for `expiry`, until the shard is dropped. Zero keeps them for ever.
+/// Lets groups expire that were not used for `expiry`, until the shard is dropped. With zero, none expires.
 pub(in crate::shard) fn sweep_periodically(shard: &Arc<Shard>, expiry: Duration) {
     let pause = if expiry.is_zero() { SWEEP } else { (expiry / 4).min(SWEEP) };
     periodically(shard, pause, pause, move |shard| sweep(shard, expiry));
@@ -36,7 +36,7 @@ async fn sweep(shard: Arc<Shard>, expiry: Duration) {
         let is_unused = !expiry.is_zero() && group.idle_ms(clock) >= millis(expiry);
         if is_unused && shard.metastore.is_some() && clock.monotonic() >= group.kept_until {
             if !was_used_elsewhere(&shard, &group, expiry).await {
-                remove(&shard, &group, expiry).await;
+                expire(&shard, &group, expiry).await;
             }
             continue;
         }
@@ -71,7 +71,7 @@ async fn store(shard: &Shard, groups: &[Arc<KnownGroup>]) {
             // Another shard may have stored a later use.
             let mut stored = HashMap::new();
             for topic in used.iter().map(|group| group.topic).collect::<BTreeSet<_>>() {
-                let groups = shard.meta.groups_of(topic).await?.into_iter();
+                let groups = shard.meta.groups_of(topic).await?.into_iter().filter(|group| !group.is_expired);
                 stored.extend(groups.map(|group| ((group.topic, group.id), group.last_active_ms)));
             }
             used.retain(|group| {
@@ -99,8 +99,8 @@ async fn is_unused_everywhere(shard: &Shard, topic: &Topic, group: &Group, expir
     last.is_none_or(|last| shard.runtime.clock().unix_ms().saturating_sub(last) >= millis(expiry))
 }
 
-/// Removes a group, unless another shard may have used it within `expiry`.
-async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
+/// Lets a group expire, unless another shard may have used it within `expiry`.
+async fn expire(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
     let Some(name) = shard.catalog.name_of(group.record.topic) else { return };
     let Ok(topic) = shard.meta.topic(&name).await else { return };
     let Some(topic) = &topic.filter(|topic| topic.id == group.record.topic) else { return };
@@ -113,31 +113,32 @@ async fn remove(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
     let unread = reports.ok().filter(|reports| reports.len() == entry.partitions().count());
     let unread = unread.and_then(|reports| total_lag(&reports));
     let (owner, hosted, known) = (Arc::clone(shard), Arc::clone(entry), Arc::clone(group));
-    let removed = shard.meta.change(async move {
+    let stored = shard.meta.change(async move {
         known.is_expiring.store(true, Ordering::SeqCst);
-        let removed = async {
+        let stored = async {
             // A consumer may have come during the waits for files and for the bucket.
             if known.idle_ms(&**owner.runtime.clock()) < millis(expiry) {
                 return Ok(false);
             }
-            owner.meta.delete_group(known.record.clone()).await?;
+            let record = known.record_now(&**owner.runtime.clock());
+            owner.meta.touch_groups(vec![Group { is_expired: true, ..record }]).await?;
             owner.catch_up(&hosted).await.map(|()| true)
         };
-        let removed = removed.await;
+        let stored = stored.await;
         known.is_expiring.store(false, Ordering::SeqCst);
-        removed
+        stored
     });
-    match removed.await {
+    match stored.await {
         Ok(false) => {}
         Ok(true) if unread.is_none() => {
-            tracing::warn!(%topic, group = %name, "removed an unused consumer group whose lag is not known");
+            tracing::warn!(%topic, group = %name, "an unused consumer group whose lag is not known has expired");
         }
         Ok(true) if unread != Some(0) => {
-            tracing::warn!(%topic, group = %name, unread, "removed an unused consumer group that had not read all messages");
+            tracing::warn!(%topic, group = %name, unread, "an unused consumer group that had not read all messages has expired");
         }
-        Ok(true) => tracing::info!(%topic, group = %name, "removed an unused consumer group"),
+        Ok(true) => tracing::info!(%topic, group = %name, "an unused consumer group has expired"),
         Err(error) => {
-            tracing::warn!(%topic, group = %name, %error, "an unused consumer group could not be removed")
+            tracing::warn!(%topic, group = %name, %error, "the expiry of an unused consumer group could not be stored")
         }
     }
 }
@@ -162,8 +163,8 @@ mod tests {
         let group = shard.groups.all().pop().unwrap();
         let _in_use = group.begin(&**shard.runtime.clock()).unwrap();
 
-        remove(shard, &group, Duration::from_millis(1)).await;
+        expire(shard, &group, Duration::from_millis(1)).await;
 
-        assert_eq!(shard.meta.groups().await.unwrap().len(), 1);
+        assert!(!shard.meta.groups().await.unwrap()[0].is_expired);
     }
 }

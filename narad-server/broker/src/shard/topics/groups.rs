@@ -1,6 +1,7 @@
 //! Keeps the consumer groups in memory, because every consume and every retention sweep needs them.
 //!
-//! The metastore says which groups exist. The queues own their positions.
+//! The metastore says which groups exist. The queues own their positions. A group that has expired is found only by
+//! the calls that say so.
 
 use std::{
     collections::BTreeMap,
@@ -31,11 +32,11 @@ pub(in crate::shard) struct KnownGroup {
     queue: leases::Group,
     /// Running consumes and acks.
     uses: AtomicUsize,
-    /// True while it is being removed as unused.
+    /// True while its expiry is being stored.
     pub(super) is_expiring: AtomicBool,
     /// When the last use ended, in milliseconds of the monotonic clock. Negative if that was before the process began.
     idle_since: AtomicI64,
-    /// It is not removed before this time.
+    /// It does not expire before this time.
     pub(super) kept_until: Duration,
     /// The stored time of its last use.
     pub(super) stored_active_ms: AtomicI64,
@@ -86,7 +87,7 @@ impl KnownGroup {
     /// Marks the group as in use.
     ///
     /// # Errors
-    /// `Waiting` while the group expires, because its leases and its position are about to go.
+    /// `Waiting` while the group expires, because retention is about to pass it.
     pub(in crate::shard) fn begin<'a>(
         self: &Arc<Self>,
         clock: &'a dyn Clock,
@@ -94,10 +95,7 @@ impl KnownGroup {
         self.uses.fetch_add(1, Ordering::SeqCst);
         let in_use = InUse { group: Arc::clone(self), clock };
         if self.is_expiring.load(Ordering::SeqCst) {
-            return Err(BrokerError::Waiting(format!(
-                "group {} is being removed as unused",
-                self.record.name
-            )));
+            return Err(BrokerError::Waiting(format!("group {} is expiring; try again", self.record.name)));
         }
         Ok(in_use)
     }
@@ -153,11 +151,12 @@ impl Groups {
             let name = Arc::clone(&group.name);
             let is_known = before.get(&name).is_some_and(|known| known.record.id == group.id);
             let kept = if is_known { before.remove(&name) } else { None };
+            let kept = kept.filter(|kept| kept.record.is_expired == group.is_expired);
+            has_new |= kept.is_none() && !group.is_expired;
             known.insert(
                 name,
                 kept.unwrap_or_else(|| Arc::new(KnownGroup::new(group, clock, Duration::ZERO))),
             );
-            has_new |= !is_known;
         }
         drop(known);
         self.0.remove_if(&topic, |_, groups| groups.is_empty());
@@ -171,16 +170,30 @@ impl Groups {
     }
 
     pub(in crate::shard) fn find(&self, topic: Incarnation, name: &str) -> Option<Arc<KnownGroup>> {
+        self.find_even_expired(topic, name).filter(|group| !group.record.is_expired)
+    }
+
+    pub(in crate::shard) fn find_even_expired(
+        &self,
+        topic: Incarnation,
+        name: &str,
+    ) -> Option<Arc<KnownGroup>> {
         self.0.get(&topic)?.get(name).cloned()
     }
 
     /// Returns the groups of a topic, sorted by name.
     pub(in crate::shard) fn of(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
+        self.with_expired(topic).into_iter().filter(|group| !group.record.is_expired).collect()
+    }
+
+    /// Like [`of`](Self::of), with those that have expired.
+    pub(in crate::shard) fn with_expired(&self, topic: Incarnation) -> Vec<Arc<KnownGroup>> {
         self.0.get(&topic).map(|groups| groups.values().cloned().collect()).unwrap_or_default()
     }
 
     pub(in crate::shard) fn all(&self) -> Vec<Arc<KnownGroup>> {
-        self.0.iter().flat_map(|groups| groups.values().cloned().collect::<Vec<_>>()).collect()
+        let all = self.0.iter().flat_map(|groups| groups.values().cloned().collect::<Vec<_>>());
+        all.filter(|group| !group.record.is_expired).collect()
     }
 
     pub(super) fn forget_topic(&self, topic: Incarnation) {

@@ -102,6 +102,8 @@ pub(in crate::shard) struct PartitionState {
     pub(in crate::shard) delayed: Mutex<Delayed>,
     /// Set once no group and no child is beyond the end of the log.
     pub(super) readers_cut: tokio::sync::OnceCell<()>,
+    /// Set once that holds for the offset groups, or their coordinators will be told.
+    pub(super) offset_groups_cut: tokio::sync::OnceCell<()>,
     pub(in crate::shard) line: Mutex<Line>,
     /// Held across file I/O, so a task of tokio only tries it.
     pub(in crate::shard) sequences: Mutex<Sequences>,

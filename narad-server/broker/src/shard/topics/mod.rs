@@ -6,6 +6,7 @@ pub(super) mod group_expiry;
 pub(super) mod groups;
 pub(super) mod hosted;
 pub(super) mod links;
+pub(super) mod readers;
 pub(super) mod retention;
 pub(super) mod reused_offsets;
 mod room;

@@ -86,18 +86,7 @@ fn first_not_due(
 impl Followers for Needs {
     fn followed(&self, topic: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
         let Some(catalog) = self.catalog.upgrade() else { return Followed::Unknown };
-        let mut followed = self.children.followed(topic, incarnation, partition);
-        for group in catalog.readers.groups.of(incarnation) {
-            let known = catalog.readers.queues.frontier(incarnation, group.queue(), partition);
-            let Some(frontier) = known else { return Followed::Unknown };
-            let next = frontier.map_or(Offset::ZERO, |frontier| frontier.saturating_add(1));
-            followed = match followed {
-                Followed::ByNobody => Followed::Below(next),
-                Followed::Below(other) => Followed::Below(other.min(next)),
-                other => other,
-            };
-        }
-        followed
+        catalog.followed(&*self.children, (topic, incarnation), partition)
     }
 
     /// A default group that was never used holds nothing back, unless the topic expects it.

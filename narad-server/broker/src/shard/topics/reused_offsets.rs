@@ -5,41 +5,30 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, identity::PartitionId, log::Log, store::TopicSpec};
+use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, store::TopicSpec};
 use narad_meta::{TableChange, Topic, TopicChange};
-use narad_queue::{fanout, leases::Queues};
+use narad_queue::fanout;
+use tokio::time::timeout;
 
 use super::{
     catalog::{Catalog, unavailable},
-    groups::Groups,
+    readers::Reader,
 };
-use crate::{BrokerError, shard::Hosted};
+use crate::{
+    BrokerError,
+    shard::{Cut, Hosted, Scope},
+};
 
 /// The pauses between the attempts to read the files of readers.
 const PAUSES_MS: [u64; 3] = [10, 100, 500];
+/// How long a commit waits until the broker has opened the shards of the coordinators.
+const STARTING: Duration = Duration::from_secs(30);
 /// The key of [`lost_ends`] in a topic's table.
 const LOST_ENDS: &str = "narad.lost-ends";
 
 /// Returns how many starts have found a log of the topic without its newest messages. Each ends its idempotency keys.
 pub(in crate::shard) fn lost_ends(topic: &Topic) -> u64 {
     topic.table.get(LOST_ENDS).and_then(|count| count.parse().ok()).unwrap_or(0)
-}
-
-/// The parts of a shard that remember offsets.
-#[derive(Debug)]
-pub(in crate::shard) struct Readers {
-    pub(in crate::shard) queues: Arc<Queues>,
-    pub(in crate::shard) groups: Arc<Groups>,
-    /// True if a plugin is told of each commit.
-    pub(in crate::shard) has_notifier: bool,
-}
-
-impl Readers {
-    /// Ends the leases of a deleted topic, and forgets its groups.
-    pub(super) fn forget(&self, topic: &Topic) {
-        self.queues.forget(&topic.name, topic.id);
-        self.groups.forget_topic(topic.id);
-    }
 }
 
 impl Hosted {
@@ -71,7 +60,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Moves the groups and children of a partition back to the end of its log, if they are beyond it. Call it before
+    /// Moves the readers of a partition back to the end of its log, if they are beyond it. Call it before
     /// each commit: it looks only before the first one of this process.
     ///
     /// # Errors
@@ -85,11 +74,23 @@ impl Catalog {
         let Some(entry) = self.cached(&spec.name, spec.incarnation) else { return Ok(()) };
         let Some(state) = entry.partition(partition) else { return Ok(()) };
         let cut = async || {
-            let groups = self.readers.groups.of(entry.topic.id);
-            let groups: Vec<_> = groups.iter().map(|group| group.queue().clone()).collect();
+            let end = log.high_watermark();
+            let mut groups = Vec::new();
+            let mut children = Vec::new();
+            for reader in self.readers.of(entry.topic.id) {
+                match reader {
+                    Reader::Group(group) => groups.push(group.queue().clone()),
+                    Reader::Children => children = self.links_of(&entry).await?,
+                    Reader::OffsetGroups => {
+                        let has_lost = log.stats().lost_at_open > 0;
+                        self.cut_offset_groups(&entry, partition, end, has_lost)
+                            .await
+                            .map_err(unavailable)?;
+                    }
+                }
+            }
             let (store, queues) = (self.store().clone(), Arc::clone(&self.readers.queues));
-            let (topic, end, children) =
-                (Arc::clone(spec), log.high_watermark(), self.links_of(&entry).await?);
+            let topic = Arc::clone(spec);
             let work = move || {
                 let children = children.iter().map(|link| link.cut(&store, &topic, partition, end));
                 children.fold(queues.cut(&topic, partition, end, &groups), Result::and)
@@ -110,6 +111,51 @@ impl Catalog {
             Ok(())
         };
         state.readers_cut.get_or_try_init(cut).await.copied()
+    }
+
+    /// Moves the offset groups of a topic back to the ends of its open logs. Their clients keep the positions that they
+    /// have fetched, so this cannot wait for the first commit. That tries again what fails here.
+    pub(in crate::shard) async fn cut_offset_groups_at_start(&self, entry: &Hosted) {
+        let Ok(spec) = entry.spec() else { return };
+        for partition in spec.partitions_here() {
+            if let Some(stats) = self.store().open_stats(spec, partition)
+                && let Some(end) = stats.high_watermark
+                && let Err(error) =
+                    self.cut_offset_groups(entry, partition, end, stats.lost_at_open > 0).await
+            {
+                tracing::warn!(topic = %spec.name, %partition, %error, "offset groups may be beyond the end of the log");
+            }
+        }
+    }
+
+    /// Moves the offset groups back to `end`, unless that was done. Only a log that `has_lost` records for certain waits
+    /// for a coordinator that is away.
+    async fn cut_offset_groups(
+        &self,
+        entry: &Hosted,
+        partition: PartitionId,
+        end: Offset,
+        has_lost: bool,
+    ) -> Result<(), BrokerError> {
+        let Some(state) = entry.partition(partition) else { return Ok(()) };
+        let cut = || async move {
+            // A client may set its offsets before it fills a new partition.
+            if end == Offset::ZERO && !has_lost && entry.history.of(partition).limit.is_none() {
+                return Ok(());
+            }
+            let others = &self.common.others;
+            let has_started = *others.has_started.borrow();
+            if !has_started {
+                if self.meta().coordinators().await.is_ok_and(|picks| picks.is_empty()) {
+                    return Ok(());
+                }
+                let mut has_started = others.has_started.subscribe();
+                _ = timeout(STARTING, has_started.wait_for(|&has_started| has_started)).await;
+            }
+            let cut = Cut { scope: Scope::of(&entry.topic), partition, end, until_ms: i64::MAX };
+            others.get()?.cut(cut, !has_lost).await
+        };
+        state.offset_groups_cut.get_or_try_init(cut).await.copied()
     }
 
     /// Returns the links to the children of a topic. Only a child's record has the offsets at which it was attached.

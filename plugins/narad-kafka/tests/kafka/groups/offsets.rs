@@ -11,8 +11,11 @@ use kafka_protocol::{
         offset_fetch_request::OffsetFetchRequestGroup,
     },
 };
-use narad_broker::{PartitionId, TableChange};
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_broker::{Action, PartitionId, TableChange, security::Access};
+use narad_core::{
+    disk::Disk,
+    testkit::{CallKind, Fault, Gate},
+};
 
 use super::requests::{commit, error, fetch, id, join};
 use crate::rig::{Batch, Bed, name, text, until};
@@ -125,8 +128,14 @@ async fn ka_54_offsets_end_with_their_topic() {
     assert!(client.listed_groups().await.is_empty());
 }
 
+/// Returns true if `/v1` lists a group in topic `t`. It does not list one that has expired.
+async fn is_listed(bed: &Bed, group: &str) -> bool {
+    let groups = bed.session.consumer("t").unwrap().offset_groups().await.unwrap();
+    groups.iter().any(|one| one.name == format!("kafka:{group}"))
+}
+
 #[tokio::test]
-async fn ka_54_offsets_end_when_their_group_was_empty_and_unused() {
+async fn ka_54_a_group_expires_when_it_was_empty_and_unused_and_keeps_its_offsets() {
     let bed = Bed::start_with(|broker, _| broker.topic.group_expiry_ms = 200).await;
     bed.create_topic("t", 1).await;
     bed.create_topic("u", 1).await;
@@ -141,19 +150,61 @@ async fn ka_54_offsets_end_when_their_group_was_empty_and_unused() {
     client.commit(commit("committing", &[("u", 0, 1)])).await;
 
     bed.clock.advance(Duration::from_millis(150));
-    until(async || client.committed("unused", "t").await == Ok(-1)).await;
-    assert_eq!(client.committed("committing", "t").await, Ok(5));
+    until(async || !is_listed(&bed, "unused").await).await;
+    assert!(is_listed(&bed, "committing").await);
     bed.clock.advance(Duration::from_secs(1));
-    until(async || client.committed("committing", "t").await == Ok(-1)).await;
-    assert_eq!(client.committed("attended", "t").await, Ok(5));
+    until(async || !is_listed(&bed, "committing").await).await;
+    assert!(is_listed(&bed, "attended").await);
     client.leave("attended", &member).await;
     until(async || {
         bed.clock.advance(Duration::from_millis(100));
-        client.committed("attended", "t").await == Ok(-1)
+        !is_listed(&bed, "attended").await
     })
     .await;
 
-    assert_eq!(bed.session.coordinated_names().await.unwrap(), ["other.g"]);
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
+    assert!(!is_listed(&bed, "unused").await);
+    assert_eq!(client.committed("unused", "t").await, Ok(5));
+    client.lead(join("unused", "t"), "t").await;
+    let groups = bed.session.consumer("t").unwrap().offset_groups().await.unwrap();
+    assert_eq!(groups[0].partitions[0].offset.get(), 5);
+}
+
+#[tokio::test]
+async fn ka_54_expired_offsets_need_no_grant() {
+    let bed = Bed::start_with(|broker, _| {
+        broker.topic.group_expiry_ms = 200;
+        broker.access = Access::Users;
+    })
+    .await;
+    bed.create_topic("t", 1).await;
+    bed.create_topic("u", 1).await;
+    bed.user("ann", &[(Action::Consume, "t")]).await.commit(commit("g", &[("t", 0, 5)])).await;
+    let mut bob = bed.user("bob", &[(Action::Consume, "u")]).await;
+    assert_eq!(bob.committed("g", "u").await, Err(GroupAuthorizationFailed));
+
+    bed.clock.advance(Duration::from_secs(1));
+
+    until(async || bob.committed("g", "u").await == Ok(-1)).await;
+    assert_eq!(bob.committed("g", "t").await, Err(TopicAuthorizationFailed));
+}
+
+#[tokio::test]
+async fn ka_54_a_fetch_passes_the_gap_of_an_accepted_loss() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    bed.client().await.put("t", Batch::of_values(&["read", "lost"])).await.unwrap();
+    let disk = bed.disk.clone();
+    let bed =
+        bed.restart_after(|| disk.rename("/data/topics/t/p00000".as_ref(), "/gone".as_ref()).unwrap()).await;
+    bed.session.accept_loss(&bed.session.topic("t").await.unwrap()).await.unwrap();
+    let mut client = bed.client().await;
+    assert!(client.get("t", 1).await.values().is_empty());
+
+    assert_eq!(client.put("t", Batch::of_values(&["new"])).await, Ok(1 << 32));
+
+    assert_eq!(client.get("t", 1).await.values(), ["new"]);
 }
 
 #[tokio::test]
@@ -167,11 +218,11 @@ async fn ka_54_members_have_an_hour_to_come_back_to_a_broker_that_was_down() {
     client.commit(commit("new", &[("t", 0, 5)])).await;
 
     bed.clock.advance(Duration::from_secs(3599));
-    until(async || client.committed("new", "t").await == Ok(-1)).await;
+    until(async || !is_listed(&bed, "new").await).await;
 
-    assert_eq!(client.committed("old", "t").await, Ok(5));
+    assert!(is_listed(&bed, "old").await);
     bed.clock.advance(Duration::from_secs(1));
-    until(async || client.committed("old", "t").await == Ok(-1)).await;
+    until(async || !is_listed(&bed, "old").await).await;
 }
 
 #[tokio::test]

@@ -53,7 +53,11 @@ async fn ka_54_the_lag_of_a_topic_that_only_kafka_reads_is_that_of_its_slowest_g
     client.commit(commit("slow", &[("t", 0, 3)])).await;
 
     let metrics = bed.metrics().await;
-    assert!(metrics.contains(&lag(0, 2)) && metrics.contains(&lag(1, 0)), "{metrics}");
+    assert!(metrics.contains(&lag(0, 2)) && metrics.contains(&lag(1, 5)), "{metrics}");
+    // The partition without a commit counts too.
+    assert!(metrics.contains("narad_group_lag_messages{topic=\"t\",group=\"kafka:slow\"} 7\n"), "{metrics}");
+    let groups = bed.session.consumer("t").unwrap().offset_groups().await.unwrap();
+    assert_eq!(Vec::from_iter(groups.iter().map(|group| group.lag())), [Some(5), Some(7)]);
 }
 
 #[tokio::test]

@@ -131,8 +131,14 @@ impl Bed {
 
     /// Shuts down in order, and starts again at another port.
     pub(crate) async fn restart(self) -> Self {
+        self.restart_after(|| ()).await
+    }
+
+    /// Like [`restart`](Self::restart), and calls `meanwhile` while no broker runs.
+    pub(crate) async fn restart_after(self, meanwhile: impl FnOnce()) -> Self {
         self.kafka.stop().await;
         self.broker.close(PATIENCE).await.unwrap();
+        meanwhile();
         Self::open(self.disk, self.clock, self.adjust).await
     }
 

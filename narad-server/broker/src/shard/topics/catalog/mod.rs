@@ -27,7 +27,7 @@ use tokio::sync::watch;
 
 use super::{
     hosted::{Unserved, places_here},
-    reused_offsets::Readers,
+    readers::Readers,
 };
 use crate::{
     BrokerError,

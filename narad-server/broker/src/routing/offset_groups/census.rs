@@ -1,0 +1,183 @@
+//! Asks all coordinators about the offset groups of partitions, which may lie in any shard.
+
+use std::{
+    sync::{Arc, mpsc},
+    time::{Duration, Instant},
+};
+
+use dashmap::DashMap;
+use futures_util::future::{BoxFuture, join_all};
+use narad_meta::Topic;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::{runtime::Handle, time::timeout};
+
+use crate::{
+    BrokerError,
+    routing::{At, Call, Shards},
+    shard::{Census, Reaches, Scope},
+};
+
+/// How long a census waits for the coordinators.
+const WAIT: Duration = Duration::from_secs(1);
+/// How long a report or a produce waits for them.
+const SHORT_WAIT: Duration = Duration::from_millis(500);
+/// How long a thread waits for a census, in case the tasks of the broker do not run.
+const THREAD_WAIT: Duration = Duration::from_secs(5);
+/// For how long a complete census is used. So the logs of one retention sweep share it.
+const FRESH: Duration = Duration::from_millis(250);
+/// For how long a coordinator that has not answered is not asked again, and an answer about one topic is used.
+const REMEMBERED: Duration = Duration::from_secs(1);
+/// How many answers about single topics are kept.
+const MAX_ANSWERS: usize = 10_000;
+
+/// What this process has last heard from the coordinators.
+pub(in crate::routing) struct Asked {
+    runtime: Handle,
+    /// Held while a census is taken.
+    turn: tokio::sync::Mutex<()>,
+    census: Mutex<Option<(Moment, Arc<Census>)>>,
+    /// The answers of other nodes to [`HasGroup`], by shard.
+    answers: DashMap<(u32, Scope), (Moment, Option<bool>)>,
+}
+
+/// A time by the broker's clock and by the real one. A clock that is moved by hand can jump, or stand still.
+#[derive(Clone, Copy)]
+struct Moment(Duration, Instant);
+
+impl Asked {
+    pub(in crate::routing) fn new() -> Self {
+        let (turn, census, answers) = Default::default();
+        Self { runtime: Handle::current(), turn, census, answers }
+    }
+}
+
+impl Shards {
+    /// Returns true if an offset group that has not expired has committed in `topic`. `None` if a coordinator does not
+    /// answer. This looks at no group, and asks other nodes at most once a second for each topic.
+    pub(crate) fn has_offset_group<'a>(self: &'a Arc<Self>, topic: &'a Topic) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move {
+            let shards = self.coordinating_shards().await.ok()?;
+            let asked: Vec<_> = shards.into_iter().map(|shard| self.has_group_at(shard, topic)).collect();
+            let answers = join_all(asked).await;
+            if answers.contains(&Some(true)) {
+                return Some(true);
+            }
+            (!answers.contains(&None)).then_some(false)
+        })
+    }
+
+    async fn has_group_at(self: &Arc<Self>, shard: u32, topic: &Topic) -> Option<bool> {
+        let key = (shard, Scope::of(topic));
+        let answers = &self.asked.answers;
+        let known = answers.get(&key).map(|known| *known);
+        if let Some((_, answer)) = known.filter(|&(at, _)| self.since(at) < REMEMBERED) {
+            return answer;
+        }
+        let call = self.call(shard, HasGroup { scope: key.1.clone() }, Duration::ZERO);
+        let answer = timeout(SHORT_WAIT, call).await.ok().and_then(Result::ok);
+        if !self.serves(shard) {
+            if answers.len() >= MAX_ANSWERS {
+                answers.clear();
+            }
+            answers.insert(key, (self.moment(), answer));
+        }
+        answer
+    }
+
+    /// Takes a census for a report.
+    pub(in crate::routing) fn quick_census(self: &Arc<Self>) -> BoxFuture<'_, Census> {
+        Box::pin(self.take_census(Duration::ZERO, SHORT_WAIT))
+    }
+
+    /// Returns a census that has ended a moment ago, or takes one.
+    pub(super) async fn recent_census(self: &Arc<Self>) -> Arc<Census> {
+        if let Some(census) = self.known_census() {
+            return census;
+        }
+        let _turn = self.asked.turn.lock().await;
+        if let Some(census) = self.known_census() {
+            return census;
+        }
+        let census = Arc::new(self.take_census(WAIT, WAIT).await);
+        *self.asked.census.lock() = Some((self.moment(), Arc::clone(&census)));
+        census
+    }
+
+    /// Like [`recent_census`](Self::recent_census), for a thread of the store.
+    pub(in crate::routing) fn blocking_census(self: Arc<Self>) -> Option<Arc<Census>> {
+        if let Some(census) = self.known_census() {
+            return Some(census);
+        }
+        let (sender, census) = mpsc::channel();
+        let runtime = self.asked.runtime.clone();
+        runtime.spawn(async move { _ = sender.send(self.recent_census().await) });
+        census.recv_timeout(THREAD_WAIT).ok()
+    }
+
+    fn known_census(&self) -> Option<Arc<Census>> {
+        if self.known_coordinating_shards().is_some_and(|shards| shards.is_empty()) {
+            return Some(Arc::default());
+        }
+        let (at, census) = self.asked.census.lock().clone()?;
+        (self.since(at) < if census.is_complete() { FRESH } else { REMEMBERED }).then_some(census)
+    }
+
+    /// Waits for up to `patience` until a shard is served, and for up to `wait` in all.
+    async fn take_census(self: &Arc<Self>, patience: Duration, wait: Duration) -> Census {
+        let Ok(Ok(shards)) = timeout(wait, self.coordinating_shards()).await else {
+            // Shard 0 has the metadata.
+            return Census([(0, None)].into());
+        };
+        let ask = |shard| {
+            let answer = timeout(wait, self.call(shard, TakeCensus {}, patience));
+            async move { (shard, answer.await.ok().and_then(Result::ok)) }
+        };
+        let asked: Vec<_> = shards.into_iter().map(ask).collect();
+        Census(join_all(asked).await.into_iter().collect())
+    }
+
+    fn moment(&self) -> Moment {
+        Moment(self.runtime.clock().monotonic(), Instant::now())
+    }
+
+    fn since(&self, Moment(by_clock, real): Moment) -> Duration {
+        self.runtime.clock().monotonic().saturating_sub(by_clock).max(real.elapsed())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::routing) struct TakeCensus {}
+
+impl Call for TakeCensus {
+    const NAME: &'static str = "census";
+    type Answer = Reaches;
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
+    async fn run(self, at: &At) -> Result<Reaches, BrokerError> {
+        at.check_proof()?;
+        at.served.tenure.tables.reaches().await
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::routing) struct HasGroup {
+    scope: Scope,
+}
+
+impl Call for HasGroup {
+    const NAME: &'static str = "has_offset_group";
+    type Answer = bool;
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        at.check_proof()?;
+        at.served.tenure.tables.has_group_in(&self.scope).await
+    }
+}

@@ -1,0 +1,126 @@
+//! Takes to the coordinators what has happened to a partition: it has lost its end, or was restored.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use narad_backup::TopicRecord;
+use narad_meta::{Table, TableChange, Topic};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use crate::{
+    BrokerError,
+    routing::{At, Call, HAND_OVER, Shards, TAKEOVER},
+    shard::{Cut, Positions, Scope},
+};
+
+/// The pause before a cut is tried again.
+const PAUSE: Duration = Duration::from_millis(500);
+/// How many groups one call restores.
+const AT_ONCE: usize = 64;
+
+impl Shards {
+    /// See [`crate::shard::OtherShards::cut`].
+    pub(in crate::routing) async fn cut_offset_groups(
+        self: Arc<Self>,
+        cut: Cut,
+        can_wait: bool,
+    ) -> Result<(), BrokerError> {
+        let outcome = self.try_cut(&cut).await;
+        if outcome.is_ok() || !can_wait {
+            return outcome;
+        }
+        let cut = Cut { until_ms: self.runtime.clock().unix_ms(), ..cut };
+        tokio::spawn(cut_later(Arc::downgrade(&self), cut));
+        Ok(())
+    }
+
+    async fn try_cut(self: &Arc<Self>, cut: &Cut) -> Result<(), BrokerError> {
+        let census = self.recent_census().await;
+        let made = self.call_each(&census.beyond(cut), cut.clone(), HAND_OVER).await;
+        made.into_iter().collect::<Result<(), _>>()?;
+        if census.is_complete() {
+            return Ok(());
+        }
+        Err(BrokerError::Away("a coordinator of offset groups does not answer".to_owned()))
+    }
+
+    /// Gives the offset groups of a backup their positions in `topic`, unless they have some there.
+    ///
+    /// In a copy under another name they have expired. Otherwise a group would need a grant for the copy too.
+    pub(crate) fn restore_offset_groups<'a>(
+        self: &'a Arc<Self>,
+        topic: &'a Topic,
+        record: &'a TopicRecord,
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let now_ms = self.runtime.clock().unix_ms();
+            let mut by_shard = BTreeMap::<u32, Vec<_>>::new();
+            for (name, table) in &record.offset_groups {
+                let positions = Positions(Table::clone(table));
+                let change = positions.restored(now_ms, positions.is_live() && *record.name == *topic.name);
+                by_shard
+                    .entry(self.coordinating_shard(name).await?)
+                    .or_default()
+                    .push((name.clone(), change));
+            }
+            for (shard, changes) in by_shard {
+                for some in changes.chunks(AT_ONCE) {
+                    let call = RestoreGroups { scope: Scope::of(topic), changes: some.to_vec() };
+                    self.call(shard, call, TAKEOVER).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Tries a cut until it is made, or the broker ends.
+async fn cut_later(shards: Weak<Shards>, cut: Cut) {
+    loop {
+        sleep(PAUSE).await;
+        let Some(shards) = shards.upgrade().filter(|shards| !shards.at_home.tenure.tables.is_closed()) else {
+            return;
+        };
+        if shards.try_cut(&cut).await.is_ok() {
+            return;
+        }
+    }
+}
+
+impl Call for Cut {
+    const NAME: &'static str = "cut_offset_groups";
+    type Answer = ();
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.check_proof()?;
+        at.served.tenure.tables.cut(&self).await
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::routing) struct RestoreGroups {
+    scope: Scope,
+    changes: Vec<(String, TableChange)>,
+}
+
+impl Call for RestoreGroups {
+    const NAME: &'static str = "restore_offset_groups";
+    type Answer = ();
+
+    fn needs_partitions(&self) -> bool {
+        false
+    }
+
+    async fn run(self, at: &At) -> Result<(), BrokerError> {
+        at.served.tenure.tables.restore(&self.scope, &self.changes).await
+    }
+}
