@@ -109,7 +109,7 @@ pub struct TopicDefaults {
     /// The most messages acked out of order in one partition. After that, it gives only the message that holds the
     /// frontier back.
     pub default_max_acked_ahead_per_partition: u32,
-    /// How long an unused consumer group is kept: 0 for ever, otherwise at least 1000.
+    /// How long an unused consumer group is listed, and holds retention: 0 for ever, otherwise at least 1000.
     pub group_expiry_ms: u64,
     /// Messages get the `traceparent` of the request that sends them. Older versions cannot read such messages.
     pub trace_headers: bool,

@@ -13,8 +13,8 @@ const SHORTEST_ROLL: Duration = Duration::from_secs(60);
 /// [`RetentionView::frontier`]. While the frontier is not known, the policy keeps everything. That is so until a
 /// consumer asks for the topic after the broker's start, and while a child topic is being attached.
 ///
-/// In a broker, a default group that was never used is not waited for if the topic has named groups or children. A
-/// topic without any of these keeps everything. Add a bound by age or size with the policy `any` of
+/// In a broker, that includes each group that has not expired, also one that reads by offset. A default group that was
+/// never used is not waited for if the topic has such groups or children. A topic without any of these keeps everything. Add a bound by age or size with the policy `any` of
 /// `narad-retention`.
 ///
 /// After a crash: consumer positions become durable up to a second after they move, and a segment can be deleted
