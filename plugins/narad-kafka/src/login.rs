@@ -159,10 +159,7 @@ impl Login {
         match found {
             Ok(Some(caller)) => self.caller = Some(caller),
             Ok(None) => return refuse("wrong user, password or token"),
-            Err(BrokerError::Throttled { retry_after, .. }) => {
-                return refuse(&format!("too many wrong passwords; try again in {retry_after} s"));
-            }
-            // Clients give up after a refusal, but connect again after a close.
+            // Clients give up after a refusal, but connect again after a close. A throttled password may be right.
             Err(error) => return Err(cannot_check(error)),
         }
         Ok(None)

@@ -85,17 +85,24 @@ async fn ka_70_after_a_handshake_of_version_0_the_credentials_come_without_a_hea
 }
 
 #[tokio::test]
-async fn ka_70_wrong_passwords_are_throttled() {
+async fn ka_70_a_throttled_login_is_closed_and_not_called_wrong() {
     let (bed, _) = with_ann().await;
     let mut guesses = 0;
 
     until(async || {
         guesses += 1;
-        let answer = bed.client().await.log_in("ann", &format!("guess {guesses}")).await;
+        let mut client = bed.client().await;
+        client.call(1, handshake("PLAIN")).await;
+        let guess = format!("\0ann\0guess {guesses}");
+        let answer = client.try_call(2, SaslAuthenticateRequest::default().with_auth_bytes(guess.into())).await;
+        let Some(answer) = answer else { return true };
         assert_eq!(answer.error_code, SaslAuthenticationFailed.code());
-        answer.error_message.unwrap().starts_with("too many wrong passwords")
+        assert_eq!(answer.error_message.as_deref(), Some("wrong user, password or token"));
+        false
     })
     .await;
+
+    assert!(guesses > 1, "the first wrong password is refused");
 }
 
 #[tokio::test]
