@@ -1,4 +1,5 @@
-//! Holds the span of a request in a protocol other than HTTP. Its fields follow OpenTelemetry's conventions for RPC.
+//! Holds the span of a request in a protocol other than HTTP. Its name and fields follow the conventions for RPC in
+//! version 1.44.0 of OpenTelemetry's semantic conventions.
 
 use narad_core::internal::trace::Scope;
 use narad_produce_log::{internal::incoming, spans::failed};
@@ -18,7 +19,7 @@ impl CallSpan {
             tracing::debug_span!(
                 parent: None,
                 "request",
-                otel.name = %format_args!("{system} {method}"),
+                otel.name = %method,
                 otel.kind = "server",
                 otel.status_code = Empty,
                 otel.trace_id = origin.trace_id,

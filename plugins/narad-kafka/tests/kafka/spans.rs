@@ -28,7 +28,7 @@ async fn a_request_has_a_span_with_its_first_error_and_the_broker_works_below_it
     let is_logged = |parts: [&str; 2]| {
         read_to_string(log.path()).unwrap().lines().any(|line| parts.iter().all(|part| line.contains(part)))
     };
-    let request = "request{otel.name=kafka Produce";
+    let request = "request{otel.name=Produce ";
     for part in [r#"status_code="NONE""#, r#"status_code="UNKNOWN_TOPIC_OR_PARTITION""#, "otel.name=send t"] {
         until(async || is_logged([request, part])).await;
     }
