@@ -106,7 +106,7 @@ with contextlib.ExitStack() as cleanup:
 
         agent = pathlib.Path(rotel.__file__).with_name("rotel-agent")
         start(f"{agent} start --exporter blackhole --otlp-grpc-endpoint 127.0.0.1:17948 --otlp-http-endpoint 127.0.0.1:17949", 17948)
-        every = {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:17948"}
+        every = {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:17948", "OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}
         some = every | {"OTEL_TRACES_SAMPLER": "parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG": "0.01"}
         servers = {"no traces": broker(17940, {}), "1 %": broker(17941, some), "all": broker(17942, every)}
         for connections in (1, 64):

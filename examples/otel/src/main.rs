@@ -33,6 +33,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Without this, a lone message on an idle broker would skip the produce log.
     config.storage.direct_produce = false;
     config.telemetry.otlp_endpoint = Some(format!("http://{}", receiver.addr));
+    config.telemetry.otlp_protocol = Some(config::OtlpProtocol::Grpc);
 
     let mut telemetry = telemetry::start(&config);
     let server = Server::start(config).await?;

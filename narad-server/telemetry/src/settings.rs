@@ -39,7 +39,8 @@ pub struct Telemetry {
     /// The OTLP collector, as `http://HOST:PORT` or `https://HOST:PORT`. The default is `OTEL_EXPORTER_OTLP_ENDPOINT`;
     /// without either, nothing is sent.
     pub otlp_endpoint: Option<String>,
-    /// The collector's protocol. The default is `OTEL_EXPORTER_OTLP_PROTOCOL`, or else gRPC.
+    /// The collector's protocol. The default is `OTEL_EXPORTER_OTLP_PROTOCOL`, or else gRPC on port 4317 and HTTP on
+    /// all others.
     pub otlp_protocol: Option<OtlpProtocol>,
 }
 

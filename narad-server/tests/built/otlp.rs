@@ -24,6 +24,7 @@ fn sending_to(endpoint: &str, data_dir: &std::path::Path) -> Command {
     let mut command = serve(data_dir);
     command
         .env("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)
+        .env("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
         .env("OTEL_EXPORTER_OTLP_TIMEOUT", "2000")
         .env("OTEL_METRIC_EXPORT_INTERVAL", "500")
         .env("OTEL_LOGS_EXPORTER", "otlp")
@@ -417,7 +418,7 @@ async fn everything_goes_over_https_as_well() {
         .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", dir.path().join("client.pem"))
         .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", dir.path().join("client.key"))
         .env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
-        .env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")
+        .env_remove("OTEL_EXPORTER_OTLP_PROTOCOL")
         .env("OTEL_EXPORTER_OTLP_HEADERS", "x-tenant=a%20b");
     let broker = Broker::spawn(command).unwrap();
     broker.ready().await;

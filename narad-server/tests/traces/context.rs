@@ -3,6 +3,7 @@
 use axum::{Router, routing::get};
 use narad_server::{
     broker::hooks::{Incoming, MessageCheck, Verdict},
+    config::OtlpProtocol,
     serve::Builder,
     telemetry,
 };
@@ -38,6 +39,7 @@ fn a_route_and_a_hook_find_the_trace_of_their_request() {
         let mut config = config(dir.path());
         config.log.level = "off".to_owned();
         config.telemetry.otlp_endpoint = Some(format!("http://{}", collector.addr));
+        config.telemetry.otlp_protocol = Some(OtlpProtocol::Grpc);
         let _telemetry = telemetry::start(&config);
         let route = get(async || {
             tokio::task::yield_now().await;

@@ -28,6 +28,7 @@ use narad_server::{
         front_end::{Address, Section},
     },
     config::Config,
+    config::OtlpProtocol,
     security::Caller,
     serve::{Builder, Server},
     telemetry,
@@ -189,6 +190,7 @@ impl Rig {
         config.storage.prepare_segments = false;
         config.log.level = "off".to_owned();
         config.telemetry.otlp_endpoint = Some(format!("http://{}", collector.addr));
+        config.telemetry.otlp_protocol = Some(OtlpProtocol::Grpc);
         let _telemetry = telemetry::start(&config);
 
         let cluster = cluster(config.clone(), 2, &["a", "b"]).await;

@@ -4,7 +4,12 @@
 
 use std::time::Duration;
 
+use hyper::Uri;
+
 use crate::settings::{OtlpProtocol, Telemetry, unusable_collector};
+
+/// The port that OTLP reserves for gRPC. On every other one, its default protocol is HTTP.
+const GRPC_PORT: u16 = 4317;
 
 /// A kind of telemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,7 +147,7 @@ impl Reading<'_> {
             (Some(own), _) => (own, true),
             (None, base) => (base?, false),
         };
-        let protocol = self.protocol(signal)?;
+        let protocol = self.protocol(signal, &endpoint)?;
         if let Some(reason) = unusable_collector(&endpoint) {
             return self.refuse(&endpoint, reason.to_owned());
         }
@@ -192,12 +197,15 @@ impl Reading<'_> {
         is_gzip
     }
 
-    fn protocol(&mut self, signal: Signal) -> Option<OtlpProtocol> {
+    fn protocol(&mut self, signal: Signal, endpoint: &str) -> Option<OtlpProtocol> {
         if let Some(protocol) = self.settings.otlp_protocol {
             return Some(protocol);
         }
         match self.one_of(signal, "PROTOCOL") {
-            None => Some(OtlpProtocol::Grpc),
+            None if endpoint.parse::<Uri>().is_ok_and(|uri| uri.port_u16() == Some(GRPC_PORT)) => {
+                Some(OtlpProtocol::Grpc)
+            }
+            None => Some(OtlpProtocol::Http),
             Some((_, text)) if text.eq_ignore_ascii_case("grpc") => Some(OtlpProtocol::Grpc),
             Some((_, text)) if text.eq_ignore_ascii_case("http/protobuf") => Some(OtlpProtocol::Http),
             Some((name, text)) => {
@@ -289,6 +297,20 @@ mod tests {
         assert_eq!((targets.traces, targets.interval), (None, Duration::from_secs(5)));
         let (targets, _) = read(&of("http://c:1"), &[("OTEL_SDK_DISABLED", "TRUE")]);
         assert_eq!(targets.metrics, None);
+    }
+
+    #[test]
+    fn the_default_protocol_is_http_except_on_the_port_of_grpc() {
+        for (endpoint, expected) in [
+            ("http://collector:4318", OtlpProtocol::Http),
+            ("https://collector/otlp:4317", OtlpProtocol::Http),
+            ("http://collector:4317", OtlpProtocol::Grpc),
+            ("https://[::1]:4317/", OtlpProtocol::Grpc),
+        ] {
+            assert_eq!(read(&of(endpoint), &[]).0.traces.unwrap().protocol, expected, "{endpoint}");
+        }
+        let (named, _) = read(&of("http://collector:4318"), &[("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")]);
+        assert_eq!(named.traces.unwrap().protocol, OtlpProtocol::Grpc);
     }
 
     #[test]

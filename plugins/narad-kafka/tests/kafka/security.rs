@@ -94,7 +94,8 @@ async fn ka_70_a_throttled_login_is_closed_and_not_called_wrong() {
         let mut client = bed.client().await;
         client.call(1, handshake("PLAIN")).await;
         let guess = format!("\0ann\0guess {guesses}");
-        let answer = client.try_call(2, SaslAuthenticateRequest::default().with_auth_bytes(guess.into())).await;
+        let answer =
+            client.try_call(2, SaslAuthenticateRequest::default().with_auth_bytes(guess.into())).await;
         let Some(answer) = answer else { return true };
         assert_eq!(answer.error_code, SaslAuthenticationFailed.code());
         assert_eq!(answer.error_message.as_deref(), Some("wrong user, password or token"));
