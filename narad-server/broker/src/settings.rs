@@ -96,8 +96,12 @@ impl Default for Storage {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TopicDefaults {
-    /// Partitions: 1 to `max_partitions`.
+    /// Partitions: 1 to `max_partitions`. Unless this is set, a topic that a Kafka client creates has one.
     pub default_partitions: u32,
+    /// True if the configuration names `default_partitions`, even with its default value.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub names_partitions: bool,
     /// The most partitions a topic may have.
     pub max_partitions: u32,
     /// How long messages are kept: 0 forever, otherwise at least 3600000.
@@ -120,6 +124,7 @@ impl Default for TopicDefaults {
         let settings = TopicSettings::default();
         Self {
             default_partitions: settings.partitions,
+            names_partitions: false,
             max_partitions: MAX_PARTITIONS,
             default_retention_age_ms: settings.retention_ms,
             default_visibility_timeout_ms: settings.visibility_timeout_ms,
@@ -132,6 +137,13 @@ impl Default for TopicDefaults {
 }
 
 impl TopicDefaults {
+    /// Returns `default_partitions` if the operator has set it.
+    pub(crate) fn chosen_partitions(&self) -> Option<u32> {
+        let is_chosen =
+            self.names_partitions || self.default_partitions != TopicSettings::default().partitions;
+        is_chosen.then_some(self.default_partitions)
+    }
+
     /// Returns the settings of a topic that uses all the defaults.
     pub(crate) fn settings(&self) -> TopicSettings {
         TopicSettings {

@@ -97,6 +97,7 @@ pub(crate) fn read_with(
             .front_ends
             .insert(section.name.to_owned(), (section.read)(&part(&|key| section.has(key)), &mut errors));
     }
+    config.topic.names_partitions = told.contains_key("topic.default_partitions");
     config.dev = overrides.dev;
     (config.take_over, config.standby) = (overrides.take_over, overrides.standby);
     config.admin_password = secret(env::ADMIN_PASSWORD);

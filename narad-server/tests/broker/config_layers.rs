@@ -72,7 +72,7 @@ fn json_files_and_plugins_in_the_environment_are_read() {
         &[("NARAD_STORAGE_CODEC", r#"{"name":"zstd","level":5}"#), ("NARAD_STORAGE_RETENTION", "forever")],
     )
     .unwrap();
-    assert_eq!(config.topic.default_partitions, 6);
+    assert_eq!((config.topic.default_partitions, config.topic.names_partitions), (6, true));
     assert_eq!(config.storage.codec, serde_json::json!({"name": "zstd", "level": 5}));
     assert_eq!(config.storage.retention, serde_json::json!("forever"));
     let codec = [("NARAD_STORAGE_CODEC", r#"{"name":"other"}"#)];

@@ -87,6 +87,11 @@ impl Session {
         self.parts.shards.common.settings.topic.settings()
     }
 
+    /// Returns `topic.default_partitions` if the operator has set it. Otherwise a protocol may have a default of its own.
+    pub fn chosen_default_partitions(&self) -> Option<u32> {
+        self.parts.shards.common.settings.topic.chosen_partitions()
+    }
+
     /// Checks the grant to create a topic called `name`. [`create_topic`](Self::create_topic) checks it too.
     ///
     /// # Errors

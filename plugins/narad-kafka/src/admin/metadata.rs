@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     cluster::{Nodes, cluster_id, cluster_operations, topic_operations},
-    topics::{all_topics, with_id},
+    topics::{all_topics, default_partitions, partitions, with_id},
 };
 use crate::{
     context::Context,
@@ -118,7 +118,9 @@ async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool, created: 
     if *created >= MAX_CREATED {
         return Err(Fault::new(ResponseError::LeaderNotAvailable, "a later request creates the topic"));
     }
-    match session.create_topic(NewTopic { name: name.to_owned(), ..NewTopic::default() }).await {
+    let mut new = NewTopic { name: name.to_owned(), ..NewTopic::default() };
+    new.settings.partitions = Some(partitions(default_partitions(session))?);
+    match session.create_topic(new).await {
         Err(BrokerError::TopicExists { .. }) => Ok(session.topic(name).await?),
         outcome => Ok(outcome.inspect(|_| *created += 1)?),
     }

@@ -80,9 +80,8 @@ async fn try_create(session: &Session, asked: &CreatableTopic, validate_only: bo
     let changes = asked.configs.iter().map(|config| Change::set(&config.name, config.value.as_ref()));
     let changes = Changes { replaces_all: true, list: changes.collect::<Result<_>>()? };
     let (mut settings, table) = TopicConfigs::of_new(session).change(&changes)?;
-    if asked.num_partitions != -1 {
-        settings.partitions = Some(partitions(asked.num_partitions)?);
-    }
+    let count = if asked.num_partitions == -1 { default_partitions(session) } else { asked.num_partitions };
+    settings.partitions = Some(partitions(count)?);
     let new = NewTopic { name: asked.name.to_string(), settings, ..NewTopic::default() };
     let created = if validate_only {
         session.check_create_topic(new, table).await
@@ -220,7 +219,13 @@ pub(super) fn distinct<T, K: Hash + Eq>(items: &[T], key: impl Fn(&T) -> K) -> V
     distinct
 }
 
-fn partitions<const MOST: u64>(count: i32) -> Result<UpTo<MOST>> {
+/// Returns the partitions of a topic that a client creates without a number. Programs expect Kafka's default, which
+/// gives all records one order.
+pub(super) fn default_partitions(session: &Session) -> i32 {
+    session.chosen_default_partitions().map_or(1, u32::cast_signed)
+}
+
+pub(super) fn partitions<const MOST: u64>(count: i32) -> Result<UpTo<MOST>> {
     let valid = u64::try_from(count).ok().filter(|count| *count > 0).and_then(|count| UpTo::new(count).ok());
     valid.ok_or_else(|| {
         Fault::new(ResponseError::InvalidPartitions, format!("partitions: 1 to {MOST}, not {count}"))

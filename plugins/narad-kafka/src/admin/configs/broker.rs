@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 
 use super::entry::{Entry, Kind, Source};
 use crate::{
-    admin::cluster::Nodes,
+    admin::{cluster::Nodes, topics::default_partitions},
     context::Context,
     fault::{Fault, Result},
 };
@@ -41,7 +41,7 @@ pub(super) fn entries(context: &Context, name: &str) -> Result<Vec<Entry>> {
         entry("message.max.bytes", Kind::Int, &crate::batch::MAX_BATCH_BYTES),
         entry("min.insync.replicas", Kind::Int, &1),
         entry("node.id", Kind::Int, &id.0),
-        entry("num.partitions", Kind::Int, &topics.partitions),
+        entry("num.partitions", Kind::Int, &default_partitions(&context.session)),
         entry("socket.request.max.bytes", Kind::Int, &settings.max_request_bytes),
     ])
 }

@@ -82,6 +82,18 @@ async fn ka_42_a_missing_topic_is_created_if_the_request_and_the_setting_allow_i
 }
 
 #[tokio::test]
+async fn ka_42_a_new_topic_has_one_partition_unless_the_operator_has_set_a_default() {
+    let unset = Bed::start().await;
+    let set = Bed::start_with(|broker, _| broker.topic.names_partitions = true).await;
+
+    for (bed, expected) in [(unset, 1), (set, 3)] {
+        let answer = bed.client().await.call(12, metadata_of(&["t"])).await;
+
+        assert_eq!(answer.topics[0].partitions.len(), expected);
+    }
+}
+
+#[tokio::test]
 async fn ka_42_a_request_creates_at_most_100_topics_and_the_next_one_goes_on() {
     let bed = Bed::start_with(|broker, _| broker.topic.default_partitions = 1).await;
     let mut client = bed.client().await;

@@ -47,7 +47,7 @@ async fn ka_41_each_version_creates_a_topic_that_works_at_once() {
         assert_eq!((created.error_code, created.error_message), (0, None));
         assert_eq!(client.put(&topic, Batch::of_values(&["a"])).await, Ok(0));
         if version >= 5 {
-            assert_eq!((created.num_partitions, created.replication_factor), (3, 1));
+            assert_eq!((created.num_partitions, created.replication_factor), (1, 1));
             let configs = created.configs.unwrap();
             let source_of =
                 |key| configs.iter().find(|config| config.name.as_str() == key).unwrap().config_source;
