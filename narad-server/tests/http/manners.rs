@@ -110,6 +110,28 @@ async fn parameters_that_are_repeated_or_malformed_are_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_produce_refuses_what_only_the_other_form_takes_in_its_query() {
+    let narad = Narad::start().await;
+    narad.create("t").await;
+    let document = narad.get("/v1/openapi.json").await.json();
+    let of_single = document["paths"]["/v1/topics/{topic}/produce"]["post"]["parameters"].as_array().unwrap();
+    let in_query = of_single.iter().filter(|parameter| parameter["in"] == "query");
+    let names: Vec<&str> = in_query.map(|parameter| parameter["name"].as_str().unwrap()).collect();
+    assert!(names.contains(&"key") && names.contains(&"deliver_after"), "{names:?}");
+
+    for name in names.into_iter().chain(["Key", "deliver-after", "deliver_at_ms"]) {
+        let target = format!("/v1/topics/t/produce/batch?{name}=1");
+        let error = narad.post(&target, r#"{"messages":[{"payload":1}]}"#).await.error(400);
+        assert!(error.starts_with(&format!("{name}: a batch has it in its body")), "{error}");
+    }
+    let error = narad.post("/v1/topics/t/produce?deliver_after_ms=60000", "x").await.error(400);
+
+    assert_eq!(error, "deliver_after_ms: unknown parameter; use the parameter deliver_after");
+    narad.get("/v1/topics/t/consume").await.is(204);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_parameter_is_ignored_unless_it_is_a_misspelling() {
     let narad = Narad::start().await;
     narad.create("t").await;

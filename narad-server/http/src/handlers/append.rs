@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::{ApiError, requests::params::Query};
 
-pub(super) const EXPECTED_OFFSET: &str = "expected_offset";
+const EXPECTED_OFFSET: &str = "expected_offset";
 
 /// Where the messages are.
 #[derive(Serialize, JsonSchema)]

@@ -23,10 +23,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-use super::{
-    append::{EXPECTED_OFFSET, append},
-    messages::deliver,
-};
+use super::{append::append, messages::deliver};
 use crate::{
     ApiError, App,
     gate::body::MAX_BATCH_BYTES,
@@ -36,8 +33,7 @@ use crate::{
         headers::{self, JsonHeaders},
         idempotency::idempotency_key,
         params::{
-            GivenOffset, NamePath, Ordinal, Query, from_base64, is_object, json_object, offset_of, strict,
-            utf8_body,
+            GivenOffset, NamePath, Ordinal, from_base64, is_object, json_object, offset_of, strict, utf8_body,
         },
     },
 };
@@ -111,7 +107,6 @@ pub(crate) async fn produce(
     Extension(session): Extension<Session>,
     NamePath(topic): NamePath,
     uri: Uri,
-    query: Query,
     request: HeaderMap,
     body: Bytes,
 ) -> Result<Response, ApiError> {
@@ -122,11 +117,6 @@ pub(crate) async fn produce(
     if !headers::of_request(&request)?.is_empty() {
         let message = "Narad-Header-… is not allowed with a batch: set \"headers\" in each message";
         return Err(ApiError::bad_request(message.to_owned()));
-    }
-    if query.bytes(EXPECTED_OFFSET)?.is_some() {
-        return Err(ApiError::bad_request(
-            "expected_offset: a batch has it in its body, beside \"messages\"",
-        ));
     }
     let encoding = Encoding::of(&request)?;
     let decode = |body, parse: fn(&Bytes) -> _| {
