@@ -8,7 +8,7 @@ import time
 
 import brokers
 import pytest
-from helpers import Connect, fill, stored, until
+from helpers import fill, stored, until
 from relay import Answer, Relay, Request
 
 import narad
@@ -61,13 +61,6 @@ def test_a_name_cannot_reach_another_route(client: narad.Client, topic: str) -> 
         client.delete_topic(f"{topic}/schema")
     with pytest.raises(ValueError, match="name of a topic"):
         client.topic("..")
-
-
-def test_a_server_that_is_no_broker_is_named(relay: Relay, connect: Connect) -> None:
-    relay.answer = lambda _: Answer(200, b"<html>Welcome</html>")
-
-    with pytest.raises(narad.NaradError, match="not an answer of a Narad broker"):
-        fill(connect(relay.url), "any", [1])
 
 
 def test_a_replay_begins_at_an_offset(client: narad.Client, topic: str) -> None:
@@ -156,7 +149,8 @@ def test_a_replay_goes_on_after_each_request_has_failed(relay: Relay, relayed: n
 
 def test_a_replay_goes_on_when_a_partition_is_back(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
     fill(client, topic, [1])
-    relay.answer = lambda _: Answer(200, json.dumps({"partition_stats": [{"index": 0, "reason": "a takeover"}]}).encode())
+    described = {"name": "any", "id": "1", "partitions": 1, "partition_stats": [{"index": 0, "reason": "a takeover"}]}
+    relay.answer = lambda _: Answer(200, json.dumps(described).encode())
     messages = relayed.replay(topic)
 
     with pytest.raises(narad.Unavailable, match="a takeover"):

@@ -13,8 +13,8 @@ use url::Url;
 
 use super::{
     ClientError, Secret, TlsFiles,
-    http::{self, Connections, Connector, Failure, Request, Response},
-    model::{Attach, Children, Directories, Groups, Schemas, Topic, TopicPage},
+    http::{self, Connections, Connector, Failure, Request, Response, Success},
+    model::{Attach, Children, Directories, Group, Groups, Schemas, Topic, TopicPage},
 };
 
 /// The server's address if none is given.
@@ -90,7 +90,7 @@ impl Client {
     /// Creates a topic with the fields of `topic`.
     pub async fn create_topic(&self, topic: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::POST, &["topics"])?.json(topic);
-        self.json(request).await
+        self.json(request.expecting(Success::CREATED)).await
     }
 
     /// Returns the directories that belong to no topic.
@@ -101,7 +101,7 @@ impl Client {
     /// Turns a directory without a topic into a topic.
     pub async fn adopt(&self, directory: &str, settings: &impl Serialize) -> Result<Topic> {
         let request = self.request(Method::POST, &["directories", directory, "adopt"])?.json(settings);
-        self.json(request).await
+        self.json(request.expecting(Success::CREATED)).await
     }
 
     /// Returns one page of topics in name order. An empty token returns the first page.
@@ -181,8 +181,10 @@ impl Client {
     pub async fn create_group(&self, topic: &str, name: &str, start: Option<&str>) -> Result<bool> {
         let start = start.map(|start| start.parse::<u64>().map_or_else(|_| start.into(), Value::from));
         let request = self.request(Method::PUT, &["topics", topic, "groups", name])?;
+        let request = request.expecting(Success::Either(&Success::CREATED, &Success::OK));
         let answer = self.send(request.json(&json!({ "start": start }))).await?;
-        Ok(answer.status == StatusCode::CREATED)
+        let is_new = answer.status == StatusCode::CREATED;
+        self.parse(answer).map(|_: Group| is_new)
     }
 
     /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved.
@@ -249,11 +251,13 @@ impl Client {
         }
     }
 
+    /// Returns the answer if it has the status that the broker gives to such a request. The caller checks the body.
     pub(super) async fn send(&self, request: Request) -> Result<Response> {
+        let success = request.success;
         let response = request.send().await.map_err(|failure| self.failed(failure))?;
         let status = response.status;
         if status.is_success() {
-            return Ok(response);
+            return self.check_success(success, status, &response.body, &response.path).map(|()| response);
         }
         let retry_after = response
             .headers
@@ -264,7 +268,25 @@ impl Client {
     }
 
     pub(super) async fn json<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
-        let response = self.send(request).await?;
+        self.parse(self.send(request).await?)
+    }
+
+    /// Returns an error unless an answer from 200 to 299 is the `expected` one.
+    pub(super) fn check_success(
+        &self,
+        expected: Success,
+        status: StatusCode,
+        body: &[u8],
+        asked: &str,
+    ) -> Result<()> {
+        if expected.allows(status, body) {
+            return Ok(());
+        }
+        let reason = format!("a broker does not answer this with {status} and {} bytes", body.len());
+        Err(self.not_understood(asked.to_owned(), reason))
+    }
+
+    fn parse<T: DeserializeOwned>(&self, response: Response) -> Result<T> {
         let (text, asked) = self.text(response)?;
         serde_json::from_str(&text).map_err(|error| self.not_understood(asked, error.to_string()))
     }

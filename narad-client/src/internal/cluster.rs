@@ -2,9 +2,9 @@
 
 use hyper::Method;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{Client, Result, model::Member};
+use super::{Client, Result, http::Success, model::Member};
 
 /// A shard of a cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,13 +90,13 @@ impl Client {
     /// Orders a partition to move to another shard.
     pub async fn move_partition(&self, topic: &str, partition: u32, shard: u32) -> Result<()> {
         let body = json!({ "topic": topic, "partition": partition, "shard": shard });
-        self.send(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await.map(drop)
+        self.order_move(&body).await.map(drop)
     }
 
     /// Orders the moves that spread one topic or all. Returns all moves that are not finished.
     pub async fn spread(&self, topic: Option<&str>) -> Result<Vec<PartitionMove>> {
         let request = self.request(Method::POST, &["cluster", "spread"])?.json(&json!({ "topic": topic }));
-        Ok(self.json::<Moves>(request).await?.moves)
+        Ok(self.json::<Moves>(request.expecting(Success::ACCEPTED)).await?.moves)
     }
 
     pub async fn shards(&self) -> Result<Vec<Shard>> {
@@ -110,7 +110,8 @@ impl Client {
     /// Begins the drain of a node, or cancels it.
     pub async fn set_draining(&self, node: &str, is_draining: bool) -> Result<()> {
         let method = if is_draining { Method::POST } else { Method::DELETE };
-        self.send(self.request(method, &["cluster", "members", node, "decommission"])?).await.map(drop)
+        let request = self.request(method, &["cluster", "members", node, "decommission"])?;
+        self.send(request.expecting(Success::NO_CONTENT)).await.map(drop)
     }
 
     pub async fn try_drain(&self, node: &str) -> Result<Trial> {
@@ -125,11 +126,21 @@ impl Client {
 
     /// Hands the shard of a partition over to a node, and returns the shard. A local partition has none, and moves.
     pub async fn begin_move(&self, topic: &str, partition: u32, to: &str) -> Result<Option<u32>> {
+        self.order_move(&json!({ "topic": topic, "partition": partition, "to": to })).await
+    }
+
+    async fn order_move(&self, body: &Value) -> Result<Option<u32>> {
         #[derive(Deserialize)]
         struct Move {
             shard: Option<u32>,
+            to: Option<String>,
         }
-        let body = json!({ "topic": topic, "partition": partition, "to": to });
-        Ok(self.json::<Move>(self.request(Method::POST, &["cluster", "moves"])?.json(&body)).await?.shard)
+        let request = self.request(Method::POST, &["cluster", "moves"])?.json(body);
+        match self.json(request.expecting(Success::ACCEPTED)).await? {
+            Move { shard: None, to: None } => {
+                Err(self.not_understood("POST cluster/moves".into(), "it names no shard and no node".into()))
+            }
+            Move { shard, .. } => Ok(shard),
+        }
     }
 }

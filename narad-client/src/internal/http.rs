@@ -20,7 +20,7 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use narad_tls::innermost;
-use rustls::{CertificateError, ClientConfig};
+use rustls::{AlertDescription, CertificateError, ClientConfig};
 use serde::Serialize;
 use tokio::time::{error::Elapsed, timeout};
 use url::{Position, Url};
@@ -62,6 +62,37 @@ pub(super) enum Failure {
     Lost(String),
 }
 
+/// How the broker answers a request that has succeeded. Any other success comes from something else, such as a proxy
+/// that shows a page.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Success {
+    /// This status, with a body.
+    Body(StatusCode),
+    /// This status, without a body.
+    Empty(StatusCode),
+    /// One of two answers.
+    Either(&'static Self, &'static Self),
+}
+
+impl Success {
+    pub(super) const OK: Self = Self::Body(StatusCode::OK);
+    pub(super) const CREATED: Self = Self::Body(StatusCode::CREATED);
+    pub(super) const ACCEPTED: Self = Self::Body(StatusCode::ACCEPTED);
+    pub(super) const NO_CONTENT: Self = Self::Empty(StatusCode::NO_CONTENT);
+    /// The answer to the produce of one message.
+    pub(super) const STORED: Self = Self::Empty(StatusCode::ACCEPTED);
+    /// The answer to a consume.
+    pub(super) const MESSAGES: Self = Self::Either(&Self::OK, &Self::NO_CONTENT);
+
+    pub(super) fn allows(self, status: StatusCode, body: &[u8]) -> bool {
+        match self {
+            Self::Body(expected) => status == expected && !body.is_empty(),
+            Self::Empty(expected) => status == expected && body.is_empty(),
+            Self::Either(one, other) => one.allows(status, body) || other.allows(status, body),
+        }
+    }
+}
+
 /// A request that is being built. A part that is not valid is reported by [`send`](Self::send).
 #[derive(Debug)]
 pub(super) struct Request {
@@ -71,6 +102,7 @@ pub(super) struct Request {
     headers: HeaderMap,
     body: Result<Bytes, String>,
     time: Duration,
+    pub(super) success: Success,
 }
 
 /// A complete answer.
@@ -90,7 +122,13 @@ impl Request {
     pub(super) fn new(connections: &Connections, method: Method, url: Url, time: Duration) -> Self {
         let agent = HeaderValue::from_static(concat!("narad/", env!("CARGO_PKG_VERSION")));
         let headers = HeaderMap::from_iter([(USER_AGENT, agent)]);
-        Self { connections: connections.clone(), method, url, headers, body: Ok(Bytes::new()), time }
+        let success = if method == Method::DELETE { Success::NO_CONTENT } else { Success::OK };
+        Self { connections: connections.clone(), method, url, headers, body: Ok(Bytes::new()), time, success }
+    }
+
+    /// Names the broker's answer, if that is not 200 with a body, or 204 to a `DELETE`.
+    pub(super) fn expecting(self, success: Success) -> Self {
+        Self { success, ..self }
     }
 
     pub(super) fn timeout(self, time: Duration) -> Self {
@@ -207,8 +245,16 @@ pub(super) fn failure(error: &(dyn Error + 'static), connecting: bool) -> Failur
             Failure::Untrusted(reason.to_string())
         }
         Some(rustls::Error::InvalidCertificate(_)) => Failure::Untrusted(cause.to_string()),
-        Some(rustls::Error::AlertReceived(_)) => Failure::TlsHandshake(cause.to_string()),
+        Some(rustls::Error::AlertReceived(alert)) if !may_pass(*alert) => {
+            Failure::TlsHandshake(cause.to_string())
+        }
         _ if connecting => Failure::Unreachable(cause.to_string()),
         _ => Failure::Lost(cause.to_string()),
     }
+}
+
+/// Returns true if an alert reports a fault of the server or of the connection, and does not refuse this client.
+fn may_pass(alert: AlertDescription) -> bool {
+    use AlertDescription::{BadRecordMac, CloseNotify, InternalError, UserCanceled};
+    matches!(alert, InternalError | UserCanceled | CloseNotify | BadRecordMac)
 }

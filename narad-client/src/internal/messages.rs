@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Client, ClientError, Result,
     batch::BINARY,
-    http::{Request, Response},
+    http::{Request, Response, Success},
     message::{self, Message, Run},
     present,
 };
@@ -135,7 +135,7 @@ impl Client {
         for (name, value) in &target.headers {
             request = request.header(&format!("Narad-Header-{name}"), value);
         }
-        Ok(request.body(payload))
+        Ok(request.body(payload).expecting(Success::STORED))
     }
 
     /// Returns an error unless the answer to a batch says that all its `messages` were accepted.
@@ -175,6 +175,7 @@ impl Client {
     pub(super) fn consume_request(&self, topic: &str, group: &Group, poll: Poll) -> Result<Request> {
         Ok(self
             .list_request(topic)?
+            .expecting(Success::MESSAGES)
             .query(&[("wait", format!("{}ms", poll.wait.as_millis()))])
             .query(&[("max", poll.max)])
             .query(&group.to_consume())
@@ -203,7 +204,8 @@ impl Client {
     pub async fn replay(&self, topic: &str, partition: u32, offset: u64) -> Result<Replayed> {
         let request = self
             .request(Method::GET, &["topics", topic, "consume"])?
-            .query(&[("partition", u64::from(partition)), ("offset", offset)]);
+            .query(&[("partition", u64::from(partition)), ("offset", offset)])
+            .expecting(Success::MESSAGES);
         let response = match self.send(request).await {
             Ok(response) if response.status == StatusCode::NO_CONTENT => return Ok(Replayed::End),
             Ok(response) => response,
@@ -240,7 +242,8 @@ impl Client {
             .request(Method::GET, &["topics", topic, "consume"])?
             .query(&[("partition", u64::from(partition)), ("offset", offset), ("max", 1)])
             .query(&[("wait", format!("{}ms", wait.as_millis()))]);
-        self.send(request).await.map(drop)
+        let Response { body, path, .. } = self.send(request).await?;
+        message::parse_run(topic, &body).map(drop).map_err(|reason| self.not_understood(path, reason))
     }
 
     /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.

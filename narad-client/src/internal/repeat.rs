@@ -26,7 +26,7 @@ use super::{
     answer::{self, Answer},
     api::refusal,
     batch::Batch,
-    http::{CONNECT_TIMEOUT, Failure, Request, Response, failure},
+    http::{CONNECT_TIMEOUT, Failure, Request, Response, Success, failure},
     messages::Settled,
 };
 
@@ -91,12 +91,12 @@ impl<'a> Repeater<'a> {
     pub async fn send(&mut self, request: &Prepared) -> Result<()> {
         let client = self.client;
         let Some(PreparedBatch { topic, batch, json }) = request.batch.as_deref() else {
-            return self.ask(&request.bytes).await.map(drop);
+            return self.ask(&request.bytes, Success::STORED).await.map(drop);
         };
-        let answer = match self.ask(json.get().unwrap_or(&request.bytes)).await {
+        let answer = match self.ask(json.get().unwrap_or(&request.bytes), Success::ACCEPTED).await {
             Err(error) if client.falls_back(batch, &error) => {
                 let again = client.encode(client.batch_request(topic, batch)?)?;
-                self.ask(json.get_or_init(|| again)).await
+                self.ask(json.get_or_init(|| again), Success::ACCEPTED).await
             }
             answer => answer,
         };
@@ -122,12 +122,13 @@ impl<'a> Repeater<'a> {
     }
 
     async fn call(&mut self, request: Request) -> Result<Answer> {
+        let success = request.success;
         let bytes = self.client.encode(request)?;
-        self.ask(&bytes).await
+        self.ask(&bytes, success).await
     }
 
-    /// Returns the answer to `request` if it is a success.
-    async fn ask(&mut self, request: &[u8]) -> Result<Answer> {
+    /// Returns the answer to `request` if it is the broker's `success`.
+    async fn ask(&mut self, request: &[u8], success: Success) -> Result<Answer> {
         let client = self.client;
         let answer = timeout(client.timeout, self.exchange(request)).await;
         let answer = answer.unwrap_or_else(|_| Err(Failure::Lost("timed out".to_owned())));
@@ -135,7 +136,7 @@ impl<'a> Repeater<'a> {
         if !answer.status.is_success() {
             return Err(refusal(answer.status, &answer.body, None));
         }
-        Ok(answer)
+        client.check_success(success, answer.status, &answer.body, "a request").map(|()| answer)
     }
 
     async fn exchange(&mut self, request: &[u8]) -> std::result::Result<Answer, Failure> {

@@ -5,13 +5,14 @@ use serde_json::json;
 
 use super::{
     Client, ClientError, Result,
+    http::Success,
     model::{Backup, Members, Readiness, Restore},
 };
 
 impl Client {
     /// Returns true if the broker is alive, and false while it shuts down.
     pub async fn is_alive(&self) -> Result<bool> {
-        match self.send(self.outside_v1(Method::GET, "healthz")?).await {
+        match self.probe("healthz", "ok").await {
             Ok(_) => Ok(true),
             Err(ClientError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => Ok(false),
             Err(error) => Err(error),
@@ -20,7 +21,16 @@ impl Client {
 
     /// Returns the broker's readiness. If it is not ready, the error says why.
     pub async fn readiness(&self) -> Result<Readiness> {
-        self.json(self.outside_v1(Method::GET, "readyz")?).await
+        self.probe("readyz", "ready").await
+    }
+
+    /// Asks a health check, whose answer must have this `status`.
+    async fn probe(&self, route: &'static str, status: &str) -> Result<Readiness> {
+        let answer: Readiness = self.json(self.outside_v1(Method::GET, route)?).await?;
+        if answer.status == status {
+            return Ok(answer);
+        }
+        Err(self.not_understood(format!("/{route}"), format!("its status is not {status}")))
     }
 
     /// Returns the nodes of the cluster.
@@ -30,7 +40,8 @@ impl Client {
 
     /// Begins a backup.
     pub async fn begin_backup(&self, to: &str) -> Result<Backup> {
-        self.json(self.request(Method::POST, &["backups"])?.json(&json!({ "to": to }))).await
+        let request = self.request(Method::POST, &["backups"])?.json(&json!({ "to": to }));
+        self.json(request.expecting(Success::ACCEPTED)).await
     }
 
     /// Returns the progress of a backup.
@@ -41,7 +52,7 @@ impl Client {
     /// Begins to restore a topic of the backup `from`.
     pub async fn begin_restore(&self, from: &str, topic: &str, new_name: Option<&str>) -> Result<Restore> {
         let body = json!({ "from": from, "topic": topic, "as": new_name });
-        self.json(self.request(Method::POST, &["restores"])?.json(&body)).await
+        self.json(self.request(Method::POST, &["restores"])?.json(&body).expecting(Success::ACCEPTED)).await
     }
 
     /// Returns the status of a restore.
@@ -57,12 +68,17 @@ impl Client {
         }
         let List { backups } = self.json(self.request(Method::GET, &["backups"])?).await?;
         let Some(running) = backups.iter().find(|backup| backup.state == "running") else { return Ok(None) };
-        self.json(self.request(Method::DELETE, &["backups", &running.id])?).await.map(Some)
+        let request = self.request(Method::DELETE, &["backups", &running.id])?;
+        self.json(request.expecting(Success::OK)).await.map(Some)
     }
 
     /// Returns the metrics as Prometheus text.
     pub async fn metrics(&self) -> Result<String> {
         let response = self.send(self.outside_v1(Method::GET, "metrics")?).await?;
-        self.text(response).map(|(text, _)| text)
+        let (text, asked) = self.text(response)?;
+        if text.lines().any(|line| line.starts_with("narad_")) {
+            return Ok(text);
+        }
+        Err(self.not_understood(asked, "it has no metric of a broker".into()))
     }
 }

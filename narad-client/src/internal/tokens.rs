@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{
     Client, Result,
+    http::Success,
     model::{AccessKey, Token},
 };
 
@@ -17,7 +18,8 @@ impl Client {
         expires_in_ms: Option<u64>,
     ) -> Result<Token> {
         let body = json!({ "description": description, "expires_in_ms": expires_in_ms });
-        self.json(self.request(Method::POST, &["users", user, "tokens"])?.json(&body)).await
+        let request = self.request(Method::POST, &["users", user, "tokens"])?.json(&body);
+        self.json(request.expecting(Success::CREATED)).await
     }
 
     /// Returns the API tokens of a user, oldest first.
@@ -38,7 +40,8 @@ impl Client {
         expires_in_ms: Option<u64>,
     ) -> Result<AccessKey> {
         let body = json!({ "description": description, "expires_in_ms": expires_in_ms });
-        self.json(self.request(Method::POST, &["users", user, "keys"])?.json(&body)).await
+        let request = self.request(Method::POST, &["users", user, "keys"])?.json(&body);
+        self.json(request.expecting(Success::CREATED)).await
     }
 
     /// Returns the access keys of a user, oldest first.

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 
 use super::{
     Client, ClientError, Credentials, Result, Secret,
+    http::Success,
     model::{Grant, User},
 };
 
@@ -40,7 +41,7 @@ impl Client {
             _ => Map::new(),
         };
         let new = NewUser { username: name, password: text(password)?, grants, limits };
-        self.json(self.request(Method::POST, &["users"])?.json(&new)).await
+        self.json(self.request(Method::POST, &["users"])?.json(&new).expecting(Success::CREATED)).await
     }
 
     /// Returns all users in name order.
@@ -71,7 +72,8 @@ impl Client {
             _ => None,
         };
         let body = NewPassword { new_password: text(password)?, current_password };
-        self.send(self.request(Method::PUT, &["users", name, "password"])?.json(&body)).await.map(drop)
+        let request = self.request(Method::PUT, &["users", name, "password"])?.json(&body);
+        self.send(request.expecting(Success::NO_CONTENT)).await.map(drop)
     }
 }
 

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from ._binary import write_batch
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
 from ._http import Http, log, now, topic_path
+from ._wire import check_accepted
 
 Outcome = asyncio.Future[None] | concurrent.futures.Future[None]
 BATCH_MESSAGES = 1000
@@ -131,7 +132,8 @@ class Batcher:
     async def _send_part(self) -> None:
         body = write_batch([entry.written for entry in self._parts[0]])
         try:
-            await self._http.request("POST", self._path, None, body, with_key=True)
+            answer = await self._http.request("POST", self._path, None, body, success=(202,), with_key=True)
+            check_accepted(answer, len(self._parts[0]))
         except Refused as refusal:
             part = self._parts.popleft()
             if refusal.status in _SPLITS and len(part) > 1:

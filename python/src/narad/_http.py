@@ -30,6 +30,8 @@ CONNECT_TIMEOUT, LAST_TRY_TIMEOUT, TRY_TIMEOUT = 4.0, 5.0, 30.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
 # How a broker of 6e924cd7 or older refuses a binary batch.
 _NOT_JSON = "body: a JSON object is expected"
+# These TLS alerts report a fault of the server or of the connection, and do not refuse this client.
+_PASSING_ALERTS = ("ALERT_INTERNAL_ERROR", "ALERT_USER_CANCELLED", "ALERT_BAD_RECORD_MAC")
 
 
 def now() -> float:
@@ -50,6 +52,10 @@ class Transient(Exception):
         super().__init__(cause)
         self.may_be_done, self.retry_after = may_be_done, retry_after
         self.status = status
+
+
+class RefusedByProxy(Refused):
+    """A refusal that lacks the broker's form, so its status says nothing about a topic."""
 
 
 class Pauses:
@@ -110,6 +116,7 @@ class Http:
         query: Query | None = None,
         body: bytes | None = None,
         *,
+        success: tuple[int, ...] = (200,),
         with_key: bool = False,
         decisive: tuple[int, ...] = (),
     ) -> bytes:
@@ -125,7 +132,7 @@ class Http:
         while True:
             try:
                 limit = min(max(deadline - now(), LAST_TRY_TIMEOUT), TRY_TIMEOUT)
-                return await self.once(method, path, query, body, key=key, timeout=limit)
+                return await self.once(method, path, query, body, success=success, key=key, timeout=limit)
             except NaradError as error:
                 if body and body.startswith(_binary.BATCH) and _refuses_binary(error):
                     # The key stays. If an earlier try was stored, the JSON gets 422 and is not stored too.
@@ -149,9 +156,20 @@ class Http:
                 raise Unavailable(f"{failure}; the timeout is {timeout:g} s") from None
 
     async def once(
-        self, method: str, path: str, query: Query | None, body: bytes | None, *, key: str | None = None, timeout: float
+        self,
+        method: str,
+        path: str,
+        query: Query | None,
+        body: bytes | None,
+        *,
+        success: tuple[int, ...] = (200,),
+        key: str | None = None,
+        timeout: float,
     ) -> bytes:
-        """Returns the body of a successful answer. Raises `Transient` if another try may succeed."""
+        """Returns the body of an answer whose status is among `success`. Raises `Transient` if another try may succeed.
+
+        Any other success comes from something else than the broker, such as a proxy that shows a page. The caller checks the body.
+        """
         self.check_open()
         if not self._session:
             connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0, resolver=Resolver())
@@ -172,7 +190,10 @@ class Http:
             ):
                 text = await answer.read()
         except aiohttp.ClientSSLError as error:
-            raise NaradError(f"{method} {url}: TLS has failed: {error.__cause__ or error}") from error
+            cause = f"{method} {url}: TLS has failed: {error.__cause__ or error}"
+            if _tls_reason(error.__cause__).endswith(_PASSING_ALERTS):
+                raise Transient(cause, may_be_done=method == "DELETE") from error
+            raise NaradError(cause) from error
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             # aiohttp itself repeats a DELETE whose connection breaks, so this may not be the first try.
             raise Transient(f"{method} {url}: {error}", may_be_done=method == "DELETE") from error
@@ -183,8 +204,8 @@ class Http:
                 raise NaradError(f"{method} {url}: the broker demands another client_cert: {error}") from error
             raise Transient(f"{method} {url}: {str(error) or type(error).__name__}", may_be_done=True) from error
         if answer.status < 300:
-            if text and not text.startswith((b"{", _binary.LIST)):
-                raise not_a_broker(text)
+            if answer.status not in success or not (text or answer.status == 204):
+                raise not_a_broker(b"HTTP %d %b" % (answer.status, text))
             return text
         said = _error_of(text)
         reason = said or f"{answer.reason} from {url}"
@@ -194,7 +215,7 @@ class Http:
             retry_after = _seconds(answer.headers.get("Retry-After", ""))
             cause = f"{method} {url}: HTTP {answer.status}: {said or answer.reason}"
             raise Transient(cause, may_be_done=may_be_done, retry_after=retry_after, status=answer.status)
-        raise Refused(answer.status, reason)
+        raise (Refused if said else RefusedByProxy)(answer.status, reason)
 
 
 def is_transient(status: int) -> bool:
@@ -233,11 +254,16 @@ def _tls(ca_file: str | os.PathLike[str] | None, client_cert: str | os.PathLike[
     return context
 
 
-def _is_certificate_refused(error: BaseException | None) -> bool:
+def _is_certificate_refused(error: BaseException) -> bool:
     """With TLS 1.3, the broker's refusal of a client's certificate comes after the handshake, as an alert."""
+    return any(word in _tls_reason(error) for word in ("CERTIFICATE", "UNKNOWN_CA"))
+
+
+def _tls_reason(error: BaseException | None) -> str:
+    """Returns OpenSSL's name for the failure of TLS that has caused `error`, or an empty string."""
     while error and not isinstance(error, ssl.SSLError):
         error = error.__cause__
-    return any(word in (getattr(error, "reason", None) or "") for word in ("CERTIFICATE", "UNKNOWN_CA"))
+    return getattr(error, "reason", None) or ""
 
 
 def _error_of(body: bytes) -> str | None:

@@ -6,7 +6,7 @@ import dataclasses
 from ._errors import NaradError
 from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, is_transient, json_body, log, now, topic_path
 from ._message import Message
-from ._wire import milliseconds, read_object
+from ._wire import milliseconds, read_results
 
 # What to do with a lease, as the query of a request.
 Verb = tuple[tuple[str, str], ...]
@@ -110,7 +110,7 @@ class Leases:
         body = json_body({"receipt_handles": [job.handle for job in jobs]})
         try:
             answer = await self._http.once("POST", self._path, {**self._group, **dict(verb)}, body, timeout=timeout)
-            results = read_object(answer)["results"]
+            results = read_results(answer, len(jobs))
         except Transient as transient:
             return jobs, transient
         except NaradError as error:

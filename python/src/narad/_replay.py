@@ -60,7 +60,8 @@ class Replay:
     async def _read(self, partition: int, at: int, end: int) -> int:
         """Adds one run of messages to `fetched`, and returns the next offset."""
         query: Query = {"partition": partition, "offset": at, "max": min(RUN, end - at), "wait": "1s"}
-        messages, rest = read_messages(self._topic, await self._http.request("GET", topic_path(self._topic, "consume"), query))
+        answer = await self._http.request("GET", topic_path(self._topic, "consume"), query)
+        messages, rest = read_messages(self._topic, answer, "next_offset")
         is_compacted = rest.get("compacted")
         for message, _ in messages:
             if message.offset > at and not is_compacted:
@@ -76,7 +77,7 @@ class Replay:
             # Retention may have deleted messages while earlier partitions were read.
             return int((await self._stats(partition)).get("oldest_offset", 0))
         query = {"partition": partition, "time": self._since_ms}
-        return int(read_object(await self._http.request("GET", topic_path(self._topic, "offsets"), query))["offset"])
+        return int(read_object(await self._http.request("GET", topic_path(self._topic, "offsets"), query), "offset")["offset"])
 
     async def _stats(self, partition: int) -> dict[str, Any]:
         stats: dict[str, Any] = (await _topics.get(self._http, self._topic, partition=partition))["partition_stats"][0]

@@ -32,22 +32,37 @@ def unix_ms(name: str, time: datetime.datetime) -> int:
     return int(time.timestamp() * 1000)
 
 
-def read_object(body: bytes) -> dict[str, Any]:
+def read_object(body: bytes, *fields: str) -> dict[str, Any]:
+    """Reads an answer, which must have the `fields` that the broker always gives it."""
     try:
         answer = json.loads(body)
     except ValueError:
         answer = None
-    if not isinstance(answer, dict):
+    if not isinstance(answer, dict) or not all(field in answer for field in fields):
         raise not_a_broker(body)
     return answer
+
+
+def check_accepted(body: bytes, messages: int) -> None:
+    """Raises an error unless the answer to a batch says that all its `messages` were accepted."""
+    if read_object(body, "accepted")["accepted"] != messages:
+        raise not_a_broker(body)
+
+
+def read_results(body: bytes, handles: int) -> list[dict[str, Any]]:
+    """Returns the outcome for each of the `handles` of an ack."""
+    results = read_object(body, "results")["results"]
+    if not isinstance(results, list) or len(results) != handles or not all(isinstance(one, dict) and "status" in one for one in results):
+        raise not_a_broker(body)
+    return results
 
 
 def not_a_broker(body: bytes) -> NaradError:
     return NaradError(f"this is not an answer of a Narad broker: {body[:200]!r}")
 
 
-def read_messages(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:
-    """Returns the messages of an answer, each with its receipt handle, and the other fields of the answer.
+def read_messages(topic: str, body: bytes, *others: str) -> tuple[list[tuple[Message, str]], dict[str, Any]]:
+    """Returns the messages of an answer, each with its receipt handle, and the other fields of the answer, such as `others`.
 
     `json.loads` would lose the text of a JSON payload, and would fail for the whole answer if one is too deep for it.
     """
@@ -63,7 +78,7 @@ def read_messages(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], d
             end = _end_of_payload(text, start)
             messages.append((_message(fields, text[start:end]), fields.get("receipt_handle", "")))
             at = _skip(text, end + 1)
-        return messages, json.loads(text[: opening.end()] + text[at:])
+        return messages, read_object((text[: opening.end()] + text[at:]).encode(), *others)
     except (ValueError, LookupError, struct.error) as error:
         raise not_a_broker(body) from error
 

@@ -146,12 +146,12 @@ class Work:
             self._changed.clear()
             await self._changed.wait()
 
-    async def _get(self, path: str, query: Query) -> bytes:
+    async def _get(self, path: str, query: Query, success: tuple[int, ...] = (200,)) -> bytes:
         """Repeats a request until it has an answer. Returns nothing if the worker stops first."""
         pauses = Pauses()
         while not self._stopping.is_set():
             try:
-                return await self._http.once("GET", path, query, None, timeout=TRY_TIMEOUT)
+                return await self._http.once("GET", path, query, None, success=success, timeout=TRY_TIMEOUT)
             except Transient as failure:
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._stopping.wait(), pauses.after(failure))
@@ -164,11 +164,11 @@ class Work:
         if self._options.lease:
             lease.set_result(self._options.lease)
         elif topic := await self._get(topic_path(self._topic), {"partition": 0}):
-            lease.set_result(read_object(topic)["visibility_timeout_ms"] / 1000)
+            lease.set_result(read_object(topic, "visibility_timeout_ms")["visibility_timeout_ms"] / 1000)
         path = topic_path(self._topic, "consume")
         while not self._stopping.is_set():
             asked_at = now()
-            if answer := await self._get(path, {**self._query, "max": self._wanted(), "wait": milliseconds(POLL)}):
+            if answer := await self._get(path, {**self._query, "max": self._wanted(), "wait": milliseconds(POLL)}, (200, 204)):
                 self._take(answer)
             else:
                 # A broker with a short `http.max_consume_wait` answers at once.

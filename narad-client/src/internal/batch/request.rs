@@ -9,7 +9,11 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode, header::CONTENT_TYPE};
 
 use super::{BINARY, contents, json};
-use crate::internal::{Client, ClientError, Result, http::Request, messages::IDEMPOTENCY_KEY};
+use crate::internal::{
+    Client, ClientError, Result,
+    http::{Request, Success},
+    messages::IDEMPOTENCY_KEY,
+};
 
 /// How a broker of 6e924cd7 or older refuses the binary form. It ignores `Content-Type`.
 const NOT_JSON: &str = "body: a JSON object is expected";
@@ -59,7 +63,10 @@ impl Client {
         let (content_type, body) =
             batch.json.get().map_or((BINARY, &batch.binary), |json| ("application/json", json));
         let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
-        Ok(request.header(CONTENT_TYPE.as_str(), content_type).body(body.clone()))
+        Ok(request
+            .header(CONTENT_TYPE.as_str(), content_type)
+            .body(body.clone())
+            .expecting(Success::ACCEPTED))
     }
 
     /// Returns true if `error` refuses the binary form. `batch` and all later ones of this client are JSON then.

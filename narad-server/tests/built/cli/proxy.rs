@@ -106,6 +106,34 @@ async fn a_line_stays_unknown_if_a_later_attempt_is_refused_and_publishing_stops
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_command_takes_the_page_of_a_proxy_for_a_success() {
+    let commands = [
+        "pub t a",
+        "pub t --lines - --in-flight 1",
+        "pub t --lines -",
+        "sub t --wait 0",
+        "server ready",
+        "topic groups t --remove g",
+        "topic detach t child",
+        "user token rm ann 1",
+    ];
+    for (status, page) in [
+        (200, "<html>Back soon</html>"),
+        (200, ""),
+        (202, r#"{"status":"queued"}"#),
+        (200, r#"{"status":"away"}"#),
+    ] {
+        let stub = Stub::start(move |_| Answer::body(status, page)).await;
+        for command in commands {
+            let ran = stub.narad(&Vec::from_iter(command.split(' ')), b"a\nb\n").await;
+
+            assert_eq!(ran.status, 1, "{command} after {status} {page}: {}", ran.stderr);
+            assert!(ran.stderr.contains("is it a narad broker?"), "{command}: {}", ran.stderr);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_may_be_stored_is_not_sent_again_in_parts() {
     let stub =
         Stub::start(|asked| Answer::status(if asked.payloads().contains(&"bad".into()) { 400 } else { 202 }))

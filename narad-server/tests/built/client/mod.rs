@@ -1,6 +1,7 @@
 //! Tests of the crate narad-client against a real broker.
 
 mod access;
+mod foreign_answers;
 mod producer;
 mod proxy;
 mod replay;

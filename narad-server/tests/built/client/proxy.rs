@@ -21,6 +21,8 @@ pub(super) enum Step {
     Hold(Arc<Notify>),
     /// Answers with this status, and the broker gets nothing.
     Refuse(u16),
+    /// Answers with this status and body, and the broker gets nothing.
+    Page(u16, &'static str),
     /// Answers with 429 and `Retry-After` in seconds, and the broker gets nothing.
     Limit(u64),
     /// Answers with 503 and `Retry-After` in seconds, and the broker gets nothing.
@@ -122,6 +124,7 @@ async fn answer(
             pass_on.await
         }
         Some(Step::Refuse(status)) => StatusCode::from_u16(status).unwrap().into_response(),
+        Some(Step::Page(status, page)) => (StatusCode::from_u16(status).unwrap(), page).into_response(),
         Some(Step::Limit(seconds)) => {
             (StatusCode::TOO_MANY_REQUESTS, [("retry-after", seconds.to_string())]).into_response()
         }
