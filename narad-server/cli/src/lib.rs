@@ -22,6 +22,7 @@ mod log;
 mod output;
 mod password;
 mod peek;
+mod pipe;
 mod publish;
 mod quotas;
 mod renewal;

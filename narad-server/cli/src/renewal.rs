@@ -11,8 +11,8 @@ use crate::{
 
 /// How often to look whether the write waits for the reader.
 const LOOK: Duration = Duration::from_millis(20);
-/// After this time a write counts as slow, even if the system does not say that it waits.
-const SLOW: Duration = Duration::from_secs(1);
+/// After this time the reader counts as slow, even if no write waits. A lease of one second leaves time for a renewal.
+const SLOW: Duration = Duration::from_millis(400);
 /// The pause between two renewals while the length of the topic's leases is not known.
 const PAUSE: Duration = Duration::from_millis(250);
 

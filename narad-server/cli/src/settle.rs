@@ -13,7 +13,7 @@ use crate::{
 
 const NO_CONTENT: u16 = 204;
 
-/// Gives back messages that could not be written. The delivery does not count, so they come no closer to the
+/// Gives back messages that no reader has got. The delivery does not count, so they come no closer to the
 /// dead-letter topic. If the request fails, the leases expire by themselves.
 pub(super) async fn give_back(client: &Client, (topic, group): (&str, &Group), batch: &[Message]) {
     let receipts = receipts(batch);

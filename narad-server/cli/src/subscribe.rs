@@ -1,7 +1,7 @@
 //! `narad sub`: leases messages, writes them out, then acks them.
 //!
-//! A message is acked only after it was passed to the operating system. Messages that could not be written are released
-//! at once. While a slow reader holds up the write, their leases are renewed.
+//! A message is acked only after it was passed to the operating system, and in a pipe only after it was read. The other
+//! messages are released at once. While a slow reader holds them up, their leases are renewed.
 
 use std::{
     cell::Cell,
@@ -14,12 +14,13 @@ use clap::Args;
 use futures_util::FutureExt;
 use hyper::StatusCode;
 use narad_core::units::{count::counted, duration};
+use tokio::task::coop::unconstrained;
 
 use crate::{
     client::{Client, ClientError, Group, Leased, Message, Poll},
     error::{CliError, Outcome},
     output::{Output, stdout_closed},
-    peek,
+    peek, pipe,
     renewal::Renewal,
     replay::unix_ms,
     retry::Retry,
@@ -51,10 +52,10 @@ const MOST_TOO_SLOW: u32 = 3;
         --max and --wait until Ctrl-C alone. `narad sub TOPIC --raw --wait 2s` drains a topic and ends with status \
         0.\n\
         \n\
-        A message is acked once it was written out; a receipt that is gone by then (the lease ran out, so others may \
-        get the message too) is reported and makes the exit status 1. What could not be written goes back to the \
-        topic at once, and does not count as delivered. Messages come in batches: to take a few and leave the rest, \
-        use --max and not a pipe to `head`. A slow link or reader gets smaller batches, and the leases of messages that wait for \
+        A message is acked once it was written out. A pipe gets one message at a time, which is acked once the reader has \
+        taken it. What was not written or not taken goes back to the topic at once, and does not count as delivered. A \
+        receipt that is gone by the ack (the lease ran out, so others may get the message too) is reported and makes the \
+        exit status 1. A slow link or reader gets smaller batches, and the leases of messages that wait for \
         the reader are renewed. If single messages take longer to download than their lease, \
         three in a row end the command.\n\
         \n\
@@ -113,6 +114,8 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
     let mut has_answered = false;
     let longest_poll = Cell::new(LONGEST_POLL);
     let interrupted = asked_to_stop().shared();
+    let is_interrupted = || unconstrained(interrupted.clone()).now_or_never().is_some();
+    let waits_for_reader = !args.no_ack && pipe::is_stdout();
     let mut hung_up = pin!(stdout_closed());
     while args.max.is_none_or(|max| written < max) {
         let room = args.max.map_or(batch_size, |max| (max - written).min(batch_size));
@@ -145,23 +148,28 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         }
         let is_one_and_slow = batch.len() == 1 && since.elapsed() > BATCH_TIME;
         let renewal = (!args.no_ack).then(|| Renewal::begin(client, &args.topic, &group, &receipts(&batch)));
-        let wrote = write_out(&batch, style, out);
+        let (count, wrote) = if waits_for_reader {
+            pipe::hand_over(&batch, style, out, is_interrupted)
+        } else {
+            write_out(&batch, style, out)
+        };
         batch_size = next_batch_size(batch_size, batch.len(), since.elapsed());
         drop(renewal);
-        if let Err(error) = wrote {
-            give_back(client, (&args.topic, &group), &batch).await;
-            return Err(error.into());
+        let (delivered, left) = batch.split_at(count);
+        if !left.is_empty() {
+            give_back(client, (&args.topic, &group), left).await;
         }
-        written += batch.len() as u64;
-        if !args.no_ack {
+        written += delivered.len() as u64;
+        if !args.no_ack && !delivered.is_empty() {
             let gone =
-                ack(client, (&args.topic, &group), &batch, args.wait, interrupted.clone(), out).await?;
+                ack(client, (&args.topic, &group), delivered, args.wait, interrupted.clone(), out).await?;
             receipts_gone += gone;
             too_slow = if gone > 0 && is_one_and_slow { too_slow + 1 } else { 0 };
-            if too_slow == MOST_TOO_SLOW {
-                out.complain("leases end before one message is downloaded; raise the visibility timeout");
-                break;
-            }
+        }
+        wrote?;
+        if too_slow == MOST_TOO_SLOW {
+            out.complain("leases end before one message is downloaded; raise the visibility timeout");
+            break;
         }
         quiet_since = Instant::now();
     }
@@ -172,7 +180,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
 }
 
 /// Returns how many messages to ask for next, after `count` messages took `took`. The size grows slowly,
-/// because a write into the free room of a pipe says nothing about the reader.
+/// because a few quick messages say little about the reader.
 fn next_batch_size(before: u64, count: usize, took: Duration) -> u64 {
     let in_time = BATCH_TIME.as_micros() * count as u128 / took.as_micros().max(1);
     u64::try_from(in_time).unwrap_or(u64::MAX).clamp(1, before.saturating_mul(2).min(LARGEST_BATCH))
@@ -233,9 +241,10 @@ async fn take(
     }
 }
 
-fn write_out(batch: &[Message], style: Style, out: &mut Output) -> io::Result<()> {
-    batch.iter().try_for_each(|message| style.write(message, out))?;
-    out.flush()
+/// Writes all messages at once. Returns how many count as written: all, or none after an error.
+fn write_out(batch: &[Message], style: Style, out: &mut Output) -> (usize, io::Result<()>) {
+    let wrote = batch.iter().try_for_each(|message| style.write(message, out)).and_then(|()| out.flush());
+    (if wrote.is_ok() { batch.len() } else { 0 }, wrote)
 }
 
 #[cfg(test)]

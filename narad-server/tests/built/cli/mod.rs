@@ -10,6 +10,7 @@ mod groups;
 mod input;
 mod log;
 mod offsets;
+mod pipe;
 mod plugin;
 mod proxy;
 mod publish;
