@@ -44,7 +44,7 @@ use crate::{
         whose answer never came is listed as unknown: it may have been accepted. --failed FILE keeps every \
         refused and unknown line as it was sent, and `narad pub TOPIC --lines FILE` sends exactly these again (add --raw if it was given); a line \
         above the limit is kept too, up to 64 MiB. A FILE that has content is replaced only at the end, so a filter can \
-        read it into the pipe. If that pipe is empty or publishing stops, FILE stays, and a file beside it has the failed lines.\n\
+        read it into the pipe, and its old lines stay in FILE.before.RANDOM. If that pipe is empty or publishing stops, FILE stays, and a file beside it has the failed lines.\n\
         \n\
         When the broker goes away or refuses everything, publishing stops and names two lines: the one from which \
         nothing was sent, and the first that was not accepted, which may lie up to --in-flight lines before it. \

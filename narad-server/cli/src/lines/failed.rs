@@ -2,6 +2,7 @@
 //!
 //! Each failed line is passed to the operating system at once, so that no signal loses it. A file that has content must
 //! not change before the end, because a filter may be reading it into our input. A draft gets the lines until then.
+//! Its old content is never deleted: nothing says that the input had all of it, since a filter can fail halfway.
 
 use std::{
     fs::{self, File},
@@ -77,8 +78,8 @@ impl FailedFile {
         line.copy_to(file).and_then(|()| file.write_all(b"\n")).map_err(cannot_write(path))
     }
 
-    /// Gives the requested file the failed lines. If it may have lines that were not sent, it stays, and a note for the
-    /// user is returned. `is_through` is true if the input had lines, and all of them are settled.
+    /// Gives the requested file the failed lines. If it had content, returns a note that says where that is now.
+    /// `is_through` is true if the input had lines, and all of them are settled.
     ///
     /// # Errors
     /// The file cannot be written. The draft then stays.
@@ -96,21 +97,38 @@ impl FailedFile {
             return Ok(Some(note));
         }
         // A copy keeps the file's owner, mode and links, unlike a rename. The draft goes only when the copy is durable.
-        let mut replace = || {
+        let mut replace = || -> io::Result<_> {
             file.sync_all()?;
             file.rewind()?;
+            let saved = save_copy(former)?;
             let mut replaced = File::create(former)?;
             io::copy(file, &mut replaced)?;
-            replaced.sync_all().map(|()| replaced)
+            replaced.sync_all().map(|()| (replaced, saved))
         };
-        let replaced = replace().map_err(|error| {
+        let (replaced, saved) = replace().map_err(|error| {
             let reason = format!("{error}; the failed lines are in {}", draft.display());
             cannot_write(former)(io::Error::new(error.kind(), reason))
         })?;
+        let note = format!(
+            "the lines that {} had before are in {}; delete it once they are all sent",
+            former.display(),
+            saved.display()
+        );
         _ = fs::remove_file(draft);
         self.written = self.former.take().map(|path| (path, replaced));
-        Ok(None)
+        Ok(Some(note))
     }
+}
+
+/// Makes a durable copy of a file, named `PATH.before.RANDOM`, and returns its path.
+fn save_copy(path: &Path) -> io::Result<PathBuf> {
+    let mut stem = path.as_os_str().to_owned();
+    stem.push(".before");
+    let (saved, mut copy) = create_beside(Path::new(&stem))?;
+    io::copy(&mut File::open(path)?, &mut copy)?;
+    copy.sync_all()?;
+    File::open(saved.with_file_name("."))?.sync_all()?;
+    Ok(saved)
 }
 
 fn cannot_write(path: &Path) -> impl FnOnce(io::Error) -> CliError {

@@ -42,7 +42,7 @@ fn contents(dir: &Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_file_is_replaced_only_at_the_end_of_the_input() {
     for (signal, expected) in [
-        (None, &["bad\n"][..]),
+        (None, &["bad\n", FORMER][..]),
         (Some(Signal::INT), &[FORMER, "bad\n"]),
         (Some(Signal::KILL), &[FORMER, "bad\n"]),
     ] {
@@ -89,6 +89,21 @@ async fn the_file_stays_if_publishing_stops_or_the_pipe_is_empty() {
         assert!(ran.stderr.contains("failed is unchanged"), "{}", ran.stderr);
         assert_eq!(contents(dir.path()), expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_lines_are_kept_if_another_file_is_sent() {
+    let stub = Stub::start(answer).await;
+    let dir = tempfile::tempdir().unwrap();
+    let failed = former_file(dir.path());
+    let input = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&input, "other\n").unwrap();
+    let args = ["pub", "t", "--lines", input.path().to_str().unwrap(), "--failed", failed.to_str().unwrap()];
+
+    let ran = stub.narad(&args, b"").await;
+
+    assert!(ran.status == 0 && ran.stderr.contains("failed.before."), "{}", ran.stderr);
+    assert_eq!(contents(dir.path()), ["", FORMER]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
