@@ -83,7 +83,7 @@ pub(super) struct ServeArgs {
     /// Read settings from this file (TOML or JSON, by its extension)
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
-    /// Create the missing topics, groups and queues of this file before serving. `narad apply` also changes them
+    /// Create the missing topics, groups and queues of this file before serving, and make its changes that protect messages. `narad apply` makes all
     #[arg(long, value_name = "FILE")]
     pub(super) apply: Option<PathBuf>,
     /// Listen here; port 0 picks a free one and prints it

@@ -36,16 +36,21 @@ impl TopicsFile {
         Ok(Self { path: path.to_owned(), declarations })
     }
 
-    /// Creates what is missing, with the rights of an admin. New topics get no owner.
+    /// Creates what is missing and adds protections, with the rights of an admin. New topics get no owner.
     pub(super) async fn apply(&self, broker: &Broker) -> Result<(), ServeError> {
         let session = broker.session(Caller::anybody());
         let end = Instant::now() + TIMEOUT;
         loop {
             match apply_at_start(&session, &self.declarations).await {
                 Ok(applied) => {
-                    applied.changes.iter().for_each(|change| tracing::info!(%change, "applied"));
-                    for difference in &applied.left {
-                        tracing::warn!(file = %self.path.display(), %difference, "a start changes no topic that exists; see narad apply");
+                    for change in &applied.changes {
+                        let settings = Vec::from_iter(change.settings.iter().map(|setting| &setting.key));
+                        tracing::info!(%change, ?settings, "applied");
+                    }
+                    // In one line, because the log leaves out the repeats of a warning.
+                    if !applied.left.is_empty() {
+                        let differences = applied.left.join(". ");
+                        tracing::warn!(file = %self.path.display(), %differences, "a start makes only changes that protect messages; see narad apply");
                     }
                     return Ok(());
                 }

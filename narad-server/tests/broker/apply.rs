@@ -46,6 +46,78 @@ async fn a_start_reports_a_setting_that_cannot_be_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_start_makes_the_changes_that_protect_messages_and_no_others() {
+    let narad = Simulated::start().await;
+    let first =
+        "[topics.t]\ncompaction = 'latest'\nretention = '1d'\nschema = 'true'\n[topics.u]\n[topics.dead]";
+    apply_at_start(&narad.session, &file(first)).await.unwrap();
+    let edited = "[topics.t]\nretention = '90d'\ncompaction = 'none'\nschema = 'false'\nmax_bytes = 5\n\
+                  [topics.u]\nparent = 't'\ndead_letter = 'dead'\nmax_deliveries = 3\nretention = '1d'";
+
+    let applied = apply_at_start(&narad.session, &file(edited)).await.unwrap();
+
+    let t = narad.session.topic("t").await.unwrap();
+    assert_eq!((t.settings.retention_ms, t.compaction(), t.settings.max_bytes), (90 * 86_400_000, None, 0));
+    let u = narad.session.topic("u").await.unwrap();
+    assert_eq!((u.settings.max_deliveries, u.parent.is_some()), (3, true));
+    assert_eq!(applied.left[1], "line 10: topic u: retention_ms stays 604800000; the file has 86400000");
+    assert!(apply_at_start(&narad.session, &file(edited)).await.unwrap().changes.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_takes_the_retention_that_keeps_more_and_ends_if_it_cannot_tell() {
+    let narad = Simulated::start().await;
+    let size = |max: &str| format!("{{ name = 'size', max = '{max}' }}");
+    let day_or_size =
+        format!("{{ name = 'any', of = [{{ name = 'age', retention_ms = 86400000 }}, {}] }}", size("1GiB"));
+    let pairs = [
+        ("'1d'".to_owned(), "'forever'".to_owned()),
+        (size("900MiB"), size("1GiB")),
+        (size("1GiB"), "'forever'".to_owned()),
+        (day_or_size, "'2d'".to_owned()),
+    ];
+
+    for (number, (less, more)) in pairs.iter().enumerate() {
+        let with = |retention: &str| file(&format!("topics.t{number}.retention = {retention}"));
+        apply_at_start(&narad.session, &with(less)).await.unwrap();
+
+        let raised = apply_at_start(&narad.session, &with(more)).await.unwrap();
+        let lowered = apply_at_start(&narad.session, &with(less)).await.unwrap();
+
+        assert_eq!((raised.changes.len(), raised.left.len()), (1, 0), "{less} to {more}: {raised:?}");
+        assert!(lowered.changes.is_empty() && !lowered.left.is_empty(), "{more} to {less}: {lowered:?}");
+    }
+    for (setting, cause) in [
+        ("retention = '30d'", "cannot tell"),
+        ("ordered = true", "fixed"),
+        ("durability = 'shared'", "needs a broker with a bucket"),
+    ] {
+        let refused =
+            apply_at_start(&narad.session, &file(&format!("topics.t1.{setting}"))).await.unwrap_err();
+        assert!(
+            refused.message.starts_with("line 1: topic t1: ") && refused.message.contains(cause),
+            "{refused}"
+        );
+    }
+}
+
+#[cfg(feature = "codec-aead")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_turns_encryption_on_and_never_off() {
+    let narad = Simulated::start().await;
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&keys, format!("1:{}=", "A".repeat(43))).unwrap();
+    let path = serde_json::json!(keys.path());
+    let encrypted = format!("topics.t.codec = {{ name = 'aead', keys.file = {path} }}");
+
+    for text in ["[topics.t]", &encrypted, "topics.t.codec = 'zstd'"] {
+        apply_at_start(&narad.session, &file(text)).await.unwrap();
+    }
+
+    assert_eq!(narad.session.topic("t").await.unwrap().settings.codec.unwrap()["name"], "aead");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_misses_nothing_of_a_topic_that_the_file_creates() {
     let narad = Simulated::start().await;
     apply(&narad.session, &file("[topics.old]"), false).await.unwrap();

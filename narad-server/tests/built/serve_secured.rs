@@ -177,3 +177,26 @@ async fn a_file_of_topics_is_applied_before_the_port_opens_and_a_mistake_ends_th
         assert!(ended.status.code() == Some(1) && said.contains("topics.toml: line 2: "), "{said}");
     }
 }
+
+#[cfg(feature = "sqs")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_lets_a_queue_keep_its_messages_longer_and_never_shorter() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("topics.toml");
+
+    for (seconds, expected_hours) in [(7200, 2), (36_000, 10), (3600, 10)] {
+        fs::write(&file, format!("queues.q.MessageRetentionPeriod = {seconds}")).unwrap();
+        let mut command = serve(&dir.path().join("data"));
+        command.env("NARAD_ADMIN_PASSWORD", "my own").arg("--apply").arg(&file);
+        let mut broker = Broker::spawn(command).unwrap();
+
+        let request = crate::clean_env::client().get(format!("{}/v1/topics/q", broker.url()));
+        let topic = request.basic_auth("admin", Some("my own")).send().await.unwrap().text().await.unwrap();
+
+        assert!(
+            topic.contains(&format!("\"retention_ms\":{}", expected_hours * 3_600_000)),
+            "{seconds}: {topic}"
+        );
+        broker.kill();
+    }
+}

@@ -35,11 +35,11 @@ pub fn apply<'a>(
     Box::pin(Run { session, is_dry_run, only_creates: false }.apply(file))
 }
 
-/// Like [`apply`], but only creates what is missing. So a restart neither undoes an operator's change nor fails because of
-/// it. Each difference in a topic that exists is in [`Applied::left`].
+/// Like [`apply`], but changes a topic that exists only where that protects its messages. So a restart with an old file
+/// loses nothing. Each other difference is in [`Applied::left`].
 ///
 /// # Errors
-/// A topic, queue or group cannot be created.
+/// A topic, queue or group cannot be created, or cannot get a protection that the file declares.
 pub fn apply_at_start<'a>(
     session: &'a Session,
     file: &'a Declarations,

@@ -1,5 +1,8 @@
 //! Compares an entry of the file with the broker, and returns the steps that make them equal. It changes nothing.
 
+mod at_start;
+mod retention;
+
 use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use narad_meta::{GivenSettings, TableChange, Topic};
@@ -39,7 +42,7 @@ pub(super) struct Comparison<'a> {
     pub(super) session: &'a Session,
     pub(super) planned: &'a Planned,
     pub(super) entry: &'a Entry,
-    /// True to leave a topic that exists as it is.
+    /// True to change a topic that exists only where that protects its messages.
     pub(super) only_creates: bool,
 }
 
@@ -50,16 +53,10 @@ impl Comparison<'_> {
             Err(BrokerError::NoTopic(_)) => None,
             found => Some(found.map_err(|error| entry.refused(error))?),
         };
-        if !self.only_creates || existing.is_none() {
-            return self.with(existing).await;
+        match existing {
+            Some(topic) if self.only_creates => Box::pin(self.at_start(topic)).await,
+            existing => self.with(existing).await,
         }
-        let left = match self.with(existing).await {
-            Ok(Difference { changed, left, .. }) => {
-                changed.iter().map(|one| entry.left(one)).chain(left).collect()
-            }
-            Err(refusal) => vec![refusal.message],
-        };
-        Ok(Difference { left, ..Difference::default() })
     }
 
     async fn with(&self, existing: Option<Arc<Topic>>) -> Result<Difference, ApplyError> {
