@@ -10,6 +10,8 @@ export class Failure extends Error {
   }
 }
 
+export const FOREIGN = "The answer is not the broker's. A proxy may have sent it."
+
 export const isSignedIn = () => stored() !== null
 
 /** Returns the name of the user that has signed in with a password, if there is one. */
@@ -47,7 +49,12 @@ export async function call(method, path, { query = {}, body, signal, exact = fal
   }
   if (response.status === 401) document.dispatchEvent(new CustomEvent("unauthorized"))
   if (!response.ok) throw new Failure(response.status, reason(response, text))
-  return text === "" ? null : exact ? parseExactly(text) : JSON.parse(text)
+  if (response.status === 204) return null
+  try {
+    return exact ? parseExactly(text) : JSON.parse(text)
+  } catch {
+    throw new Failure(0, FOREIGN)
+  }
 }
 
 export const get = (path, options) => call("GET", path, options)

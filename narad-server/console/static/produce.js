@@ -1,6 +1,6 @@
 // Produces a message by hand.
 
-import { post, toBase64 } from "./api.js"
+import { FOREIGN, Failure, post, toBase64 } from "./api.js"
 import { field, form, h, notify } from "./dom.js"
 import { link, tabs } from "./topic.js"
 
@@ -25,7 +25,8 @@ export function producePage(name) {
       partition: partition === "" ? undefined : Number(partition),
       headers: headersOf(headers),
     }
-    await post(["v1", "topics", name, "produce", "batch"], { messages: [message] })
+    const answer = await post(["v1", "topics", name, "produce", "batch"], { messages: [message] })
+    if (answer?.accepted !== 1) throw new Failure(0, FOREIGN)
     notify("The message is on disk.")
   }
   const view = form({ class: "sheet" }, send, "Produce",
