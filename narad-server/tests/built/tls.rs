@@ -446,6 +446,6 @@ async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
     }
 
     // The last twenty rounds have sent 40 MB that the broker had to buffer.
-    assert!(peaks[24] - peaks[4] < 20 << 20, "{peaks:?}");
+    assert!(peaks[24] < peaks[4] + (20 << 20), "{peaks:?}");
     assert!(broker.terminate().await.success());
 }
