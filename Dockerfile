@@ -18,6 +18,7 @@ RUN install -d -o 7942 -g 7942 -m 0700 /var/lib/narad
 USER 7942:7942
 ENV NARAD_DATA_DIR=/var/lib/narad
 VOLUME /var/lib/narad
+# Logins from outside the container need TLS, or NARAD_SECURITY_ALLOW_CLEARTEXT=true.
 EXPOSE 7942
 STOPSIGNAL SIGTERM
 # A start after a crash can have much to read. A standby is not ready until it takes over: run it with

@@ -42,6 +42,9 @@ spec:
           envFrom:
             - secretRef: {name: narad}
           env:
+            # Give the pods certificates, or say here that you trust their network: see docs/operate/kubernetes.md.
+            - name: NARAD_SECURITY_ALLOW_CLEARTEXT
+              value: "false" # Change this.
             - name: NARAD_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
           ports:

@@ -100,6 +100,9 @@ spec:
             # Twice the number of replicas. It can only grow.
             - name: NARAD_CLUSTER_SHARDS
               value: "6"
+            # Give the pods certificates, or say here that you trust their network: see docs/operate/kubernetes.md.
+            - name: NARAD_SECURITY_ALLOW_CLEARTEXT
+              value: "false" # Change this.
             - name: NARAD_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_IP

@@ -153,6 +153,7 @@ class Rig:
             "AWS_REGION": "us-east-1",
             "AWS_ENDPOINT_URL": endpoint,
             "NARAD_CLUSTER_SECRET": secrets.token_hex(16),
+            "NARAD_ACCESS_KEY_SECRET": secrets.token_hex(16),
         }
         self.etcd, self.etcd_urls = etcd_cluster(root, "etcd", etcd_servers)
         self.all += [self.store, *self.etcd]

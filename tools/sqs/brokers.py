@@ -93,7 +93,9 @@ class Broker(Process):
         self.narad, self.port, self.sqs_port = narad, free_port(), free_port()
         self.endpoint = f"{'https' if tls else 'http'}://127.0.0.1:{self.sqs_port}"
         self.ca_file: pathlib.Path | None = None
-        env = {"NARAD_ADMIN_PASSWORD": PASSWORD} if security else {}
+        env = {"NARAD_ADMIN_PASSWORD": PASSWORD, "NARAD_ACCESS_KEY_SECRET": "the secret of access keys"} if security else {}
+        # For the queues that ask for encryption.
+        env["NARAD_AEAD_KEYS"] = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24="
         if tls:
             self.ca_file, key_file = certificate(root)
             env |= {"NARAD_SQS_TLS_CERT_FILE": str(self.ca_file), "NARAD_SQS_TLS_KEY_FILE": str(key_file)}

@@ -36,7 +36,7 @@ pub enum Credentials {
 }
 
 /// A connection pool for one server. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Client {
     pub(super) connections: Connections,
     pub(super) connector: Connector,
@@ -46,6 +46,12 @@ pub struct Client {
     pub(super) needs_json: Arc<AtomicBool>,
     /// How long to wait for an answer.
     pub timeout: Duration,
+}
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Client").field("server", &self.name()).finish_non_exhaustive()
+    }
 }
 
 impl Client {
@@ -316,13 +322,27 @@ impl Client {
 
     /// Returns the server's address.
     pub fn name(&self) -> String {
-        self.server.as_str().trim_end_matches('/').to_owned()
+        without_secrets(self.server.as_str()).trim_end_matches('/').to_owned()
     }
+}
+
+/// Returns the address of a server without its login and its query. It may be malformed.
+pub fn without_secrets(address: &str) -> String {
+    let (scheme, rest) =
+        address.split_at_checked(address.find("://").map_or(0, |at| at + 3)).unwrap_or_default();
+    let place = match rest.rsplit_once('@') {
+        // Either part can be the secret.
+        Some((login, _)) if login.contains(['?', '#']) => "",
+        Some((_, place)) => place,
+        None => rest,
+    };
+    format!("{scheme}{}", place.split(['?', '#']).next().unwrap_or_default())
 }
 
 /// Parses `HOST:PORT`, `:PORT` or an `http` URL.
 fn parse_server(given: &str) -> Result<Url> {
-    let refuse = |reason: &str| ClientError::Address { given: given.to_owned(), reason: reason.to_owned() };
+    let refuse =
+        |reason: &str| ClientError::Address { given: without_secrets(given), reason: reason.to_owned() };
     let full = match given {
         url if url.contains("://") => url.to_owned(),
         port if port.starts_with(':') => format!("http://127.0.0.1{port}"),

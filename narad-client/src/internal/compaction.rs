@@ -17,7 +17,7 @@ pub struct Compacted {
     pub removed_messages: u64,
     pub replaced_bytes: u64,
     pub written_bytes: u64,
-    /// After an erase: the topics that may have copies of the key's messages.
+    /// After an erase: the parent, which keeps its own messages of the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_topics: Option<Vec<String>>,
 }

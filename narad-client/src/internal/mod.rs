@@ -29,7 +29,7 @@ mod users;
 
 use self::api::{Result, present};
 pub use self::{
-    api::{Client, Credentials, DEFAULT_SERVER},
+    api::{Client, Credentials, DEFAULT_SERVER, without_secrets},
     compaction::Compacted,
     error::ClientError,
     message::{Message, Run},

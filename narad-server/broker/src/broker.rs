@@ -25,6 +25,7 @@ use crate::{
     settings::BrokerSettings,
     shard::{Common, Gauges, Readiness},
     tasks::blocking,
+    users::cleartext,
 };
 
 /// The broker. Cheap to clone. Call [`close`](Self::close) before the last handle is dropped.
@@ -192,20 +193,31 @@ impl Broker {
 
 /// Logins.
 impl Broker {
+    /// Checks that the client may send a password or a token. Call it before you ask for one. Call it, and log in, in
+    /// the task that [`Listener::serve`](crate::front_end::Listener::serve) runs for the connection.
+    ///
+    /// # Errors
+    /// `Forbidden` for a connection from another machine without TLS, unless `security.allow_cleartext` is set.
+    pub fn check_login(&self) -> Result<(), BrokerError> {
+        cleartext::check_login()
+    }
+
     /// Returns the user `name` if the password is correct: see [`Authenticator`](crate::security::Authenticator).
     /// If no stored user has the name, a custom broker asks [its own](crate::hooks::Authenticate).
     ///
     /// # Errors
-    /// `Throttled`, `TooManyLogins`, `AuthenticatorFailed`; a failure of the metastore.
+    /// As [`check_login`](Self::check_login); `Throttled`, `TooManyLogins`, `AuthenticatorFailed`; a failure of the metastore.
     pub async fn authenticate(&self, name: &str, password: &Secret) -> Result<Option<Caller>, BrokerError> {
+        self.check_login()?;
         self.0.users.log_in(name, password).instrument(step("login")).await
     }
 
     /// Returns the caller for an API token. `None` if the token is wrong or has expired.
     ///
     /// # Errors
-    /// `AuthenticatorFailed`; a failure of the metastore.
+    /// As [`check_login`](Self::check_login); `AuthenticatorFailed`; a failure of the metastore.
     pub async fn authenticate_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
+        self.check_login()?;
         self.0.users.log_in_with_token(token).instrument(step("login")).await
     }
 
@@ -260,9 +272,15 @@ impl Broker {
 
 /// Reports.
 impl Broker {
-    /// Returns whether the broker should get clients, and what does not work.
+    /// Returns whether the broker should get clients, and what does not work. The text names topics and groups, so give
+    /// a client [`Session::readiness`] or [`public_readiness`](Self::public_readiness).
     pub async fn readiness(&self) -> Readiness {
         self.0.observer.readiness().await
+    }
+
+    /// Like [`readiness`](Self::readiness), for a client without a login. It names no topic and no group.
+    pub async fn public_readiness(&self) -> Readiness {
+        self.0.observer.readiness_for(None).await
     }
 
     /// Returns numbers for the metrics. Answers within seconds, even if the disk hangs.

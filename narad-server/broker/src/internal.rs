@@ -31,6 +31,30 @@ pub fn for_connections(broker: &Broker, connections: u32) -> Broker {
     Broker(Arc::clone(&broker.0), is_stricter.then(|| Arc::new(InFlightLimit::new(share))))
 }
 
+/// Gives each child and dead-letter topic that would store encrypted messages in clear the codec of its source. No copies go
+/// there until then. A failure is logged.
+pub fn encrypt_copies(broker: &Broker) -> BoxFuture<'_, ()> {
+    Box::pin(async {
+        let session = broker.session(narad_security::Caller::anybody());
+        let found = broker.0.topics.copies_in_clear().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the links of encrypted topics could not be checked");
+            Vec::new()
+        });
+        for (topic, settings) in found {
+            let name = &*topic.name;
+            match session.update_topic(&topic, crate::TopicEdit { settings, ..Default::default() }).await {
+                Ok(_) => tracing::warn!(
+                    topic = name,
+                    "this topic gets encrypted messages, so it has their codec from now on"
+                ),
+                Err(error) => {
+                    tracing::error!(topic = name, %error, "this topic gets no copies until its codec encrypts")
+                }
+            }
+        }
+    })
+}
+
 /// Reads the keys of encrypted topics again. If new keys cannot be used, that is logged, and the old ones stay.
 pub fn reload_keys(broker: &Broker) -> BoxFuture<'_, ()> {
     Box::pin(async {

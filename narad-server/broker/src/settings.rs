@@ -34,7 +34,7 @@ pub struct BrokerSettings {
     pub max_waiting_messages: Option<u64>,
     /// Over how many shards a single broker spreads new topics; 0 counts as 1. A cluster has its own number.
     pub shards: u32,
-    /// The secrets of access keys are made from this. Without it, the metadata alone give them away.
+    /// The secrets of access keys are made from this. Without it, the broker makes no keys.
     pub access_key_secret: Option<narad_core::units::secret::Secret>,
     /// The memory budget that all front ends share, in bytes; `None` means 256 MiB. Unsent responses get as much again.
     pub max_request_memory_bytes: Option<u64>,
@@ -165,13 +165,16 @@ pub struct Security {
     /// True if requests must authenticate. If not, every client that reaches the API may do everything, including
     /// changes to users. `--dev` turns it off.
     pub enabled: bool,
+    /// True if passwords, tokens and the secret of a cluster may come from other machines without TLS. A listener that has
+    /// no TLS may then also run beside an API that has it.
+    pub allow_cleartext: bool,
     /// A topic that gets a message for each change of topics and users. Changes are logged in any case.
     pub audit_topic: Option<String>,
 }
 
 impl Default for Security {
     fn default() -> Self {
-        Self { enabled: true, audit_topic: None }
+        Self { enabled: true, allow_cleartext: false, audit_topic: None }
     }
 }
 

@@ -92,7 +92,10 @@ pub fn run_server(
 ) -> Result<Outcome, CliError> {
     match command {
         server::ServerCommand::Report { names } => block_on(server::report(names, &target.client()?, out)),
-        server::ServerCommand::Ready => block_on(server::ready(&target.guest()?, out)),
+        server::ServerCommand::Ready => {
+            // A health check must work without a login, which only adds details.
+            block_on(server::ready(&target.client().or_else(|_| target.guest())?, out))
+        }
     }
 }
 

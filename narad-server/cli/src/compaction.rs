@@ -22,7 +22,7 @@ pub enum CompactionCommand {
         /// The topic
         topic: String,
     },
-    /// Remove all messages of a key from a topic with a compaction policy
+    /// Remove all messages of a key from a topic with a compaction policy, and from its children and dead letters
     Erase {
         /// The topic
         topic: String,
@@ -45,14 +45,14 @@ pub(super) async fn run(
         CompactionCommand::Erase { topic, key } => {
             let body = json!({ "key": BASE64_STANDARD.encode(key.into_vec()), "key_encoding": "base64" });
             let done = Retry::FIRST.run(|| client.erase(&topic, &body)).await.0?;
-            show(&format!("erased the key from {topic}"), &done, out)?;
+            show(&format!("erased the key from {topic} and its copies"), &done, out)?;
             if out.is_json() {
                 return Ok(());
             }
             out.line("not reached:")?;
             out.line("  the key itself, in one tombstone for each partition")?;
             for other in done.other_topics.iter().flatten() {
-                out.line(format_args!("  copies in topic {other}; erase the key there too"))?;
+                out.line(format_args!("  the originals in topic {other}; erase the key there too"))?;
             }
             Ok(out.line("  backups, dictionaries of zstd-dict, and files that were set aside as damaged or quarantined")?)
         }

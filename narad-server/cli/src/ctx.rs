@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::{
-    client::{Client, DEFAULT_SERVER, TlsFiles},
+    client::{Client, DEFAULT_SERVER, TlsFiles, without_secrets},
     contexts::{Context, Contexts},
     error::{CliError, Outcome},
     output::{Output, table},
@@ -59,7 +59,7 @@ pub(super) fn run(command: CtxCommand, target: &Target, out: &mut Output) -> Res
     match command {
         CtxCommand::Add(args) => {
             let context = context(&args, target)?;
-            let shown = context.server.clone();
+            let shown = without_secrets(&context.server);
             let is_replaced = contexts.contexts.insert(args.name.clone(), context).is_some();
             let selected = contexts.selected.get_or_insert_with(|| args.name.clone());
             let is_selected = *selected == args.name;
@@ -137,7 +137,7 @@ fn list(contexts: &Contexts, out: &mut Output) -> Result<(), CliError> {
     let is_selected = |name: &String| contexts.selected.as_ref() == Some(name);
     if out.is_json() {
         for (name, context) in &contexts.contexts {
-            let told = json!({ "context": name, "server": context.server, "user": context.user,
+            let told = json!({ "context": name, "server": without_secrets(&context.server), "user": context.user,
                 "selected": is_selected(name) });
             out.object(&told)?;
         }
@@ -153,7 +153,7 @@ fn list(contexts: &Contexts, out: &mut Output) -> Result<(), CliError> {
         .map(|(name, context)| {
             let mark = if is_selected(name) { "*" } else { "" };
             let user = context.user.clone().unwrap_or_else(|| "-".to_owned());
-            [mark.to_owned(), name.clone(), context.server.clone(), user]
+            [mark.to_owned(), name.clone(), without_secrets(&context.server), user]
         })
         .collect();
     Ok(out.line(table(["", "CONTEXT", "SERVER", "USER"], [false; 4], &rows))?)

@@ -50,7 +50,7 @@ pub enum UserCommand {
 pub struct AddArgs {
     /// Its name: 1 to 64 of A-Z a-z 0-9 . _ -
     name: String,
-    /// What it may do: ACTION:PATTERN,PATTERN with the action produce, consume or create and topics or prefixes that
+    /// What it may do: ACTION:PATTERN,PATTERN with the action produce, consume, create or monitor and topics or prefixes that
     /// end in *; or admin
     #[arg(long = "grant", value_name = "GRANT", value_parser = grant)]
     grants: Vec<Grant>,
@@ -187,10 +187,13 @@ fn grant(text: &str) -> Result<Grant, String> {
     let patterns: Vec<String> =
         patterns.split(',').filter(|one| !one.is_empty()).map(str::to_owned).collect();
     match (action, patterns.is_empty()) {
-        ("admin", true) | ("produce" | "consume" | "create", false) => {
+        ("admin", true) | ("produce" | "consume" | "create" | "monitor", false) => {
             Ok(Grant { action: action.to_owned(), patterns })
         }
-        _ => Err("give produce:PATTERN, consume:PATTERN or create:PATTERN, or admin".to_owned()),
+        _ => {
+            Err("give produce:PATTERN, consume:PATTERN, create:PATTERN or monitor:PATTERN, or admin"
+                .to_owned())
+        }
     }
 }
 

@@ -5,7 +5,7 @@ import { field, form, h, notify } from "./dom.js"
 import { time } from "./format.js"
 import { table } from "./topic.js"
 
-const ACTIONS = [["produce", "Produce to"], ["consume", "Consume from"], ["create", "Create"]]
+const ACTIONS = [["produce", "Produce to"], ["consume", "Consume from"], ["create", "Create"], ["monitor", "Monitor"]]
 export const userLink = (name) => `#/users/${encodeURIComponent(name)}`
 
 /** Fields for the grants of a user. */

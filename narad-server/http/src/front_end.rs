@@ -6,7 +6,7 @@ use axum::Router;
 use futures_util::FutureExt;
 use narad_broker::{
     Broker,
-    front_end::{Address, FrontEnd, Listener, Stop},
+    front_end::{Address, FrontEnd, Listener, Protection, Stop},
 };
 
 use crate::{App, Tls, TlsError, gate::counting::RequestCounts, protocol::serve, settings::Http};
@@ -78,6 +78,10 @@ impl FrontEnd for Api {
         &self.settings.addr
     }
 
+    fn protection(&self) -> Protection {
+        Tls::protection(self.tls.as_deref())
+    }
+
     fn max_connections(&self) -> u32 {
         self.settings.max_connections
     }
@@ -106,6 +110,10 @@ impl FrontEnd for Metrics {
 
     fn addr(&self) -> &Address {
         &self.addr
+    }
+
+    fn protection(&self) -> Protection {
+        Tls::protection(self.tls.as_deref())
     }
 
     fn max_connections(&self) -> u32 {

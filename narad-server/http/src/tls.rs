@@ -9,6 +9,7 @@ use std::{
 
 use narad_broker::{
     Broker,
+    front_end::Protection,
     series::{Labels, Metric},
 };
 use narad_core::units::secret::Secret;
@@ -64,6 +65,7 @@ struct Files {
     key: PathBuf,
     key_setting: &'static str,
     client_ca: Option<PathBuf>,
+    client_ca_setting: &'static str,
 }
 
 /// The contents of the TLS files.
@@ -102,7 +104,7 @@ impl Tls {
     pub fn load(http: &Http) -> Result<Option<Arc<Self>>, TlsError> {
         let cert = ("http.tls_cert_file", http.tls_cert_file.as_deref());
         let key = ("http.tls_key_file", http.tls_key_file.as_deref());
-        Self::with_client_ca(cert, key, http.tls_client_ca_file.clone())
+        Self::with_client_ca(cert, key, ("http.tls_client_ca_file", http.tls_client_ca_file.as_deref()))
     }
 
     /// Like [`load`](Self::load), for another front end. `cert` and `key` are the name and the value of its settings.
@@ -110,23 +112,32 @@ impl Tls {
     /// # Errors
     /// As [`load`](Self::load).
     pub fn from_settings(cert: Setting<'_>, key: Setting<'_>) -> Result<Option<Arc<Self>>, TlsError> {
-        Self::with_client_ca(cert, key, None)
+        Self::with_client_ca(cert, key, ("", None))
     }
 
-    fn with_client_ca(
+    /// Like [`from_settings`](Self::from_settings). If the third setting names a file, clients need a certificate from one of its
+    /// authorities.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub fn with_client_ca(
         (cert_setting, cert): Setting<'_>,
         (key_setting, key): Setting<'_>,
-        client_ca: Option<PathBuf>,
+        (client_ca_setting, client_ca): Setting<'_>,
     ) -> Result<Option<Arc<Self>>, TlsError> {
         let (cert, key) = match (cert, key) {
-            (None, None) => return Ok(None),
+            (None, None) => {
+                let alone = |given| Err(refuse(client_ca_setting, given, format!("needs {cert_setting}")));
+                return client_ca.map_or(Ok(None), alone);
+            }
             (Some(cert), Some(key)) => (cert.to_owned(), key.to_owned()),
             (Some(given), None) => return Err(refuse(key_setting, given, "has no key: set this too")),
             (None, Some(given)) => {
                 return Err(refuse(cert_setting, given, "has no certificate: set this too"));
             }
         };
-        let files = Files { cert, cert_setting, key, key_setting, client_ca };
+        let client_ca = client_ca.map(Path::to_owned);
+        let files = Files { cert, cert_setting, key, key_setting, client_ca, client_ca_setting };
         let current = files.prepare(files.read()?)?;
         if let Err(reason) = current.check_dates() {
             tracing::warn!(file = %files.cert.display(), reason, "clients will refuse the TLS certificate");
@@ -137,6 +148,16 @@ impl Tls {
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&tls));
         Ok(Some(tls))
+    }
+
+    /// Returns the [protection](narad_broker::front_end::FrontEnd::protection) of a front end that accepts each connection
+    /// with `tls`.
+    pub fn protection(tls: Option<&Self>) -> Protection {
+        match tls {
+            None => Protection::Clear,
+            Some(tls) if tls.files.client_ca.is_some() => Protection::ClientCertificates,
+            Some(_) => Protection::Tls,
+        }
     }
 
     /// Performs the TLS handshake on a connection.
@@ -246,11 +267,7 @@ impl Files {
         Ok(Contents {
             cert: read(self.cert_setting, &self.cert)?,
             key: read(self.key_setting, &self.key)?.into(),
-            client_ca: self
-                .client_ca
-                .as_ref()
-                .map(|path| read("http.tls_client_ca_file", path))
-                .transpose()?,
+            client_ca: self.client_ca.as_ref().map(|path| read(self.client_ca_setting, path)).transpose()?,
         })
     }
 
@@ -266,7 +283,7 @@ impl Files {
             .map_err(|error| of_cert(error.to_string()))?;
         let builder = match (&contents.client_ca, &self.client_ca) {
             (Some(pem), Some(path)) => {
-                let of_ca = |error: String| refuse("http.tls_client_ca_file", path, error);
+                let of_ca = |error: String| refuse(self.client_ca_setting, path, error);
                 builder.with_client_cert_verifier(client_verifier(pem).map_err(of_ca)?)
             }
             _ => builder.with_no_client_auth(),

@@ -81,6 +81,8 @@ pub enum Action {
     Create,
     /// Everything.
     Admin,
+    /// See matching topics with their metrics and problems, and none of their messages.
+    Monitor,
 }
 
 /// Allows one action on matching topics.

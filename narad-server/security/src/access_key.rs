@@ -57,6 +57,11 @@ pub(crate) fn secret_of(record: &Token, master: Option<&Secret>) -> Option<Secre
     secrets.find(|secret| hash(secret) == record.hash).map(Secret::from)
 }
 
+/// Returns true if the record alone gives `secret` away. Releases up to 388f939d made such keys.
+pub(crate) fn is_unprotected(record: &Token, secret: &Secret) -> bool {
+    record.seed.as_deref().is_some_and(|seed| derive(None, seed).as_bytes() == secret.expose())
+}
+
 fn derive(master: Option<&Secret>, seed: &str) -> String {
     let master = Sha256::digest(master.map(Secret::expose).unwrap_or_default());
     let mut secret = URL_SAFE_NO_PAD.encode(Sha256::new().chain_update(seed).chain_update(master).finalize());
@@ -75,6 +80,7 @@ mod tests {
         let (secret, record) = generate_access_key(Some(&master), String::new(), 0);
         let (older, older_record) = generate_access_key(None, String::new(), 0);
 
+        assert!(is_unprotected(&older_record, &older) && !is_unprotected(&record, &secret));
         assert_eq!(secret_of(&record, Some(&master)), Some(secret));
         assert_eq!((secret_of(&record, Some(&other)), secret_of(&record, None)), (None, None));
         assert_eq!(secret_of(&older_record, Some(&master)), Some(older));

@@ -174,6 +174,12 @@ impl Authenticator {
             );
             return Ok(None);
         };
+        if access_key::is_unprotected(record, &secret) {
+            tracing::warn!(
+                id,
+                "this access key was made without NARAD_ACCESS_KEY_SECRET, so backups and the bucket give it away: replace it"
+            );
+        }
         Ok(Some(AccessKey {
             secret,
             caller: Caller::with_token(Arc::clone(&user), record.hash.as_str().into()),

@@ -125,6 +125,11 @@ impl Caller {
         self.owns(topic) || self.user.as_ref().is_some_and(concerned)
     }
 
+    /// Returns true if metrics and reports may show the caller the groups of the topic, which need not exist.
+    pub fn may_see_groups(&self, topic: &str) -> bool {
+        self.may(Action::Consume, topic) || self.may(Action::Monitor, topic)
+    }
+
     /// Returns the message of the refusal when [`may`](Self::may) is false.
     pub fn lacks(&self, action: Action, topic: &str) -> String {
         let name = self.name().map(|name| &**name).unwrap_or_default();

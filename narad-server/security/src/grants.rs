@@ -49,6 +49,7 @@ pub(crate) fn name_of(action: Action) -> &'static str {
         Action::Consume => "consume",
         Action::Create => "create",
         Action::Admin => "admin",
+        Action::Monitor => "monitor",
     }
 }
 

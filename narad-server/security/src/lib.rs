@@ -16,6 +16,7 @@ mod hasher;
 pub mod internal;
 mod password_file;
 pub mod quotas;
+pub mod secrets;
 mod throttle;
 mod token;
 

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
+use narad_broker::security::secrets::masked_text;
 use narad_cli::{CliError, Format, Outcome, Output, block_on};
 use narad_core::plugin::RegistryError;
 use narad_telemetry::internal::stderr;
@@ -32,7 +33,7 @@ pub fn main_with(build: impl FnOnce() -> Result<Builder, RegistryError>) -> Exit
         Ok(Outcome::Incomplete) => ExitCode::FAILURE,
         Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
         Err(error) => {
-            narad_cli::complain(format, &error);
+            narad_cli::complain(format, masked_text(&error.to_string()));
             ExitCode::from(error.exit_status())
         }
     }
@@ -51,7 +52,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             });
             // A direct write could block for ever, and SIGTERM no longer kills the process.
             if let Err(error) = &served {
-                stderr::write_line(narad_cli::internal::complaint(format, error));
+                stderr::write_line(narad_cli::internal::complaint(format, masked_text(&error.to_string())));
             }
             stderr::flush();
             return Ok(Outcome::of(served.is_ok()));

@@ -6,8 +6,6 @@ use narad_broker::front_end::Address;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::settings::MASK;
-
 /// The cluster that this broker is a node of.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -64,12 +62,4 @@ pub(super) fn host_of(url: &str) -> Option<String> {
     url.host()
         .filter(|host| !host.is_empty() && matches!(url.scheme_str(), Some("http" | "https")))
         .map(str::to_owned)
-}
-
-/// Returns `urls` with a mask for each login in them. The URLs may be malformed, and a password may have a comma.
-pub(crate) fn without_logins(urls: &str) -> String {
-    let masked = |part: &str| {
-        part.rsplit_once('@').map_or_else(|| part.to_owned(), |(_, rest)| format!("{MASK}@{rest}"))
-    };
-    urls.split("://").map(masked).collect::<Vec<_>>().join("://")
 }

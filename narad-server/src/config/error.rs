@@ -2,6 +2,8 @@
 
 use std::{fmt, path::PathBuf};
 
+use narad_broker::security::secrets::masked_text;
+
 use super::Source;
 
 /// One error in the settings.
@@ -49,7 +51,7 @@ pub enum ConfigError {
     #[error("the value of {0} is not UTF-8")]
     NotText(String),
     /// A value has the wrong type, is out of bounds or contradicts another one.
-    #[error("{key}: {reason} ({from})")]
+    #[error("{key}: {} ({from})", masked_text(reason))]
     Invalid {
         /// The setting.
         key: String,

@@ -67,7 +67,11 @@ fn parse(path: &Path) -> Result<Dict, ConfigError> {
             })?;
             toml::from_str(text).map_err(|error: toml::de::Error| {
                 let is_null = error.span().and_then(|span| text.get(span)) == Some("null");
-                malformed(if is_null { format!("{error}{NULL}") } else { error.to_string() })
+                // The parser's own text quotes the line, which may have a secret.
+                let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+                let line = before.matches('\n').count() + 1;
+                let reason = format!("TOML parse error at line {line}: {}", error.message().trim_end());
+                malformed(if is_null { format!("{reason}; {NULL}") } else { reason })
             })
         }
         Some("json") => {

@@ -22,8 +22,6 @@ mod validate;
 
 pub use bucket::Bucket;
 pub use cluster::Cluster;
-#[cfg(feature = "cluster")]
-pub(crate) use cluster::without_logins;
 pub use error::{ConfigError, ConfigErrors};
 pub(crate) use layers::{Flag, read_with};
 pub use layers::{PluginProblems, environment, load, read};

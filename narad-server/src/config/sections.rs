@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use narad_broker::front_end::Section;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::{ConfigError, keys, source::Layer, typed};
+use super::{Config, ConfigError, keys, source::Layer, typed};
 
 /// Describes a [`Section`] of any type.
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +25,28 @@ impl AnySection {
     /// Returns true if the section has the setting `addr`.
     pub(crate) fn has_addr(&self) -> bool {
         (self.schema)().pointer("/properties/addr").is_some()
+    }
+
+    /// Returns the section's settings in `config`. Its settings for TLS that are not given get the values of `http`.
+    pub(crate) fn settings_in(&self, config: &Config) -> Option<Value> {
+        let own = config.front_ends.get(self.name)?;
+        let Some(mut settings) = own.as_object().cloned() else { return Some(own.clone()) };
+        let schema = (self.schema)();
+        let http = &config.http;
+        let is_open = |settings: &Map<String, Value>, key: &str| {
+            schema.pointer(&format!("/properties/{key}")).is_some()
+                && settings.get(key).is_none_or(Value::is_null)
+        };
+        // A certificate and its key go together.
+        let pair = [("tls_cert_file", &http.tls_cert_file), ("tls_key_file", &http.tls_key_file)];
+        for files in [pair.as_slice(), &[("tls_client_ca_file", &http.tls_client_ca_file)]] {
+            if files.iter().all(|(key, _)| is_open(&settings, key)) {
+                let given =
+                    files.iter().filter_map(|(key, file)| Some((*key, file.as_ref()?.to_string_lossy())));
+                settings.extend(given.map(|(key, file)| (key.to_owned(), Value::from(file))));
+            }
+        }
+        Some(settings.into())
     }
 
     /// Returns true if the setting `key` is in this section.

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, fmt::Display};
 
 use narad_broker::{
     front_end::Address,
+    security::secrets::masked_url,
     settings::{Storage, TopicDefaults},
 };
 use narad_core::units::{duration::WithUnits, secret::MAX_PASSWORD_BYTES};
@@ -14,7 +15,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 
 use super::{
     Config, Source,
-    cluster::{host_of, without_logins},
+    cluster::host_of,
     env::{ACCESS_KEY_SECRET, CLUSTER_OTHER_SECRET, CLUSTER_SECRET, ETCD_PASSWORD},
 };
 
@@ -93,7 +94,7 @@ fn cluster(config: &Config, check: &mut Check<'_>) {
         || "this program was built without the feature `cluster`",
     );
     check.require(etcd.split(',').all(|url| host_of(url).is_some()), "cluster.etcd", || {
-        format!("\"{}\" is no URL such as http://10.0.0.1:2379, and no list of such", without_logins(etcd))
+        format!("\"{}\" is no URL such as http://10.0.0.1:2379, and no list of such", masked_url(etcd))
     });
     let has_user = cluster.etcd_user.as_ref().is_some_and(|user| !user.is_empty());
     let has_password = config.etcd_password.is_some();
@@ -116,6 +117,11 @@ fn cluster(config: &Config, check: &mut Check<'_>) {
         || "must be the URL at which others reach this node, such as http://10.0.1.7:7942",
     );
     check.require(
+        cluster.advertise.as_ref().is_none_or(|url| !url.contains(['@', '?'])),
+        "cluster.advertise",
+        || "is shown to clients, so it must have no login and no query",
+    );
+    check.require(
         !config.dev || cluster.addr.is_loopback(),
         "cluster.addr",
         || "can be reached from elsewhere, and --dev listens only on 127.0.0.1",
@@ -132,6 +138,16 @@ fn cluster(config: &Config, check: &mut Check<'_>) {
             key,
             || "must be given with the other two TLS files of the cluster",
         );
+    }
+    if !has_tls && !config.security.allow_cleartext {
+        let is_own = |host: String| format!("{host}:0").parse().is_ok_and(|addr: Address| addr.is_loopback());
+        let is_one_machine =
+            cluster.addr.is_loopback() || !is_reachable || cluster.host().is_some_and(is_own);
+        let needs_tls = config.http.tls_cert_file.is_some() || config.security.enabled && !is_one_machine;
+        check.require(!needs_tls, "cluster.tls_cert_file", || {
+            "without it, the cluster's secret and all messages travel between the nodes in clear: give the nodes certificates, or \
+             set security.allow_cleartext"
+        });
     }
     match config.cluster_secret.as_ref().map(|secret| secret.expose().len()) {
         Some(bytes) => check.require(bytes >= SHORTEST_SECRET, CLUSTER_SECRET, || format!("has {bytes} bytes; at least {SHORTEST_SECRET}")),

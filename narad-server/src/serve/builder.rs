@@ -217,8 +217,9 @@ impl Builder {
         topics: Option<TopicsFile>,
     ) -> Result<Server, ServeError> {
         let Self { custom, routes, mut front_ends, sections, .. } = self;
-        front_ends.extend(sections.front_ends(&config)?);
+        // First, so that an error in a TLS file that others share names the setting of the API.
         let api = routes.into_iter().fold(Api::new(config.http.clone())?, Api::routes);
+        front_ends.extend(sections.front_ends(&config)?);
         Server::start_built(config, custom, api, front_ends, topics).await
     }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_broker::{Broker, front_end::Socket};
+use narad_broker::{Broker, front_end::Socket, security::secrets::masked_url};
 use narad_bucket::check_new_bucket;
 use narad_cluster::{
     Etcd, Http2, Options, Services, TlsFiles,
@@ -21,7 +21,7 @@ use super::{
     service_manager,
     standby::Standby,
 };
-use crate::config::{Config, without_logins};
+use crate::config::Config;
 
 /// The node of a running server.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Node {
         options.addr = format!("{host}:{}", socket.addr().port());
         (options.shards, options.takeover_after) = (cluster.shards, config.bucket.takeover_after.0);
         options.bucket = bucket::options(config);
-        tracing::info!(url, etcd = without_logins(urls), addr = options.addr, "joining the cluster");
+        tracing::info!(url, etcd = masked_url(urls), addr = options.addr, "joining the cluster");
         let services = Services { coordinator, network, store, prefix, disk };
         let shards = cluster.shards as usize;
         let open = async |cluster| {

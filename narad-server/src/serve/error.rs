@@ -32,6 +32,17 @@ pub enum ServeError {
     /// Two front ends have the same name.
     #[error("there are two front ends with the name {0}")]
     SameName(String),
+    /// A front end demands less of its clients than the API does.
+    #[error(
+        "{setting} is set, and the front end {front_end} would let clients in without it: turn that front end off, give it the \
+         same protection, or set security.allow_cleartext"
+    )]
+    Unprotected {
+        /// The name of the front end.
+        front_end: String,
+        /// The setting of the API that it does not follow.
+        setting: &'static str,
+    },
     /// The settings of a front end cannot be used.
     #[error(transparent)]
     Section(narad_broker::front_end::SectionError),

@@ -4,7 +4,7 @@ use std::{collections::HashSet, fmt, net::SocketAddr, pin::Pin};
 
 use narad_broker::{
     Broker,
-    front_end::{Address, FrontEnd, Listener, Socket, Stop},
+    front_end::{Address, FrontEnd, Listener, Protection, Socket, Stop},
     internal::for_connections,
 };
 use narad_http::Api;
@@ -14,6 +14,7 @@ use tokio::{
 };
 
 use super::{ServeError, limits};
+use crate::config::Config;
 
 type Serving = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -23,11 +24,13 @@ pub(super) struct AnyFrontEnd {
     addr: Address,
     advertise: Option<String>,
     max_connections: u32,
+    protection: Protection,
     serve: Box<dyn FnOnce(Listener, Broker, Stop) -> Serving + Send>,
 }
 
 /// Front ends whose addresses are bound.
 pub(super) struct Bound {
+    allows_cleartext: bool,
     api_addr: SocketAddr,
     #[cfg(feature = "bucket")]
     tls: Option<std::sync::Arc<narad_http::Tls>>,
@@ -56,7 +59,22 @@ impl AnyFrontEnd {
             addr: front_end.addr().clone(),
             advertise: front_end.advertise().map(str::to_owned),
             max_connections: front_end.max_connections(),
+            protection: front_end.protection(),
             serve: Box::new(|listener, broker, stop| Box::pin(front_end.serve(listener, broker, stop))),
+        }
+    }
+
+    /// Fails if clients could get around the TLS or the client certificates of the API here.
+    pub(super) fn check_protection(&self, config: &Config) -> Result<(), ServeError> {
+        let demanded = [
+            (Protection::Tls, "http.tls_cert_file", &config.http.tls_cert_file),
+            (Protection::ClientCertificates, "http.tls_client_ca_file", &config.http.tls_client_ca_file),
+        ];
+        match demanded.into_iter().find(|(level, _, file)| file.is_some() && self.protection < *level) {
+            Some((_, setting, _)) if !config.security.allow_cleartext => {
+                Err(ServeError::Unprotected { front_end: self.name.clone(), setting })
+            }
+            _ => Ok(()),
         }
     }
 
@@ -75,8 +93,10 @@ impl fmt::Debug for AnyFrontEnd {
 }
 
 impl Bound {
-    /// Binds the addresses of the API, the metrics and the other front ends. With `dev`, only loopback is allowed.
-    pub(super) async fn all(api: Api, others: Vec<AnyFrontEnd>, dev: bool) -> Result<Self, ServeError> {
+    /// Binds the addresses of the API, the metrics and the other front ends. Under `--dev`, only loopback is allowed.
+    pub(super) async fn all(api: Api, others: Vec<AnyFrontEnd>, config: &Config) -> Result<Self, ServeError> {
+        let dev = config.dev;
+        others.iter().try_for_each(|front_end| front_end.check_protection(config))?;
         let mut names = HashSet::from(["http", "metrics"]);
         if let Some(second) = others.iter().find(|front_end| !names.insert(&front_end.name)) {
             return Err(ServeError::SameName(second.name.clone()));
@@ -90,6 +110,7 @@ impl Bound {
             front_ends.push(front_end.bind(dev).await?);
         }
         Ok(Self {
+            allows_cleartext: config.security.allow_cleartext,
             api_addr,
             #[cfg(feature = "bucket")]
             tls,
@@ -133,12 +154,16 @@ impl Bound {
     ) -> Result<Vec<Listening>, ServeError> {
         let asked_by_all =
             self.front_ends.iter().map(|(front_end, _)| u64::from(front_end.max_connections)).sum();
+        let allows_cleartext = self.allows_cleartext;
         let listen = |(front_end, socket): (AnyFrontEnd, Socket)| {
-            let AnyFrontEnd { name, advertise, max_connections, serve, .. } = front_end;
+            let AnyFrontEnd { name, advertise, max_connections, protection, serve, .. } = front_end;
             let (addr, connections) =
                 (socket.addr(), limits::connections(&name, max_connections, asked_by_all));
             match socket.listen(broker, connections) {
-                Ok(listener) => {
+                Ok(mut listener) => {
+                    if protection == Protection::Clear && !allows_cleartext {
+                        listener = listener.with_logins_from(|client| client.is_loopback());
+                    }
                     if !["http", "metrics"].contains(&&*name) {
                         broker.advertise(&name, &advertise.unwrap_or_else(|| reached_at(addr, host)));
                     }

@@ -36,13 +36,14 @@ impl Sections {
 
     /// Makes the front ends that `config` turns on.
     pub(super) fn front_ends(&self, config: &Config) -> Result<Vec<AnyFrontEnd>, ServeError> {
-        let made = self.0.iter().map(|(section, make)| make(config.front_ends.get(section.name)));
+        let made = self.0.iter().map(|(section, make)| make(section.settings_in(config).as_ref()));
         made.filter_map(Result::transpose).collect::<Result<_, _>>().map_err(ServeError::Section)
     }
 
     /// Returns why a front end cannot be made.
     pub(crate) fn check(&self, config: &Config) -> Option<ServeError> {
-        self.front_ends(config).err()
+        let check = |all: Vec<AnyFrontEnd>| all.iter().try_for_each(|one| one.check_protection(config));
+        self.front_ends(config).and_then(check).err()
     }
 }
 

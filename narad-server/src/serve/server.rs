@@ -64,12 +64,12 @@ impl Server {
             && !config.http.addr.is_loopback()
         {
             tracing::warn!(
-                "passwords cross the network in clear: set http.tls_cert_file and http.tls_key_file, or put a proxy with TLS in \
-                 front of the broker"
+                "without TLS, passwords cross the network in clear, so other machines can log in only with \
+                 security.allow_cleartext: set http.tls_cert_file and http.tls_key_file"
             );
         }
         // Bind first, so that a port in use leaves the data directory untouched.
-        let mut bound = Bound::all(api, others, config.dev).await?;
+        let mut bound = Bound::all(api, others, &config).await?;
         let Custom { registry, runtime: mut options, hooks } = custom;
         if config.bucket.url.is_none() {
             refuse_copy_of_bucket(&*options.disk, &config.storage.data_dir)?;
@@ -120,8 +120,7 @@ impl Server {
     /// See [`start`](Self::start).
     pub async fn start_on(broker: Broker, config: Config) -> Result<Self, ServeError> {
         let bind = async {
-            Bound::all(Api::new(config.http.clone())?, Sections::stock().front_ends(&config)?, config.dev)
-                .await
+            Bound::all(Api::new(config.http.clone())?, Sections::stock().front_ends(&config)?, &config).await
         };
         Self::listen_on(bind.await, broker, config, None).await
     }
@@ -138,6 +137,7 @@ impl Server {
         let ready = async {
             let bound = bound?;
             let addr = bound.api_addr();
+            narad_broker::internal::encrypt_copies(&broker).await;
             // Before the ports open, so that a client that can connect finds the topics.
             if let Some(topics) = &topics {
                 topics.apply(&broker).await?;

@@ -69,7 +69,9 @@ async fn delete_overtaken_by<T>(
 #[test]
 fn cl_30_the_leader_refuses_a_login_that_has_ended() {
     simulate(async {
-        let cluster = start(calm()).await;
+        let mut cluster = calm();
+        cluster.config.access_key_secret = Some("the secret of access keys".into());
+        let cluster = start(cluster).await;
         let (root, broker) = (cluster.session("a"), &cluster.nodes["c"].broker);
         let topic = create(&root, "t", json!({})).await;
         add_admin(&root, "ann").await.unwrap();

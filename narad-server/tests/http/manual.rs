@@ -62,7 +62,9 @@ async fn check(examples: Vec<Example>) {
     let dir = tempfile::tempdir().unwrap();
     // The manual's example needs a topic directory from another broker.
     std::fs::create_dir_all(dir.path().join("topics/old-orders/p00000")).unwrap();
-    let narad = Narad::start_in(dir, |_| ()).await;
+    let narad =
+        Narad::start_in(dir, |config| config.access_key_secret = Some("the secret of access keys".into()))
+            .await;
     narad.ready().await;
     let (address, dir) = (narad.server.addr().to_string(), tempfile::tempdir().unwrap());
     tokio::task::spawn_blocking(move || {

@@ -174,7 +174,8 @@ async fn a_full_topic_refuses_new_messages_and_still_gets_copies() {
     let stored = error.split(' ').nth(6).unwrap().parse::<u64>().unwrap();
     assert!(stored > 2200, "the files count: {error}");
     bed.narad.0.ready().await;
-    assert!(bed.narad.0.get("/readyz").await.text.contains("full: refused messages"));
+    let ready = bed.ask("ann", Method::GET, "/readyz", Value::Null).await;
+    assert!(ready.text.contains("full: refused messages"), "{ready:?}");
 
     bed.ask("ann", Method::PATCH, "/v1/topics/full", json!({"max_bytes": 100_000})).await.is(200);
     bed.batch("ann", "full", 1).await.is(202);

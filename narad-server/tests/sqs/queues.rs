@@ -191,3 +191,36 @@ async fn a_queue_keeps_its_messages_for_a_first_receive_that_comes_after_its_oth
         assert_eq!(bodies(&bed.receive(name).await), ["job"], "{name}");
     }
 }
+
+#[cfg(feature = "codec-aead")]
+#[tokio::test]
+async fn a_queue_reports_encryption_only_if_its_codec_encrypts() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let bed = Bed::start().await;
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&keys, "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=").unwrap();
+    std::fs::set_permissions(&keys, std::fs::Permissions::from_mode(0o600)).unwrap();
+    let settings =
+        serde_json::from_value(json!({"codec": {"name": "aead", "keys": {"file": keys.path()}}})).unwrap();
+    let encrypted = narad_broker::NewTopic { name: "encrypted".to_owned(), settings, ..Default::default() };
+    bed.session.create_topic(encrypted).await.unwrap();
+    bed.create("plain", json!({})).await;
+    let set = async |queue: &str, attributes| {
+        bed.at(queue, "SetQueueAttributes", json!({ "Attributes": attributes })).await
+    };
+
+    // The broker has no default key.
+    for wish in [json!({"KmsMasterKeyId": "alias/a"}), json!({"SqsManagedSseEnabled": "true"})] {
+        let created = bed.call("CreateQueue", json!({"QueueName": "new", "Attributes": wish})).await;
+        assert!(created.unwrap_err().message.contains("NARAD_AEAD_KEYS"));
+        assert!(set("plain", wish).await.unwrap_err().message.contains("NARAD_AEAD_KEYS"));
+    }
+    let exposed = set("encrypted", json!({"RedrivePolicy": crate::support::redrive("plain", 3)})).await;
+
+    assert!(exposed.unwrap_err().message.contains("in clear"));
+    assert_eq!(bed.attributes("plain").await["SqsManagedSseEnabled"], "false");
+    assert_eq!(bed.attributes("encrypted").await["SqsManagedSseEnabled"], "true");
+    set("encrypted", json!({"KmsMasterKeyId": "alias/a"})).await.unwrap();
+    assert_eq!(bed.attributes("encrypted").await["KmsMasterKeyId"], "alias/a");
+}

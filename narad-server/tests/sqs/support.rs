@@ -28,6 +28,7 @@ pub(crate) fn config() -> Config {
     let overrides = Overrides { dev: true, data_dir: Some("/data".into()), ..Overrides::default() };
     let mut config = load(&overrides, []).unwrap().0;
     config.storage.prepare_segments = false;
+    config.access_key_secret = Some("the secret of access keys".into());
     config
 }
 

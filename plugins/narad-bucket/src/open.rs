@@ -19,15 +19,28 @@ use crate::connections::Connector;
 /// The URL or a variable is not valid.
 pub fn open(url: &str) -> Result<(Arc<dyn ObjectStore>, Path), Error> {
     let invalid = |reason: String| Error::Generic { store: "bucket", source: reason.into() };
+    // The errors below, the log and etcd all get the URL. Only Azure has an `@`, behind the name of the container.
+    let login = url.split_once("://").map_or(url, |(_, rest)| rest).rsplit_once('@').map(|(login, _)| login);
+    let is_login = |login: &str| {
+        login.contains(':') || !login.contains('/') && !url.starts_with("az") && !url.starts_with("abfs")
+    };
+    if login.is_some_and(is_login) || url.contains(['?', '#']) {
+        let reason = "the URL must not contain a login, `?` or `#`: credentials come from variables, such as AWS_ACCESS_KEY_ID";
+        return Err(invalid(reason.to_owned()));
+    }
     let not_a_bucket = || invalid(format!("{url} is not a URL such as s3://bucket/prefix"));
     let parsed = Url::parse(url).map_err(|_| not_a_bucket())?;
-    if parsed.query().is_some() || parsed.fragment().is_some() || url.split('/').any(|part| part == "..") {
-        return Err(invalid(format!("{url} must not contain `..`, `?` or `#`")));
+    if url.split('/').any(|part| part == "..") {
+        return Err(invalid(format!("{url} must not contain `..`")));
     }
     for name in ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT"] {
         // Otherwise the library panics.
         if env::var(name).is_ok_and(|value| !value.starts_with("http")) {
             return Err(invalid(format!("{name} must begin with http:// or https://")));
+        }
+        // The library repeats the endpoint in each error.
+        if env::var(name).is_ok_and(|value| value.contains(['@', '?'])) {
+            return Err(invalid(format!("{name} must not contain a login or a query")));
         }
     }
     for name in ["AWS_PROXY_URL", "GOOGLE_PROXY_URL", "AZURE_PROXY_URL"] {

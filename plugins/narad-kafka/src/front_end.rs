@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use futures_util::future::BoxFuture;
 use narad_broker::{
     Broker,
-    front_end::{Address, FrontEnd, Listener, Section, SectionError, Stop},
+    front_end::{Address, FrontEnd, Listener, Protection, Section, SectionError, Stop},
     series::{Kind, Metric},
 };
 use narad_http::Tls;
@@ -29,11 +29,14 @@ pub struct Settings {
     pub addr: Option<Address>,
     /// Where clients reach this broker: `HOST:PORT`. Without it, they are told the address that they have connected to.
     pub advertise: Option<Address>,
-    /// The TLS certificate, followed by any intermediate certificates, in PEM form. Without it, connections are not
-    /// encrypted.
+    /// The TLS certificate, followed by any intermediate certificates, in PEM form. Without it, that of `http` is
+    /// used, if there is one.
     pub tls_cert_file: Option<PathBuf>,
     /// The file with the key of the certificate, in PEM form.
     pub tls_key_file: Option<PathBuf>,
+    /// A file with certificates of authorities, in PEM form. Clients then need a certificate from one of them. Without it,
+    /// that of `http` is used, if there is one.
+    pub tls_client_ca_file: Option<PathBuf>,
     /// If true, a client that asks for a missing topic may create it.
     pub auto_create_topics: bool,
     /// The largest request, in bytes. A larger one closes its connection.
@@ -49,6 +52,7 @@ impl Default for Settings {
             advertise: None,
             tls_cert_file: None,
             tls_key_file: None,
+            tls_client_ca_file: None,
             auto_create_topics: true,
             max_request_bytes: 100 << 20,
             max_connections: 4096,
@@ -72,7 +76,9 @@ impl Section for Settings {
             return Err("kafka.advertise: must be a HOST:PORT that clients can connect to".into());
         }
         let cert = ("kafka.tls_cert_file", self.tls_cert_file.as_deref());
-        let tls = Tls::from_settings(cert, ("kafka.tls_key_file", self.tls_key_file.as_deref()))?;
+        let key = ("kafka.tls_key_file", self.tls_key_file.as_deref());
+        let tls =
+            Tls::with_client_ca(cert, key, ("kafka.tls_client_ca_file", self.tls_client_ca_file.as_deref()))?;
         let advertise = self.advertise.as_ref().map(Address::to_string);
         Ok(Some(Kafka { addr, advertise, tls, settings: self }))
     }
@@ -105,6 +111,10 @@ impl FrontEnd for Kafka {
         self.advertise.as_deref()
     }
 
+    fn protection(&self) -> Protection {
+        Tls::protection(self.tls.as_deref())
+    }
+
     fn max_connections(&self) -> u32 {
         self.settings.max_connections
     }
@@ -122,7 +132,8 @@ impl Kafka {
                 tls.publish(&broker, TLS_EXPIRY);
             } else if broker.guest().is_none() && !self.addr.is_loopback() {
                 tracing::warn!(
-                    "passwords of Kafka clients cross the network in clear: set kafka.tls_cert_file and kafka.tls_key_file"
+                    "without TLS, passwords of Kafka clients cross the network in clear, so other machines can log in only with \
+                     security.allow_cleartext: set http.tls_cert_file and http.tls_key_file"
                 );
             }
             let shared = Arc::new(Shared::new(broker, stop.clone(), self.settings));

@@ -23,6 +23,8 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest request before the login, in bytes.
 pub(crate) const MAX_REQUEST_BYTES: usize = 64 << 10;
 const PLAIN: &str = "PLAIN";
+/// What a client that would send its password in clear is offered. A handshake has no message, but clients show this name.
+const NEEDS_TLS: &str = "PLAIN-OVER-TLS-ONLY";
 /// The name under which a client shows an API token.
 const TOKEN_USER: &[u8] = b"$token";
 
@@ -115,6 +117,10 @@ impl Login {
         let response = SaslHandshakeResponse::default().with_mechanisms(vec![PLAIN.into()]);
         if self.step != Step::Handshake {
             return response.with_error_code(ResponseError::IllegalSaslState.code());
+        }
+        if self.caller.is_none() && self.broker.check_login().is_err() {
+            let response = response.with_mechanisms(vec![NEEDS_TLS.into()]);
+            return response.with_error_code(ResponseError::UnsupportedSaslMechanism.code());
         }
         if request.mechanism.as_str() != PLAIN {
             return response.with_error_code(ResponseError::UnsupportedSaslMechanism.code());

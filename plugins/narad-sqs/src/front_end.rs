@@ -4,7 +4,7 @@ use std::{path::PathBuf, pin::Pin, sync::Arc};
 
 use narad_broker::{
     Broker,
-    front_end::{Address, FrontEnd, Listener, Section, SectionError, Stop},
+    front_end::{Address, FrontEnd, Listener, Protection, Section, SectionError, Stop},
     series::{Kind, Metric},
 };
 use narad_http::{Tls, protocol, settings::Http};
@@ -30,11 +30,14 @@ const TLS_EXPIRY: Metric = Metric {
 pub struct Settings {
     /// Where to listen: `HOST:PORT`, or `:PORT` for every interface. Without it, there is no listener.
     pub addr: Option<Address>,
-    /// The TLS certificate, followed by any intermediate certificates, in PEM form. Without it, connections are not
-    /// encrypted.
+    /// The TLS certificate, followed by any intermediate certificates, in PEM form. Without it, that of `http` is
+    /// used, if there is one.
     pub tls_cert_file: Option<PathBuf>,
     /// The file with the key of the certificate, in PEM form.
     pub tls_key_file: Option<PathBuf>,
+    /// A file with certificates of authorities, in PEM form. Clients then need a certificate from one of them. Without it,
+    /// that of `http` is used, if there is one.
+    pub tls_client_ca_file: Option<PathBuf>,
     /// The most connections that are open at a time.
     pub max_connections: u32,
     /// The endpoint that clients use, such as `https://example.org/sqs`. The URLs of queues begin with it. Without it,
@@ -44,7 +47,14 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { addr: None, tls_cert_file: None, tls_key_file: None, max_connections: 4096, public_url: None }
+        Self {
+            addr: None,
+            tls_cert_file: None,
+            tls_key_file: None,
+            tls_client_ca_file: None,
+            max_connections: 4096,
+            public_url: None,
+        }
     }
 }
 
@@ -58,7 +68,9 @@ impl Section for Settings {
             return Err("sqs.max_connections: must be at least 1".into());
         }
         let cert = ("sqs.tls_cert_file", self.tls_cert_file.as_deref());
-        let tls = Tls::from_settings(cert, ("sqs.tls_key_file", self.tls_key_file.as_deref()))?;
+        let key = ("sqs.tls_key_file", self.tls_key_file.as_deref());
+        let tls =
+            Tls::with_client_ca(cert, key, ("sqs.tls_client_ca_file", self.tls_client_ca_file.as_deref()))?;
         let refusal = "sqs.public_url: must be http://HOST or https://HOST, with at most a port and a path";
         let public = self.public_url.map(|url| Endpoint::parse(&url).ok_or(refusal)).transpose()?;
         Ok(Some(Sqs { addr, max_connections: self.max_connections, tls, public }))
@@ -81,6 +93,10 @@ impl FrontEnd for Sqs {
 
     fn addr(&self) -> &Address {
         &self.addr
+    }
+
+    fn protection(&self) -> Protection {
+        Tls::protection(self.tls.as_deref())
     }
 
     fn max_connections(&self) -> u32 {

@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
 
 impl fmt::Debug for Poster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Poster").field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("Poster").field("url", &self.origin()).finish_non_exhaustive()
     }
 }
 
@@ -55,8 +55,11 @@ impl Poster {
         Self { agent, url, token }
     }
 
-    pub(crate) fn url(&self) -> &str {
-        &self.url
+    /// Returns the URL up to its port, for the log. The path and the query may have a secret.
+    pub(crate) fn origin(&self) -> &str {
+        let host = self.url.find("://").map_or(0, |at| at + "://".len());
+        let end = self.url.char_indices().find(|(at, character)| *at >= host && "/?#".contains(*character));
+        end.and_then(|(at, _)| self.url.get(..at)).unwrap_or(&self.url)
     }
 
     pub(crate) fn post(&self, body: &[u8]) -> Outcome {

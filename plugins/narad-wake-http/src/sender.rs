@@ -81,7 +81,7 @@ impl Shared {
                 Ok(body) => settings.poster.post(&body),
                 Err(error) => Outcome::Failed(error.to_string()),
             };
-            let url = settings.poster.url();
+            let url = settings.poster.origin();
             match outcome {
                 Outcome::Taken => {
                     if failures > 0 {

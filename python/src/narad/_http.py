@@ -87,7 +87,7 @@ class Http:
         if "@" in url:
             raise ValueError("url must have no credentials: pass user and password")
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0 or parts.query or parts.fragment:
-            raise ValueError(f"url must look like http://HOST:PORT or https://HOST:PORT, not {url!r}")
+            raise ValueError("url must look like http://HOST:PORT or https://HOST:PORT, without a query")
         if parts.scheme == "http" and (ca_file or client_cert):
             raise ValueError("ca_file and client_cert need a url with https://")
         check_range("timeout", timeout, 0.1, LONGEST_TIMEOUT)

@@ -157,7 +157,7 @@ impl Run<'_> {
             Step::Attach(of) => {
                 let topic = topics.after(planned, name).await?;
                 session.check_owns(&topic).and(session.check_owns(&of.parent))?;
-                topics.rehearse_attach(of, &topic, planned).await
+                topics.rehearse_attach(session.caller(), of, &topic, planned).await
             }
         }
     }

@@ -191,9 +191,12 @@ impl Comparison<'_> {
         };
         let is_new = existing.is_none();
         let now_ms = self.session.parts().runtime.clock().unix_ms();
-        let change = rules(DeclaredQueue { name, attributes, tags, dead_letter, existing, now_ms }).map_err(
-            |wrong| ApplyError::at(entry.line_of(&wrong.key), format_args!("queue {name}: {}", wrong.reason)),
-        )?;
+        let is_encrypted = self.session.is_encrypted(existing.as_deref()).await;
+        let change =
+            rules(DeclaredQueue { name, attributes, tags, dead_letter, existing, now_ms, is_encrypted })
+                .map_err(|wrong| {
+                    ApplyError::at(entry.line_of(&wrong.key), format_args!("queue {name}: {}", wrong.reason))
+                })?;
         let step = if is_new {
             let new = NewTopic { name: name.clone(), settings: change.settings, ..NewTopic::default() };
             Step::Create { new, spread: None, table: change.table }

@@ -63,6 +63,8 @@ impl BrokerError {
             | Self::DeadLetterRoute(_)
             | Self::UserExists(_)
             | Self::TooManyTokens { .. }
+            | Self::NoKeySecret
+            | Self::CopiesRemain(_)
             | Self::UserChanged(_)
             | Self::Table(_)
             | Self::Link(_)

@@ -56,6 +56,15 @@ pub enum BrokerError {
         /// The id of the key.
         id: String,
     },
+    /// The broker has no secret to derive access keys from.
+    #[error(
+        "the broker has no NARAD_ACCESS_KEY_SECRET, so a backup or the bucket would give the key away: start it with this \
+         variable, such as the output of `openssl rand -base64 32`, and keep the value"
+    )]
+    NoKeySecret,
+    /// An erase has left messages of its key in other topics. The text says where and why.
+    #[error("{0}")]
+    CopiesRemain(String),
     /// The table cannot be changed like this.
     #[error(transparent)]
     Table(#[from] TableRefusal),
@@ -173,7 +182,7 @@ pub enum BrokerError {
     #[error(transparent)]
     Link(LinkRefusal),
     /// The topic is a child with a delay. It takes messages only from its parent.
-    #[error("topic {topic} gets its messages from {parent} with a delay, and takes no others")]
+    #[error("topic {topic} gets its messages from its parent with a delay, and takes no others")]
     DelayedChild {
         /// The child.
         topic: Arc<str>,

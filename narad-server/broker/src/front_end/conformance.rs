@@ -70,6 +70,7 @@ pub trait Client {
 }
 
 /// Serves `front_end` on a free port of loopback, and checks it with `client`. `broker` must be new, with security on.
+/// For a protocol with signatures, it also needs an `access_key_secret`.
 ///
 /// # Errors
 /// The rule that the front end breaks, or a failure of the broker.
@@ -138,8 +139,13 @@ async fn user(root: &Session, name: &str, pattern: &str) -> Result<Login, Failur
     };
     root.create_user(new).await?;
     let (token, _) = root.create_token(name, NewToken::default()).await?;
-    let (secret, key) = root.create_access_key(name, NewToken::default()).await?;
-    Ok(Login { user: name.to_owned(), password, token, access_key: (access_key_id(name, &key), secret) })
+    let access_key = match root.create_access_key(name, NewToken::default()).await {
+        Ok((secret, key)) => (access_key_id(name, &key), secret),
+        // Only a protocol with signatures needs a key.
+        Err(crate::BrokerError::NoKeySecret) => ("the broker has no access_key_secret".to_owned(), "".into()),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(Login { user: name.to_owned(), password, token, access_key })
 }
 
 fn require(holds: bool, otherwise: &str) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! The trait that every front end implements.
 
-use super::{Address, Listener, Stop};
+use super::{Address, Listener, Protection, Stop};
 use crate::broker::Broker;
 
 /// A protocol that clients speak with the broker. The value holds its settings.
@@ -57,6 +57,12 @@ pub trait FrontEnd: Send + 'static {
     /// process's file descriptors, so the server may allow fewer.
     fn max_connections(&self) -> u32 {
         1024
+    }
+
+    /// What the front end demands of its connections. The server does not start if that is less than `/v1` demands.
+    /// Without TLS, [logins](Broker::check_login) from other machines fail. `security.allow_cleartext` lifts both rules.
+    fn protection(&self) -> Protection {
+        Protection::Clear
     }
 
     /// Serves clients until `stop` begins, then finishes their requests. [`Listener::serve`] does both.

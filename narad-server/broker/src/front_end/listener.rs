@@ -1,6 +1,11 @@
 //! Accepts the connections of a front end, up to a limit, and ends them at a shutdown.
 
-use std::{io, net::SocketAddr, pin::pin, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::pin,
+    time::Duration,
+};
 
 use narad_core::error::is_out_of_descriptors;
 use tokio::{
@@ -10,7 +15,7 @@ use tokio::{
 };
 
 use super::Stop;
-use crate::broker::Broker;
+use crate::{broker::Broker, users::cleartext};
 
 /// How long to wait after an error, so that the loop does not spin.
 const REST: Duration = Duration::from_millis(100);
@@ -21,12 +26,21 @@ pub struct Listener {
     listener: TcpListener,
     broker: Broker,
     max_connections: usize,
+    /// Says from which addresses a client may log in.
+    may_log_in: fn(IpAddr) -> bool,
 }
 
 impl Listener {
     pub(super) fn new(listener: TcpListener, broker: Broker, max_connections: u32) -> Self {
         let max_connections = usize::try_from(max_connections.max(1)).unwrap_or(usize::MAX);
-        Self { listener, broker, max_connections }
+        Self { listener, broker, max_connections, may_log_in: |_| true }
+    }
+
+    /// Lets only clients with these addresses log in. The server calls it for a front end without TLS.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_logins_from(self, may_log_in: fn(IpAddr) -> bool) -> Self {
+        Self { may_log_in, ..self }
     }
 
     /// Returns the address that it listens on, with the actual port.
@@ -47,12 +61,21 @@ impl Listener {
         F: Future<Output = ()> + Send + 'static,
     {
         let (mut open, mut late) = (JoinSet::new(), JoinSet::new());
+        let may_log_in = self.may_log_in;
+        let mut start = |tasks: &mut JoinSet<()>, stream, peer: SocketAddr| {
+            let connection = serve(stream, peer);
+            if may_log_in(peer.ip().to_canonical()) {
+                tasks.spawn(connection);
+            } else {
+                tasks.spawn(cleartext::without_logins(connection));
+            }
+        };
         let mut begun = pin!(stop.begun());
         let deadline = loop {
             tokio::select! {
                 deadline = &mut begun => break deadline,
                 (stream, peer) = self.accept(), if open.len() < self.max_connections => {
-                    open.spawn(serve(stream, peer));
+                    start(&mut open, stream, peer);
                 }
                 // A panic in a task was reported by its hook, and ends only that connection.
                 Some(_) = open.join_next() => {}
@@ -62,7 +85,7 @@ impl Listener {
             while !open.is_empty() {
                 tokio::select! {
                     (stream, peer) = self.accept(), if open.len() + late.len() < self.max_connections => {
-                        late.spawn(serve(stream, peer));
+                        start(&mut late, stream, peer);
                     }
                     _ = open.join_next() => {}
                     Some(_) = late.join_next() => {}

@@ -29,13 +29,14 @@
 //! | data of your own about a group, such as offsets | [`Session::coordinate`](crate::Session::coordinate) |
 //! | the code of an error in your protocol | [`BrokerError::kind`](crate::BrokerError::kind) and `retry_after` |
 //! | your own metrics | [`Broker::add_series`](crate::Broker::add_series) |
-//! | a health check | [`Broker::readiness`](crate::Broker::readiness) |
+//! | a health check | [`Broker::public_readiness`](crate::Broker::public_readiness) |
 
 mod address;
 pub mod conformance;
 mod contract;
 mod error;
 mod listener;
+mod protection;
 mod section;
 mod socket;
 mod stop;
@@ -44,6 +45,7 @@ pub use address::{Address, AddressError};
 pub use contract::FrontEnd;
 pub use error::ListenError;
 pub use listener::Listener;
+pub use protection::Protection;
 pub use section::{Section, SectionError};
 pub use socket::Socket;
 pub use stop::{Stop, Stopper};

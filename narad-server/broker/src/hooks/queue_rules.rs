@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use narad_meta::{GivenSettings, TableChange, Topic};
+use narad_security::secrets;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -25,6 +26,8 @@ pub struct DeclaredQueue<'a> {
     pub existing: Option<Arc<Topic>>,
     /// The time, in Unix milliseconds.
     pub now_ms: i64,
+    /// True if the codec of that topic encrypts, or for a new queue the default codec.
+    pub is_encrypted: bool,
 }
 
 /// The new topic of a queue, or the change of its topic.
@@ -61,6 +64,6 @@ pub struct ChangedSetting {
 impl ChangedSetting {
     /// Describes a change.
     pub fn new(key: impl Into<String>, from: impl Into<Value>, to: impl Into<Value>) -> Self {
-        Self { key: key.into(), from: from.into(), to: to.into() }
+        Self { key: key.into(), from: secrets::masked(from.into()), to: secrets::masked(to.into()) }
     }
 }

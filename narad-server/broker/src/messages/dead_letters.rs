@@ -18,7 +18,7 @@ use narad_queue::{
 };
 use tracing::Instrument;
 
-use super::{Messages, settle::lease_error, traced};
+use super::{Messages, encrypted::check_stays_encrypted, settle::lease_error, traced};
 use crate::{BrokerError, shard::Outcomes, topics::TopicEntry};
 
 /// The headers with the original topic, partition and offset of a dead message.
@@ -33,6 +33,7 @@ pub(super) const DEAD_GROUP: &str = "narad-dead-group";
 const DEAD: &str = "narad-dead-";
 /// The prefix of the same headers for the first death of a message that died again.
 const FIRST: &str = "narad-first-";
+pub(super) const FIRST_TOPIC: &str = "narad-first-topic";
 /// The default reason of a reject.
 const REJECTED: &str = "rejected";
 /// The maximum length of a reason, in bytes.
@@ -71,6 +72,8 @@ impl Messages {
         }
         let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
         let target = &self.topics.get(&name).await?;
+        check_stays_encrypted(&entry, target, "dead_letter")?;
+        let _copying = entry.hosted.copying_dead_letters();
         if is_queue(&entry.topic) {
             self.shards.expect_default_group(&target.hosted).await;
         }

@@ -8,6 +8,8 @@
 mod check;
 mod consume;
 mod dead_letters;
+mod encrypted;
+mod erase;
 mod follow;
 mod headers;
 mod late_ack;

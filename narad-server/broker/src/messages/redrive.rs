@@ -22,6 +22,7 @@ use narad_security::{Caller, quotas::Exceeded};
 use super::{
     Messages, Payer,
     dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
+    encrypted::check_redrive,
     publish::fits_envelope,
     staging::check_takes_produce,
 };
@@ -49,6 +50,7 @@ struct Redrive<'a> {
     caller: &'a Caller,
     payer: &'a Payer,
     from: &'a Hosted,
+    source: &'a TopicEntry,
     to: Option<Arc<TopicEntry>>,
     /// Messages that were available before this time have expired.
     since_ms: Option<i64>,
@@ -93,10 +95,14 @@ impl Messages {
             // quotas.
             let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
             entry.hosted.check_served()?;
+            if let Some(to) = &to {
+                self.topics.note_copies(&entry, &to.topic.name).await?;
+            }
             let mut redrive = Redrive {
                 caller,
                 payer,
                 from: &entry.hosted,
+                source: &entry,
                 to,
                 since_ms,
                 moved: 0,
@@ -118,9 +124,15 @@ impl Messages {
             // Report a failure only if nothing was moved. The caller repeats the call anyway.
             match redrive {
                 Redrive { moved: 0, to: Some(_), refusal: Some(refusal), .. } => outcome.and(Err(refusal)),
-                Redrive { moved: 0, refusal: Some(refusal @ BrokerError::RedriveToCompacted(_)), .. } => {
-                    outcome.and(Err(refusal))
-                }
+                Redrive {
+                    moved: 0,
+                    refusal:
+                        Some(
+                            refusal @ (BrokerError::RedriveToCompacted(_)
+                            | BrokerError::Invalid { name: "to", .. }),
+                        ),
+                    ..
+                } => outcome.and(Err(refusal)),
                 Redrive { moved: 0, .. } => outcome.map(|()| 0),
                 Redrive { moved, .. } => Ok(moved),
             }
@@ -197,7 +209,9 @@ impl Messages {
             Some(topic) => (Target { topic: Arc::clone(topic), group: None }, Headers::default()),
             None => (self.origin(redrive, &record.headers).await?, first_death(&record.headers)),
         };
-        if let Err(refusal) = check_not_compacted(&topic) {
+        if let Err(refusal) =
+            check_not_compacted(&topic).and_then(|()| check_redrive(redrive.source, &topic, &record))
+        {
             redrive.refusal = Some(refusal);
             return None;
         }

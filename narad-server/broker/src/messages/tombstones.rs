@@ -45,7 +45,7 @@ impl Message {
 
 impl Messages {
     /// Appends a tombstone to each partition, and compacts the topic. No quota and no check can refuse that.
-    pub(crate) async fn erase(&self, entry: &TopicEntry, key: Bytes) -> Result<Compacted, BrokerError> {
+    pub(super) async fn erase_in(&self, entry: &TopicEntry, key: Bytes) -> Result<Compacted, BrokerError> {
         if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
             return Err(BrokerError::invalid(
                 "key",

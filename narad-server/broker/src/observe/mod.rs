@@ -3,6 +3,7 @@
 mod activity;
 mod audit_log;
 mod compaction_series;
+mod for_caller;
 mod group_series;
 pub mod metric_names;
 mod metrics;

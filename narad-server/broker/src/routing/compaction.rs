@@ -41,7 +41,7 @@ impl Shards {
         })
     }
 
-    /// See [`crate::shard::Shard::finish_topic`].
+    /// See [`crate::shard::Shard::finish_topic`] and [`crate::shard::Shard::finish_copies`].
     pub(crate) async fn finish_topic(self: &Arc<Self>, hosted: &Hosted) -> Result<(), BrokerError> {
         let topic = &hosted.topic;
         let finish = |partition| {
@@ -97,7 +97,9 @@ impl Call for Finish {
     }
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
-        at.shard().finish_topic(&*at.topic(&self.topic).await?).await
+        let hosted = at.topic(&self.topic).await?;
+        at.shard().finish_topic(&hosted).await?;
+        at.shard().finish_copies(&hosted).await
     }
 }
 

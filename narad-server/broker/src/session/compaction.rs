@@ -32,11 +32,13 @@ impl Session {
     }
 
     /// Appends a tombstone for `key` to each partition, and [compacts](Self::compact) the topic. When this returns, no
-    /// read of the topic finds an earlier message of the key. Copies in other topics and in backups stay.
+    /// read of the topic finds an earlier message of the key. The same holds for the copies that the broker has made in
+    /// other topics. Those in backups stay.
     ///
     /// # Errors
     /// As `compact` and an [append](crate::Producer::append). `Invalid` for a key that is empty or above 64 KiB, or for
-    /// which the policy has no tombstone.
+    /// which the policy has no tombstone. `CopiesRemain` if a topic with copies has no policy, has another owner, or has
+    /// other messages of the key.
     pub async fn erase(&self, topic: &Topic, key: Bytes) -> Result<Compacted, BrokerError> {
         // The audit log must not keep the key.
         self.compact_or_erase(Change::new("topic.erase", &topic.name), topic, Some(key)).await
@@ -52,7 +54,7 @@ impl Session {
         Box::pin(self.audited(audit, |session| async move {
             let entry = session.compacted_and_owned(topic).await?;
             match key {
-                Some(key) => session.parts.messages.erase(&entry, key).await,
+                Some(key) => session.parts.messages.erase(&session.caller, &entry, key).await,
                 None => session.parts.shards.compact(&entry.hosted).await,
             }
         }))

@@ -19,6 +19,7 @@ mod producer;
 mod queues;
 mod records;
 mod rehearsal;
+mod reports;
 mod requests;
 mod seek;
 mod table;

@@ -172,7 +172,10 @@ impl Session {
                 }
                 Request::Attach { parent, child, delay_ms } => {
                     let parent = self.still_owned(&parent).await?;
-                    topics.attach(parent, self.still_owned(&child).await?, delay_ms).await?.into()
+                    topics
+                        .attach(&self.caller, parent, self.still_owned(&child).await?, delay_ms)
+                        .await?
+                        .into()
                 }
                 Request::Detach { parent, child } => {
                     // If the child does not exist, only the owner of the parent is told so.

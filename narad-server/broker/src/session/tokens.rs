@@ -40,7 +40,7 @@ impl Session {
     /// not shown again, and its record. [`access_key_id`](narad_security::access_key_id) gives its id.
     ///
     /// # Errors
-    /// As [`create_token`](Self::create_token). Keys and tokens count together.
+    /// As [`create_token`](Self::create_token). Keys and tokens count together. `NoKeySecret`.
     pub async fn create_access_key(&self, name: &str, new: NewToken) -> Result<(Secret, Token), BrokerError> {
         self.add_token("user.create_key", name, self.parts.users.prepare_access_key(new)).await
     }
@@ -74,7 +74,12 @@ impl Session {
             change.with("id", token.id()).with("expires_at_ms", token.expires_at_ms)
         };
         let request = Request::AddToken { user: name.to_owned(), record: record.clone() };
-        let add = |session: Self| async move { session.submit(request).await.map(|()| (secret, record)) };
+        let add = |session: Self| async move {
+            if record.seed.is_some() && session.parts.users.lacks_key_secret() {
+                return Err(BrokerError::NoKeySecret);
+            }
+            session.submit(request).await.map(|()| (secret, record))
+        };
         self.audited_with(change, describe, add).await
     }
 

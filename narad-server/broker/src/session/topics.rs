@@ -38,7 +38,11 @@ impl Session {
     /// # Errors
     /// A failure of the metastore.
     pub async fn topics(&self, after: Option<&str>, limit: usize) -> Result<Page, BrokerError> {
-        self.parts.topics.page(&self.caller, after, limit).await
+        let mut page = self.parts.topics.page(&self.caller, after, limit).await?;
+        for topic in &mut page.topics {
+            self.hide_links(topic).await;
+        }
+        Ok(page)
     }
 
     /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that the caller may see.
@@ -62,7 +66,9 @@ impl Session {
             self.check(Action::Consume, name)?;
         }
         let entry = self.visible(name).await?;
-        self.parts.topics.describe(&entry, only, group).await
+        let mut described = self.parts.topics.describe(&entry, only, group).await?;
+        self.hide_links(&mut described.topic).await;
+        Ok(described)
     }
 
     /// Returns the topic `name` with every version of its schema, in order.
@@ -79,7 +85,11 @@ impl Session {
     /// As [`topic`](Self::topic).
     pub async fn children(&self, parent: &str) -> Result<(Topic, Vec<Child>), BrokerError> {
         let parent = self.visible(parent).await?;
-        Ok((parent.record(), self.parts.topics.children(&parent).await))
+        let mut topic = parent.record();
+        self.hide_links(&mut topic).await;
+        let mut children = self.parts.topics.children(&parent).await;
+        children.retain(|child| topic.children.iter().any(|link| link.name == child.name));
+        Ok((topic, children))
     }
 
     /// Returns the settings that a new topic gets unless its creator gives others. Every caller may ask.

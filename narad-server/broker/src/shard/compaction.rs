@@ -1,6 +1,6 @@
 //! Compacts a partition when a caller asks for it, and reports passes that fail. The store runs all other passes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
@@ -14,7 +14,15 @@ use serde_json::Value;
 use super::{Hosted, Shard, reads::failed};
 use crate::{BrokerError, tasks::blocking};
 
+/// How long an erase waits for the copies that are on their way to other topics.
+const COPIES_WAIT: Duration = Duration::from_secs(10);
+
 impl Hosted {
+    /// Counts a copy to the dead-letter topic as running, until the result is dropped.
+    pub(crate) fn copying_dead_letters(&self) -> impl Send + use<> {
+        self.state.dead_letters.begin()
+    }
+
     /// # Errors
     /// `NotCompacted`, `Unserved`.
     pub(crate) fn compaction(&self) -> Result<&Arc<dyn CompactionPolicy>, BrokerError> {
@@ -51,6 +59,17 @@ impl Shard {
     /// Waits until the accepted messages of a topic are in their partitions, and no crash can repeat them.
     pub(crate) async fn finish_topic(&self, hosted: &Hosted) -> Result<(), BrokerError> {
         self.produce_logs.finish_topic(&hosted.topic).await
+    }
+
+    /// Waits until the messages that are being copied from a topic are in its children and its dead-letter topic.
+    pub(crate) async fn finish_copies(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        let copies = async {
+            hosted.state.dead_letters.settled().await;
+            self.fanout.finish_passes(hosted.topic.id).await;
+        };
+        tokio::time::timeout(COPIES_WAIT, copies).await.map_err(|_| {
+            BrokerError::Waiting(format!("copies of topic {} are still on their way", hosted.topic.name))
+        })
     }
 
     /// Compacts all messages of a partition that were accepted before. No crash and no takeover undoes that.

@@ -192,10 +192,11 @@ impl Topics {
         let mut topic = self.new_topic(caller, id, &directory.topic, settings).await?;
         // Which partitions have messages is found out once they are open.
         (topic.history, topic.is_adopted, topic.adoption) = (None, true, adoption);
+        self.check_encrypted_links(caller, &topic, None, &Planned::default()).await?;
         if let Some(record) = &record {
             self.restore(&mut topic, record).await?;
             self.check_compaction(caller, &topic, None).await?;
-            self.check_compaction_routes(&topic, &Planned::default()).await?;
+            self.check_compaction_routes(caller, &topic, &Planned::default()).await?;
             // A client that finds the topic must find its offsets too.
             self.shards.restore_offset_groups(&topic, record).await?;
         }

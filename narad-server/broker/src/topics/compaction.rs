@@ -31,6 +31,7 @@ impl Topics {
     /// `Invalid`.
     pub(super) async fn check_compaction_routes(
         &self,
+        caller: &Caller,
         topic: &Topic,
         planned: &Planned,
     ) -> Result<(), BrokerError> {
@@ -41,7 +42,7 @@ impl Topics {
             check_parent_of(&*self.after(planned, &link.name).await?, topic)?;
         }
         if keeps_latest(&topic.table)
-            && let Some(sender) = self.a_sender_after(planned, &topic.name).await?
+            && let Some(sender) = self.a_sender_after(caller, planned, &topic.name).await?
         {
             let reason = format!(
                 "topic {} gets the dead letters of {sender}, and with latest they would replace each other",

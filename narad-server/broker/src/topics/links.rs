@@ -5,6 +5,7 @@ use std::sync::Arc;
 use narad_core::identity::Incarnation;
 use narad_meta::{ChildLink, MAX_DELAY_MS, MetaError, NewLink, Topic, TopicName};
 use narad_queue::fanout::Lag;
+use narad_security::Caller;
 
 use super::{ChildOf, Planned, TopicEntry, Topics, compaction::check_parent_of, routes::RoutesLock};
 use crate::BrokerError;
@@ -26,16 +27,21 @@ impl Topics {
     /// after this returns, once it is `delay_ms` old.
     pub(crate) async fn attach(
         self: &Arc<Self>,
+        caller: &Caller,
         parent: Arc<TopicEntry>,
         child: Arc<TopicEntry>,
         delay_ms: u64,
     ) -> Result<Topic, BrokerError> {
         check_delay("delay_ms", delay_ms)?;
+        let caller = caller.clone();
         self.change(|topics| async move {
             let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);
-            topics.check_child_of_dead_letters(&parent.topic.name, &child.topic.name, delay_ms, &Planned::default()).await?;
-            // A policy may have changed while this waited for the lock.
-            check_parent_of(&topics.same(&child.topic).await?.topic, &topics.same(&parent.topic).await?.topic)?;
+            topics.check_child_of_dead_letters(&caller, &parent.topic.name, &child.topic.name, delay_ms, &Planned::default()).await?;
+            // A policy or a codec may have changed while this waited for the lock.
+            let from = topics.same(&parent.topic).await?;
+            let to = topics.same(&child.topic).await?;
+            check_parent_of(&to.topic, &from.topic)?;
+            topics.check_encrypted_copy(&caller, "parent", &from.topic, &to.topic).await?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let linked = topics.commit(&parent, topics.meta.attach(&child.topic.name, child.topic.id, link)).await?;
@@ -49,13 +55,20 @@ impl Topics {
     /// Creates `child` as a child of the topic that `of` names.
     pub(super) async fn create_child(
         self: &Arc<Self>,
+        caller: &Caller,
         child: Topic,
         schema: Option<Arc<str>>,
         of: ChildOf,
         route: RoutesLock,
     ) -> Result<Topic, BrokerError> {
-        self.check_child_of_dead_letters(&of.parent.name, &child.name, of.delay_ms, &Planned::default())
-            .await?;
+        self.check_child_of_dead_letters(
+            caller,
+            &of.parent.name,
+            &child.name,
+            of.delay_ms,
+            &Planned::default(),
+        )
+        .await?;
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         check_parent_of(&child, &parent.topic)?;
@@ -92,6 +105,7 @@ impl Topics {
         let link = parent.topic.children.iter().find(is_child).ok_or_else(no_child)?;
         let (parent, epoch, name) = (Arc::clone(parent), link.epoch, Arc::clone(&link.name));
         let detached = self.change(|topics| async move {
+            topics.note_copies(&parent, &name).await?;
             topics.commit(&parent, topics.meta.detach(&name, epoch)).await?;
             topics.shards.catch_up(&parent.hosted).await?;
             tracing::info!(parent = %parent.topic.name, child = %name, "child detached");

@@ -93,7 +93,7 @@ impl Topics {
             let route = self.lock_routes().await?;
             let topic = self.checked_new(caller, &new, spread, table, &Planned::default()).await?;
             if let Some(parent) = new.parent {
-                return self.create_child(topic, schema, parent, route).await;
+                return self.create_child(caller, topic, schema, parent, route).await;
             }
             self.change(|topics| async move {
             let _route = route;
@@ -125,8 +125,14 @@ impl Topics {
             .await?;
         let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &new.name, settings).await?;
         topic.table = table;
+        if let Some(of) = &new.parent {
+            let parent = self.after(planned, &of.parent.name).await?;
+            self.inherit_encryption(&mut topic, &parent).await;
+            self.check_encrypted_copy(caller, "codec", &parent, &topic).await?;
+        }
+        self.check_encrypted_links(caller, &topic, None, planned).await?;
         self.check_compaction(caller, &topic, None).await?;
-        self.check_compaction_routes(&topic, planned).await?;
+        self.check_compaction_routes(caller, &topic, planned).await?;
         self.shards.place(&mut topic, spread).await?;
         self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
         Ok(topic)
@@ -212,14 +218,15 @@ impl Topics {
             let life = Arc::clone(&self.same(topic).await?.life);
             let _turn = if must_fit_the_last { Some(self.in_line(life.changes.lock()).await?) } else { None };
             let sets_policy = sets_policy(table);
-            let affects_routes = sets_policy || edit.settings.dead_letter.is_some();
+            let affects_routes =
+                sets_policy || edit.settings.dead_letter.is_some() || edit.settings.codec.is_some();
             let _route = if affects_routes { Some(self.lock_routes().await?) } else { None };
             loop {
                 let entry = self.same(topic).await?;
                 if sets_policy {
                     let mut changed = entry.record();
                     changed.table = table.applied_to(&changed.table)?;
-                    self.check_compaction_routes(&changed, &Planned::default()).await?;
+                    self.check_compaction_routes(caller, &changed, &Planned::default()).await?;
                 }
                 let change = if sets_policy && edit == TopicEdit::default() {
                     TopicChange::default()
@@ -230,7 +237,13 @@ impl Topics {
                     // The new schema is the same as the current one.
                     return Ok(entry.record());
                 }
-                match self.apply(entry, table.clone(), change).await {
+                let mut table = table.clone();
+                if let Some(former) = &entry.topic.settings.dead_letter
+                    && change.settings.dead_letter.as_deref().is_some_and(|new| *new != **former)
+                {
+                    self.add_former_target(&entry.topic, former, &mut table).await?;
+                }
+                match self.apply(entry, table, change).await {
                     // Another version was added meanwhile, but the client gave no base version. Try again.
                     Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
                         if edit.schema_base_version.is_none() => {}

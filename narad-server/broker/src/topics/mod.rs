@@ -5,8 +5,10 @@
 
 mod adoption;
 mod compaction;
+mod copies;
 mod counters;
 mod deletes;
+mod encryption;
 mod groups;
 mod links;
 mod manage;
@@ -23,6 +25,7 @@ mod turns;
 
 pub(crate) use self::{
     counters::{Outcome, TopicLife},
+    encryption::name_for,
     groups::check_group_name,
     planned::Planned,
     state::{TopicEntry, Topics},

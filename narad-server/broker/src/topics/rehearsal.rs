@@ -82,7 +82,7 @@ impl Topics {
         }
         planned.created = planned.created.saturating_add(1);
         match &new.parent {
-            Some(of) => self.rehearse_attach(of, &topic, planned).await?,
+            Some(of) => self.rehearse_attach(caller, of, &topic, planned).await?,
             None => planned.put(topic),
         }
         Ok(())
@@ -102,7 +102,7 @@ impl Topics {
             changed.table = table.applied_to(&topic.table)?;
         }
         if sets_policy(table) {
-            self.check_compaction_routes(&changed, planned).await?;
+            self.check_compaction_routes(caller, &changed, planned).await?;
         }
         if *edit != TopicEdit::default() {
             let change = self.change_of(caller, topic, edit, planned).await?;
@@ -120,6 +120,7 @@ impl Topics {
     /// Rehearses [`attach`](Self::attach).
     pub(crate) async fn rehearse_attach(
         &self,
+        caller: &Caller,
         of: &ChildOf,
         child: &Topic,
         planned: &mut Planned,
@@ -129,8 +130,9 @@ impl Topics {
         let mut child = child.clone();
         check_delay("fanout_delay_ms", delay_ms)?;
         check_link(&parent, &child, delay_ms).map_err(BrokerError::Link)?;
-        self.check_child_of_dead_letters(&parent.name, &child.name, delay_ms, planned).await?;
+        self.check_child_of_dead_letters(caller, &parent.name, &child.name, delay_ms, planned).await?;
         check_parent_of(&child, &parent)?;
+        self.check_encrypted_copy(caller, "parent", &parent, &child).await?;
         parent.children.push(ChildLink { name: Arc::clone(&child.name), id: child.id, epoch: 0, delay_ms });
         child.parent = Some(ParentLink {
             name: Arc::clone(&parent.name),

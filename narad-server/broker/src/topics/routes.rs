@@ -90,6 +90,7 @@ impl Topics {
     /// `DeadLetterRoute`.
     pub(super) async fn check_child_of_dead_letters(
         &self,
+        caller: &Caller,
         parent: &str,
         child: &str,
         delay_ms: u64,
@@ -103,7 +104,7 @@ impl Topics {
         if delay_ms == 0 {
             return Ok(());
         }
-        match self.a_sender_after(planned, child).await? {
+        match self.a_sender_after(caller, planned, child).await? {
             Some(sender) => Err(BrokerError::DeadLetterRoute(format!(
                 "topic {child} gets the dead letters of {sender}, so it cannot have a delay"
             ))),

@@ -23,6 +23,10 @@ pub(super) struct Defaults {
 }
 
 impl Defaults {
+    pub(super) fn codec(&self) -> &Value {
+        &self.codec
+    }
+
     pub(super) fn of(settings: &BrokerSettings) -> Self {
         Self {
             settings: settings.topic.settings(),
@@ -107,6 +111,9 @@ impl Topics {
         {
             self.shards.check_keys(codec, Some(topic)).await?;
         }
+        let mut changed = topic.clone();
+        changed.settings.set(change.settings.clone());
+        self.check_encrypted_links(caller, &changed, Some(topic), planned).await?;
         if change.settings.codec.is_some() {
             change.default_codec = Some(self.defaults.codec.clone());
         }

@@ -1,6 +1,7 @@
 //! Users, their passwords and tokens, and what they have used of their limits. The session checks who may change them.
 
 mod accounts;
+pub(crate) mod cleartext;
 mod limits;
 mod logins;
 mod state;

@@ -39,6 +39,11 @@ impl Users {
         (secret, expiring(record, new.expires_in))
     }
 
+    /// Returns true if the metadata alone would give a new access key away.
+    pub(crate) fn lacks_key_secret(&self) -> bool {
+        self.access_key_secret.is_none()
+    }
+
     pub(crate) async fn access_key(&self, id: &str) -> Result<Option<AccessKey>, BrokerError> {
         Ok(self.authenticator.access_key(id, self.access_key_secret.as_ref()).await?)
     }
@@ -54,11 +59,6 @@ impl Users {
         }
         if record.expires_at_ms.is_some_and(|end| end.saturating_sub(record.created_at_ms) < SHORTEST_MS) {
             return Err(BrokerError::invalid("expires_in_ms", "a token is valid for at least a second"));
-        }
-        if record.seed.is_some() && self.access_key_secret.is_none() {
-            tracing::warn!(
-                "NARAD_ACCESS_KEY_SECRET is not set, so the metadata and their backups give this access key away"
-            );
         }
         self.change_tokens(user, TokenChange::Add(record)).await
     }

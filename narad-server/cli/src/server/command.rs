@@ -28,8 +28,8 @@ pub enum ServerCommand {
     },
     /// Check that a running broker serves requests; needs no user
     #[command(
-        after_help = "For health checks. Says what does not work although the broker serves requests. Exit status: 0 \
-        when the broker is ready, else 1."
+        after_help = "For health checks. Says what does not work although the broker serves requests; it names topics \
+        only to a user with a grant. Exit status: 0 when the broker is ready, else 1."
     )]
     Ready,
 }

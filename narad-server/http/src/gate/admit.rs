@@ -2,6 +2,8 @@
 //!
 //! This happens before the body is read, so that the bodies of refused requests take no memory.
 
+use std::time::Duration;
+
 use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header},
     response::{IntoResponse, Response},
@@ -21,6 +23,10 @@ use narad_core::units::secret::Secret;
 use super::body;
 use crate::{ApiError, App, METRICS, OPENAPI, handlers::console};
 
+/// The route that needs no login, and tells more with one.
+const READY: &str = "/readyz";
+/// How long that route waits for a login.
+const OPTIONAL_LOGIN: Duration = Duration::from_secs(5);
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"narad\"");
 /// The challenge for a request with a wrong token.
 const TOKEN_CHALLENGE: HeaderValue =
@@ -49,6 +55,10 @@ pub(super) async fn log_in<B: Body<Data = Bytes> + Unpin>(
     route: Option<&str>,
     request: &mut Request<B>,
 ) -> Result<Caller, Response> {
+    if access == Access::Users && route == Some(READY) {
+        let shown = credentials(request.headers());
+        return Ok(Box::pin(optional_caller(app, shown)).await.unwrap_or_else(Caller::anybody));
+    }
     let shown = shown(app, access, route, request.headers());
     let has_token = matches!(shown, Ok(Some(Credentials::Token(_))));
     let caller = match shown {
@@ -66,6 +76,11 @@ pub(super) async fn log_in<B: Body<Data = Bytes> + Unpin>(
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge(has_token, request.headers()));
     }
     Err(response)
+}
+
+/// Returns `None` for every failure, because a health check must not fail for its login.
+async fn optional_caller(app: &App, shown: Option<Credentials>) -> Option<Caller> {
+    tokio::time::timeout(OPTIONAL_LOGIN, caller(app, shown?)).await.ok()?.ok()
 }
 
 fn challenge(has_token: bool, headers: &HeaderMap) -> HeaderValue {
@@ -95,7 +110,7 @@ pub(super) async fn renew(app: &App, session: Session) -> Result<Session, Respon
 
 /// Returns true for a route that needs no credentials, whatever the settings say.
 pub(crate) fn is_open(route: &str) -> bool {
-    matches!(route, "/healthz" | "/readyz" | OPENAPI) || console::PATHS.contains(&route)
+    matches!(route, "/healthz" | READY | OPENAPI) || console::PATHS.contains(&route)
 }
 
 /// Returns the credentials of the request; `None` if it needs none.
@@ -115,9 +130,13 @@ fn shown(
     }
     match credentials(headers) {
         Some(shown) => Ok(Some(shown)),
-        None => Err(unauthorized(
-            "credentials are needed: HTTP Basic with a user and its password, or a token as Bearer",
-        )),
+        None => {
+            // A challenge would make the client send its password in clear.
+            app.broker().check_login()?;
+            Err(unauthorized(
+                "credentials are needed: HTTP Basic with a user and its password, or a token as Bearer",
+            ))
+        }
     }
 }
 

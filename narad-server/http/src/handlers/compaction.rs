@@ -83,7 +83,7 @@ pub(crate) struct EraseBody {
 pub(crate) struct Erased {
     #[serde(flatten)]
     done: Done,
-    /// The topics that may have copies of the key's messages: the parent, the children and the dead-letter topic.
+    /// The parent, if there is one. It keeps its own messages of the key.
     #[schemars(with = "Vec<String>")]
     other_topics: Vec<Arc<str>>,
 }
@@ -97,7 +97,5 @@ pub(crate) async fn erase(
     let body: EraseBody = json_body(&body)?;
     let key = key_of(body.key, body.key_encoding.as_deref()).map_err(ApiError::bad_request)?;
     let done = session.erase(&topic, key).await?.into();
-    let children = topic.children.into_iter().map(|link| link.name);
-    let linked = topic.parent.map(|link| link.name).into_iter().chain(children);
-    Ok(Json(Erased { done, other_topics: linked.chain(topic.settings.dead_letter).collect() }))
+    Ok(Json(Erased { done, other_topics: topic.parent.map(|link| link.name).into_iter().collect() }))
 }

@@ -1,13 +1,13 @@
 //! `/healthz`, `/readyz` and `/metrics`.
 
 use axum::{
-    Json,
+    Extension, Json,
     extract::State,
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use narad_broker::Readiness;
-use narad_core::metrics::{series::Source, text as exposition};
+use narad_broker::{Readiness, Session, security::Access};
+use narad_core::metrics::text as exposition;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -23,7 +23,7 @@ pub(crate) struct Alive {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Ready {
     status: &'static str,
-    /// What does not work, although the server is ready.
+    /// What does not work, although the server is ready. Topics and groups are named only to a user with a grant.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     degraded: Vec<String>,
 }
@@ -37,8 +37,14 @@ pub(crate) async fn alive(State(app): State<App>) -> Result<Response, ApiError> 
 }
 
 /// Answers 200 once every partition was opened or found to be damaged, unless clients should go elsewhere.
-pub(crate) async fn ready(State(app): State<App>) -> Result<Response, ApiError> {
-    match app.broker().readiness().await {
+pub(crate) async fn ready(
+    State(app): State<App>,
+    Extension(session): Extension<Session>,
+) -> Result<Response, ApiError> {
+    let is_stranger = app.broker().access() == Access::Users && session.caller().name().is_none();
+    let readiness =
+        if is_stranger { app.broker().public_readiness().await } else { session.readiness().await };
+    match readiness {
         Readiness::Starting { reason } => {
             Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}")).retry_after(1))
         }
@@ -47,7 +53,7 @@ pub(crate) async fn ready(State(app): State<App>) -> Result<Response, ApiError> 
 }
 
 /// Answers with the metrics as Prometheus text.
-pub(crate) async fn metrics(State(app): State<App>) -> Response {
-    let text = exposition::text(&app.broker().collect().await);
+pub(crate) async fn metrics(Extension(session): Extension<Session>) -> Response {
+    let text = exposition::text(&session.metrics().await);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
 }

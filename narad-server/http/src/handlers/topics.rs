@@ -9,6 +9,7 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{
     ChildOf, Description, MAX_DELAY_MS, NewTopic, PartitionReport, PartitionStatus, Session, TopicEdit,
+    security::secrets::masked,
 };
 use narad_meta::{GivenSettings, ParentLink, Topic, TopicSettings, UpTo};
 use schemars::{JsonSchema, Schema};
@@ -32,7 +33,7 @@ pub(crate) struct TopicObject<'a> {
     #[schemars(regex(pattern = "^[0-9a-f]{16}$"))]
     id: String,
     #[serde(flatten)]
-    settings: &'a TopicSettings,
+    settings: TopicSettings,
     /// Its compaction policy, if it has one.
     #[schemars(schema_with = "compaction::policy_schema")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,8 +79,12 @@ impl<'a> TopicObject<'a> {
         Self {
             name: &topic.name,
             id: topic.id.to_string(),
-            settings: &topic.settings,
-            compaction: topic.compaction(),
+            settings: TopicSettings {
+                codec: topic.settings.codec.clone().map(masked),
+                retention: topic.settings.retention.clone().map(masked),
+                ..topic.settings.clone()
+            },
+            compaction: topic.compaction().map(masked),
             created_at: topic.created_at_ms.div_euclid(1000),
             owner: topic.owner.as_deref(),
             role: match (&topic.parent, topic.children.as_slice()) {

@@ -137,7 +137,7 @@ impl Copy<'_> {
         progress.head_due_ms.into_iter().for_each(|at_ms| self.cursor.expect_due(at_ms));
         let Some(_committing) = self.active.may_commit().await else { return Err(Stop::Ended) };
         if !records.is_empty() {
-            self.commit(&records, reached, progress).await?;
+            self.commit(&parent, &records, reached, progress).await?;
         }
         let lost = batch.unreadable.iter().map(|range| below(range, reached)).sum();
         self.drop_behind(lost, "records of the parent cannot be read; the child never gets them");
@@ -292,8 +292,18 @@ impl Copy<'_> {
     }
 
     /// Commits records to the child's partitions. Skips partitions that got their part in an earlier attempt.
-    async fn commit(&self, records: &[Record], end: Offset, progress: &mut Progress) -> Result<(), Stop> {
+    async fn commit(
+        &self,
+        parent: &TopicSpec,
+        records: &[Record],
+        end: Offset,
+        progress: &mut Progress,
+    ) -> Result<(), Stop> {
         let child = self.topic(&self.link.child, self.link.child_id).await?;
+        if parent.codec.encrypts() && !child.codec.encrypts() {
+            let reason = "the child would store encrypted messages in clear".to_owned();
+            return Err(failed("codec")(Error::InvalidArgument { name: "codec", reason }));
+        }
         let before = progress.partial.take();
         let mut partial = before.clone().unwrap_or_else(|| Partial {
             end,

@@ -172,6 +172,14 @@ impl Fanout {
         lags
     }
 
+    /// Waits for the passes that are copying messages of `parent`. Later passes read the parent anew.
+    pub async fn finish_passes(&self, parent: Incarnation) {
+        let all = u32::try_from(self.shared.options.parallel_per_child.max(1)).unwrap_or(u32::MAX);
+        for link in self.shared.children_of(parent) {
+            _ = link.slots.acquire_many(all).await;
+        }
+    }
+
     /// Returns statistics of all links, ordered by parent and child. Opens no log.
     pub async fn stats(&self) -> Vec<LinkStats> {
         let active: Vec<_> = self.shared.links.read().by_epoch.values().cloned().collect();

@@ -40,7 +40,7 @@ impl Http {
     /// # Errors
     /// Says which setting cannot be used.
     pub(super) fn new(target: &Target, mut headers: HeaderMap) -> Result<Self, String> {
-        let url = target.endpoint.parse().map_err(|error| format!("{}: {error}", target.endpoint))?;
+        let url = target.endpoint.parse().map_err(|error| format!("the OTLP endpoint: {error}"))?;
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
         headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
         if target.gzip {

@@ -81,7 +81,7 @@ impl Target {
 
 impl std::fmt::Debug for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Target").field("endpoint", &self.endpoint).finish_non_exhaustive()
+        f.debug_struct("Target").field("protocol", &self.protocol).finish_non_exhaustive()
     }
 }
 
@@ -149,7 +149,7 @@ impl Reading<'_> {
         };
         let protocol = self.protocol(signal, &endpoint)?;
         if let Some(reason) = unusable_collector(&endpoint) {
-            return self.refuse(&endpoint, reason.to_owned());
+            return self.refuse("the OTLP endpoint", reason.to_owned());
         }
         let endpoint = match protocol {
             OtlpProtocol::Http if !is_own => format!("{}/{}", endpoint.trim_end_matches('/'), signal.path()),

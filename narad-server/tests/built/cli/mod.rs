@@ -14,6 +14,7 @@ mod pipe;
 mod plugin;
 mod proxy;
 mod publish;
+mod secrets;
 mod self_signed;
 mod server;
 mod slow_link;

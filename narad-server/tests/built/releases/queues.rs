@@ -29,6 +29,9 @@ impl Queues {
             now["Tags"] = call("ListQueueTags", json!({})).await["Tags"].take();
             let all = json!({"AttributeNames": ["All"], "MessageAttributeNames": ["All"], "MaxNumberOfMessages": 10});
             now["Messages"] = call("ReceiveMessage", all).await.get("Messages").cloned().unwrap_or(json!([]));
+            // Releases up to 388f939d reported encryption for every queue.
+            assert_eq!(now["Attributes"]["SqsManagedSseEnabled"], "false");
+            now["Attributes"]["SqsManagedSseEnabled"] = "true".into();
             assert!(has_all_of(&now, then), "{queue}\nthen: {then}\nnow: {now}");
 
             for message in now["Messages"].as_array().unwrap() {

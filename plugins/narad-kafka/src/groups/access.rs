@@ -95,7 +95,11 @@ pub(crate) fn group_fault(error: BrokerError) -> Fault {
         BrokerError::Table(TableRefusal::TooLarge(_)) | BrokerError::Invalid { name: "table", .. } => {
             ResponseError::InvalidCommitOffsetSize
         }
-        BrokerError::Forbidden(_) => ResponseError::GroupAuthorizationFailed,
+        // The broker's text would name a topic of the group.
+        BrokerError::Forbidden(_) => {
+            let reason = "the user needs the grant to consume each topic of the group";
+            return Fault::new(ResponseError::GroupAuthorizationFailed, reason);
+        }
         // Clients look for the coordinator and try again, which is also right after a failure of the disk.
         other if other.kind() == ErrorKind::Failed => {
             tracing::warn!(%error, "a request about a Kafka group failed");

@@ -233,6 +233,23 @@ async fn ka_72_passwords_beyond_loopback_without_tls_are_a_warning() {
 }
 
 #[tokio::test]
+async fn a_client_of_another_machine_is_stopped_before_it_sends_its_password_in_clear() {
+    let bed = Bed::start_secure().await;
+    let mut settings = Settings::default();
+    settings.addr = Some(Address::loopback(0));
+    let socket = Socket::bind(&Address::loopback(0), true).await.unwrap();
+    let addr = socket.addr();
+    let listener = socket.listen(&bed.broker, 1).unwrap().with_logins_from(|_| false);
+    let stopper = Stopper::default();
+    tokio::spawn(settings.front_end().unwrap().unwrap().serve(listener, bed.broker.clone(), stopper.stop()));
+
+    let answer = Client::connect(addr).await.call(1, handshake("PLAIN")).await;
+
+    assert_eq!(answer.error_code, ResponseError::UnsupportedSaslMechanism.code());
+    assert_eq!(answer.mechanisms, [text("PLAIN-OVER-TLS-ONLY")]);
+}
+
+#[tokio::test]
 async fn ka_01_ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate_is_found() {
     let bed = Bed::start().await;
     let dir = tempfile::tempdir().unwrap();

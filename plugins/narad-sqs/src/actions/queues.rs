@@ -31,8 +31,10 @@ pub(super) async fn create(context: &Context<'_>, request: Request) -> Result<Va
     check_name(&name, is_fifo)?;
     let tags = request.tags.unwrap_or_default();
     loop {
-        let edit = Edit::check(given.clone(), &name, is_fifo)?;
-        match context.queue_named(&name).await {
+        let found = context.queue_named(&name).await;
+        let is_encrypted = context.session.is_encrypted(found.as_ref().ok().map(|queue| &*queue.topic)).await;
+        let edit = Edit::check(given.clone(), &name, is_fifo, is_encrypted)?;
+        match found {
             Ok(queue) => match edit.differs_from(&queue, &|name| context.arn(name)) {
                 Some(attribute) => {
                     let text = format!(
@@ -82,7 +84,8 @@ pub(super) async fn get_attributes(context: &Context<'_>, request: Request) -> R
     let queue = context.queue(request.queue_url.as_deref()).await?;
     let names = request.attribute_names.unwrap_or_default();
     names.iter().try_for_each(|name| check_attribute_name(name))?;
-    let mut attributes = queue.attributes(&|name| context.arn(name));
+    let is_encrypted = context.session.is_encrypted(Some(&*queue.topic)).await;
+    let mut attributes = queue.attributes(&|name| context.arn(name), is_encrypted);
     if names.iter().any(|name| name == "All" || name.starts_with("Approximate")) {
         let since_ms = queue.expired_before_ms(context.state.broker.unix_ms());
         let backlog = context.session.backlog(queue.name(), since_ms).await?;
@@ -100,7 +103,8 @@ pub(super) async fn set_attributes(context: &Context<'_>, request: Request) -> R
     let queue = context.queue(request.queue_url.as_deref()).await?;
     let given =
         request.attributes.filter(|given| !given.is_empty()).ok_or_else(|| missing("Attribute.Name"))?;
-    let edit = Edit::check(given, queue.name(), queue.is_fifo())?;
+    let is_encrypted = context.session.is_encrypted(Some(&*queue.topic)).await;
+    let edit = Edit::check(given, queue.name(), queue.is_fifo(), is_encrypted)?;
     edit.check_dead_letter_queue(queue.name(), context).await?;
     edit.check_throughput_limit(Some(&queue))?;
     let (settings, table) = edit.for_existing(&queue, context.state.broker.unix_ms());

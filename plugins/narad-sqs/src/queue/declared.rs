@@ -17,7 +17,7 @@ type Texts = BTreeMap<String, String>;
 /// # Errors
 /// What those actions would refuse.
 pub fn queue_rules(declared: DeclaredQueue<'_>) -> Result<QueueChange, QueueMistake> {
-    let DeclaredQueue { name, attributes, tags, now_ms, .. } = declared;
+    let DeclaredQueue { name, attributes, tags, now_ms, is_encrypted, .. } = declared;
     let existing = declared.existing.map(|topic| Queue { topic });
     let is_fifo = name.ends_with(".fifo");
     let says_fifo = attributes.get("FifoQueue").map(|value| value.eq_ignore_ascii_case("true"));
@@ -32,8 +32,8 @@ pub fn queue_rules(declared: DeclaredQueue<'_>) -> Result<QueueChange, QueueMist
     for (key, value) in
         attributes.iter().filter(|(key, value)| is_fifo || *key != "FifoQueue" || *value != "false")
     {
-        let alone =
-            Edit::check(Texts::from([(key.clone(), value.clone())]), name, is_fifo).map_err(of(key))?;
+        let alone = Edit::check(Texts::from([(key.clone(), value.clone())]), name, is_fifo, is_encrypted)
+            .map_err(of(key))?;
         let differs = |queue: &Queue| {
             if key == RETENTION.name {
                 alone.value(key) != Some(&queue.real_retention())
@@ -53,13 +53,14 @@ pub fn queue_rules(declared: DeclaredQueue<'_>) -> Result<QueueChange, QueueMist
             .collect(),
         name,
         is_fifo,
+        is_encrypted,
     )
     .map_err(of(""))?;
     let target = declared.dead_letter.filter(|_| differing.contains_key("RedrivePolicy"));
     if let Some(reason) = target.and_then(|topic| why_no_target(&Queue { topic }, name, is_fifo)) {
         return Err(QueueMistake { key: "RedrivePolicy".to_owned(), reason: reason.to_owned() });
     }
-    let edit = Edit::check(differing.clone(), name, is_fifo).map_err(of(""))?;
+    let edit = Edit::check(differing.clone(), name, is_fifo, is_encrypted).map_err(of(""))?;
     edit.check_throughput_limit(existing.as_ref()).map_err(of("FifoThroughputLimit"))?;
     let Some(queue) = existing else {
         let (settings, mut table) = edit.for_new(now_ms);
@@ -75,7 +76,7 @@ pub fn queue_rules(declared: DeclaredQueue<'_>) -> Result<QueueChange, QueueMist
     let mut new_tags = tags.clone();
     new_tags.retain(|key, value| present.get(&**key) != Some(&&**value));
     tags::put(&mut table, name, present.keys().copied(), &new_tags).map_err(of("tags"))?;
-    let mut before = queue.attributes(&arn);
+    let mut before = queue.attributes(&arn, is_encrypted);
     before.insert(RETENTION.name, queue.real_retention());
     let of_attributes = differing.iter().map(|(key, value)| {
         ChangedSetting::new(

@@ -45,6 +45,8 @@ pub(crate) fn check_name(name: &str, is_fifo: bool) -> Result<()> {
 #[derive(Debug, Default)]
 pub(crate) struct Edit {
     is_fifo: bool,
+    /// True if the queue has a codec that encrypts, or gets one by default.
+    is_encrypted: bool,
     /// Each as it is answered back. `None` removes it.
     values: BTreeMap<String, Option<String>>,
     /// The `RedrivePolicy` as it was given, for errors.
@@ -55,8 +57,13 @@ pub(crate) struct Edit {
 
 impl Edit {
     /// Checks the form of the attributes that are given for the queue `name`.
-    pub(crate) fn check(given: BTreeMap<String, String>, name: &str, is_fifo: bool) -> Result<Self> {
-        let mut edit = Self { is_fifo, ..Self::default() };
+    pub(crate) fn check(
+        given: BTreeMap<String, String>,
+        name: &str,
+        is_fifo: bool,
+        is_encrypted: bool,
+    ) -> Result<Self> {
+        let mut edit = Self { is_fifo, is_encrypted, ..Self::default() };
         for (attribute, text) in given {
             check_json(text.as_bytes()).map_err(|why| {
                 BAD_ATTRIBUTE_VALUE
@@ -113,7 +120,7 @@ impl Edit {
 
     /// Returns the name of an attribute that `queue` has with another value.
     pub(crate) fn differs_from(&self, queue: &Queue, arn: &dyn Fn(&str) -> String) -> Option<&str> {
-        let mut current = queue.attributes(arn);
+        let mut current = queue.attributes(arn, self.is_encrypted);
         current.insert(KEY_REUSE.name, queue.number(KEY_REUSE).to_string());
         // Documents are the same whatever their spaces are, and ARNs whatever their regions are.
         let meaning = |name: &str, text: &str| match name {
@@ -163,6 +170,10 @@ impl Edit {
             }
             Some(ms) => settings.retention_ms = UpTo::new(ms.max(HOUR_MS)).ok(),
             None => {}
+        }
+        // The broker refuses the codec if it has no keys.
+        if !self.is_encrypted && (self.value(KEY).is_some() || self.value(MANAGED) == Some("true")) {
+            settings.codec = Some(json!("aead"));
         }
         if self.values.contains_key("RedrivePolicy") {
             settings.dead_letter = Some(self.redrive.as_ref().map_or("", |redrive| &redrive.target).into());

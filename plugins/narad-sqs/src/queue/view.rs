@@ -161,11 +161,17 @@ impl Queue {
     }
 
     /// Returns all attributes, except the numbers of messages. `arn` returns the ARN of a queue.
-    pub(crate) fn attributes(&self, arn: &dyn Fn(&str) -> String) -> BTreeMap<&'static str, String> {
+    /// They report encryption only if the topic's codec encrypts, whatever was set.
+    pub(crate) fn attributes(
+        &self,
+        arn: &dyn Fn(&str) -> String,
+        is_encrypted: bool,
+    ) -> BTreeMap<&'static str, String> {
         let stored = |name| self.stored(name).map(str::to_owned);
-        let (created, has_key) =
-            ((self.topic.created_at_ms / 1000).to_string(), stored("KmsMasterKeyId").is_some());
-        let shows_reuse = has_key || self.number(KEY_REUSE) != KEY_REUSE.default;
+        let created = (self.topic.created_at_ms / 1000).to_string();
+        let key = stored("KmsMasterKeyId").filter(|_| is_encrypted);
+        let is_managed = is_encrypted && self.stored("SqsManagedSseEnabled") != Some("false");
+        let shows_reuse = key.is_some() || self.number(KEY_REUSE) != KEY_REUSE.default;
         let numbers = NUMBERS.into_iter().filter(|number| *number != KEY_REUSE || shows_reuse);
         let mut all: BTreeMap<_, _> =
             numbers.map(|number| (number.name, self.number(number).to_string())).collect();
@@ -173,8 +179,8 @@ impl Queue {
             ("QueueArn", Some(arn(self.name()))),
             (MODIFIED, stored(MODIFIED).or_else(|| Some(created.clone()))),
             (CREATED, Some(created)),
-            ("SqsManagedSseEnabled", stored("SqsManagedSseEnabled").or_else(|| Some("true".to_owned()))),
-            ("KmsMasterKeyId", stored("KmsMasterKeyId")),
+            ("SqsManagedSseEnabled", Some(is_managed.to_string())),
+            ("KmsMasterKeyId", key),
             ("Policy", stored("Policy")),
             ("RedriveAllowPolicy", stored("RedriveAllowPolicy")),
             ("RedrivePolicy", policies::redrive_policy_of(self, arn)),

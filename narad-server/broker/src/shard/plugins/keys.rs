@@ -13,7 +13,11 @@ use narad_core::{
 use narad_meta::{Topic, TopicName, TopicSettings, plugin_name};
 use serde_json::Value;
 
-use crate::{BrokerError, shard::Shard, tasks::blocking};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard},
+    tasks::blocking,
+};
 
 /// A codec that is to replace another configuration of itself. A topic has only one codec for each number, so the new
 /// one must read all that the old one reads.
@@ -59,6 +63,13 @@ impl Codec for Successor {
             }
         });
         outcome.and_then(|()| self.new.check_keys(frames))
+    }
+}
+
+impl Hosted {
+    /// Returns true if the topic's codec encrypts. `None` if the topic is not served.
+    pub(crate) fn is_encrypted(&self) -> Option<bool> {
+        Some(self.spec().ok()?.codec.encrypts())
     }
 }
 
@@ -147,10 +158,10 @@ impl Shard {
             }
             match entry.queue() {
                 Ok(_) => return true,
-                Err(BrokerError::Unserved { topic, source })
+                Err(BrokerError::Unserved { source, .. })
                     if matches!(*source, RegistryError::WrongKey { .. }) =>
                 {
-                    wrong = Some(format!("for topic {topic}, {source}"));
+                    wrong = Some(format!("for another topic with this codec, {source}"));
                 }
                 Err(_) => {}
             }

@@ -278,7 +278,7 @@ impl Plugins {
     /// `Invalid` says what is wrong.
     fn check_codec(&self, spec: Option<&Value>, by_admin: bool) -> Result<(), BrokerError> {
         let Some(spec) = spec else { return Ok(()) };
-        check_size("codec", spec)?;
+        check_storable("codec", spec)?;
         let built = self.registry.build_codec(spec, &probe(by_admin));
         built.map(drop).map_err(|error| BrokerError::invalid("codec", error.to_string()))
     }
@@ -288,7 +288,7 @@ impl Plugins {
     /// # Errors
     /// `Invalid` says what is wrong.
     pub(crate) fn check_compaction(&self, spec: &Value, by_admin: bool) -> Result<(), BrokerError> {
-        check_size("compaction", spec)?;
+        check_storable("compaction", spec)?;
         let built = self.registry.build::<dyn CompactionPolicy>(spec, &probe(by_admin));
         built.map(drop).map_err(|error| BrokerError::invalid("compaction", error.to_string()))
     }
@@ -310,7 +310,7 @@ impl Plugins {
             (Some(ms), None) => json!({ "name": AGE, "retention_ms": u64::from(ms) }),
             (None, Some(policy)) => policy,
         };
-        check_size("retention", &policy)?;
+        check_storable("retention", &policy)?;
         let is_age = plugin_name(&policy) == Some(AGE);
         let ms = policy.get("retention_ms").and_then(Value::as_u64).filter(|_| is_age);
         given.retention_ms = ms.map(checked_retention).transpose()?;
@@ -328,9 +328,14 @@ fn probe(by_admin: bool) -> PluginContext<'static> {
     if by_admin { context } else { context.from_outside() }
 }
 
-fn check_size(name: &'static str, spec: &Value) -> Result<(), BrokerError> {
+fn check_storable(name: &'static str, spec: &Value) -> Result<(), BrokerError> {
     check_depth(spec).map_err(|reason| BrokerError::invalid(name, reason))?;
-    match spec.to_string().len() {
+    let text = spec.to_string();
+    // A client that sends back the settings that it has read would overwrite the secret.
+    if text.contains(narad_security::secrets::MASK) {
+        return Err(BrokerError::invalid(name, "it has a masked secret: give the secret itself"));
+    }
+    match text.len() {
         bytes if bytes > MAX_SPEC_BYTES => {
             Err(BrokerError::invalid(name, format!("{bytes} bytes; at most {MAX_SPEC_BYTES} are kept")))
         }

@@ -80,6 +80,8 @@ pub(in crate::shard) struct TopicState {
     pub(in crate::shard) turns: Arc<tokio::sync::RwLock<()>>,
     /// Held by a pass that a caller has asked for. So a topic takes one thread and one map of keys at a time.
     pub(in crate::shard) compacting: Arc<tokio::sync::Mutex<()>>,
+    /// The copies to the dead-letter topic that have not ended yet.
+    pub(in crate::shard) dead_letters: RunningCalls,
     pub(super) wish: Mutex<Option<Wish>>,
     /// Set once the logs were compared with the notes of idempotent requests.
     pub(in crate::shard) reach_checked: tokio::sync::OnceCell<()>,
@@ -141,6 +143,7 @@ impl Hosted {
                 demand: Demand::default(),
                 turns: Arc::default(),
                 compacting: Arc::default(),
+                dead_letters: RunningCalls::default(),
                 wish: Mutex::default(),
                 reach_checked: tokio::sync::OnceCell::new(),
                 uses: Uses::default(),

@@ -1,0 +1,49 @@
+//! The session's calls that report on topics, without the names that the caller has no grant for.
+
+use futures_util::future::BoxFuture;
+use narad_core::metrics::series::Families;
+use narad_meta::Topic;
+
+use super::Session;
+use crate::shard::Readiness;
+
+impl Session {
+    /// Returns whether the broker should get clients, and the problems that the caller may see.
+    pub fn readiness(&self) -> BoxFuture<'_, Readiness> {
+        Box::pin(self.parts.observer.readiness_for(Some(&self.caller)))
+    }
+
+    /// Returns the metrics of the broker as a whole, and of the topics and groups that the caller may see.
+    pub fn metrics(&self) -> BoxFuture<'_, Families> {
+        Box::pin(self.parts.observer.series_for(&self.caller))
+    }
+
+    /// Returns true if the codec of `topic` is known to encrypt new messages. `None` stands for a new topic with the
+    /// default codec.
+    pub fn is_encrypted<'a>(&'a self, topic: Option<&'a Topic>) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let known = match topic {
+                Some(topic) => self.parts.topics.encrypts(topic).await,
+                None => self.parts.shards.encrypts(None).await.ok(),
+            };
+            known.unwrap_or(false)
+        })
+    }
+
+    /// Removes the parent and the children that the caller may not see. An owner keeps them, since it can end the links.
+    pub(super) async fn hide_links(&self, topic: &mut Topic) {
+        if self.caller.owns(topic) {
+            return;
+        }
+        if let Some(link) = &topic.parent
+            && self.visible(&link.name).await.is_err()
+        {
+            topic.parent = None;
+        }
+        for link in std::mem::take(&mut topic.children) {
+            if self.visible(&link.name).await.is_ok() {
+                topic.children.push(link);
+            }
+        }
+    }
+}

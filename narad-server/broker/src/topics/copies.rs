@@ -1,0 +1,103 @@
+//! Finds the topics to which the broker has copied the messages of a topic.
+//!
+//! Children and the dead-letter topic are in the topic's record. Its table has the ids of former ones, and of the targets of
+//! redrives.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use futures_util::future::BoxFuture;
+use narad_core::identity::Incarnation;
+use narad_meta::{TableChange, Topic, TopicChange};
+
+use super::{TopicEntry, Topics};
+use crate::BrokerError;
+
+/// The key of such a topic in the table is this and its id.
+const COPIED: &str = "narad.copied.";
+
+/// Returns the names of the children and the dead-letter topic.
+pub(super) fn linked(topic: &Topic) -> Vec<Arc<str>> {
+    topic
+        .children
+        .iter()
+        .map(|link| Arc::clone(&link.name))
+        .chain(topic.settings.dead_letter.clone())
+        .collect()
+}
+
+impl Topics {
+    /// Returns all topics that may have copies of the messages of `source`, or copies of those. Each comes after one that
+    /// copies to it.
+    pub(crate) async fn with_copies_of(&self, source: &Topic) -> Result<Vec<Arc<TopicEntry>>, BrokerError> {
+        let mut seen = BTreeSet::from([source.id]);
+        let mut found = Vec::new();
+        let mut next = VecDeque::from(self.targets(source).await?);
+        while let Some(name) = next.pop_front() {
+            match self.get(&name).await {
+                Ok(entry) if seen.insert(entry.topic.id) => {
+                    next.extend(self.targets(&entry.topic).await?);
+                    found.push(entry);
+                }
+                Ok(_) | Err(BrokerError::NoTopic(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
+    }
+
+    async fn targets(&self, topic: &Topic) -> Result<Vec<Arc<str>>, BrokerError> {
+        let noted = self.noted(topic).await?.into_iter().filter_map(|(_, name)| name);
+        Ok(linked(topic).into_iter().chain(noted).collect())
+    }
+
+    /// Returns the keys of the noted topics, each with the name unless that topic is deleted.
+    async fn noted(&self, topic: &Topic) -> Result<Vec<(String, Option<Arc<str>>)>, BrokerError> {
+        let id_in = |key: &str| key.strip_prefix(COPIED)?.parse::<Incarnation>().ok();
+        let ids: Vec<_> = topic.table.keys().filter_map(|key| Some((key.clone(), id_in(key)?))).collect();
+        Ok(self
+            .shards
+            .summary(|all| ids.into_iter().map(|(key, id)| (key, all.name_of(id))).collect())
+            .await?)
+    }
+
+    /// Makes `table` note that `target` has copies of `topic`, unless that is noted already.
+    pub(super) async fn add_former_target(
+        &self,
+        topic: &Topic,
+        target: &str,
+        table: &mut TableChange,
+    ) -> Result<(), BrokerError> {
+        let key = match self.get(target).await {
+            Ok(target) => format!("{COPIED}{}", target.topic.id),
+            Err(BrokerError::NoTopic(_)) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        if !topic.table.contains_key(&key) {
+            for (deleted, _) in self.noted(topic).await?.into_iter().filter(|(_, name)| name.is_none()) {
+                table.set(deleted, None);
+            }
+            table.set(key, Some(String::new()));
+        }
+        Ok(())
+    }
+
+    /// Stores that `target` has copies of a topic. Call it before the link ends, or before a copy without a link.
+    pub(crate) fn note_copies<'a>(
+        &'a self,
+        entry: &'a TopicEntry,
+        target: &'a str,
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let topic = &entry.topic;
+            let mut table = TableChange::default();
+            self.add_former_target(topic, target, &mut table).await?;
+            if !table.is_empty() {
+                self.meta.update_table(&topic.name, topic.id, table, TopicChange::default()).await??;
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,112 @@
+//! An erase reaches the copies that the broker has made, or fails.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::http_support::{Answer, Narad};
+
+const ADDRESS: &str = "12 Mill Lane";
+
+async fn add(narad: &Narad, name: &str, mut topic: Value) {
+    topic["name"] = name.into();
+    topic["partitions"] = 1.into();
+    narad.post("/v1/topics", topic.to_string()).await.is(201);
+}
+
+async fn edit(narad: &Narad, topic: &str, settings: Value) {
+    narad.send(Method::PATCH, &format!("/v1/topics/{topic}"), settings.to_string()).await.is(200);
+}
+
+async fn produce(narad: &Narad, topic: &str, text: &'static str) {
+    narad.post(&format!("/v1/topics/{topic}/produce?key=ann"), text).await.is(202);
+}
+
+async fn reject_next(narad: &Narad, topic: &str) {
+    let message =
+        narad.until(&format!("/v1/topics/{topic}/consume?wait=5s"), |got| got.status == 200).await.json();
+    let handle = message["receipt_handle"].as_str().unwrap();
+    let rejected =
+        narad.post(&format!("/v1/topics/{topic}/ack?reject=true&receipt_handle={handle}"), "").await;
+    assert!(rejected.status.is_success(), "{rejected:?}");
+}
+
+fn all_of(topic: &str) -> String {
+    format!("/v1/topics/{topic}/consume?partition=0&offset=0&max=100")
+}
+
+async fn has(narad: &Narad, topic: &str, text: &str) -> bool {
+    narad.get(&all_of(topic)).await.text.contains(text)
+}
+
+async fn erase(narad: &Narad, topic: &str) -> Answer {
+    narad.post(&format!("/v1/topics/{topic}/erase"), r#"{"key":"ann"}"#).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_an_erase_follows_children_and_dead_letters_and_fails_at_a_topic_without_a_policy() {
+    let narad = Narad::start().await;
+    add(&narad, "last", json!({})).await;
+    add(&narad, "unused", json!({})).await;
+    add(&narad, "dead", json!({"compaction": "tombstones", "dead_letter": "last"})).await;
+    add(&narad, "orders", json!({"compaction": "tombstones", "dead_letter": "unused"})).await;
+    add(&narad, "child", json!({"compaction": "tombstones", "parent": "orders", "dead_letter": "dead"}))
+        .await;
+    produce(&narad, "orders", ADDRESS).await;
+    reject_next(&narad, "child").await;
+    reject_next(&narad, "dead").await;
+
+    let refusal = erase(&narad, "orders").await.error(409);
+    edit(&narad, "last", json!({"compaction": "tombstones"})).await;
+    erase(&narad, "orders").await.is(200);
+
+    assert!(
+        refusal.contains("topic last has no compaction policy") && !refusal.contains("unused"),
+        "{refusal}"
+    );
+    for topic in ["orders", "child", "dead", "last"] {
+        assert!(!has(&narad, topic, ADDRESS).await, "{topic}");
+    }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_an_erase_deletes_no_dead_letter_of_another_topic() {
+    let narad = Narad::start().await;
+    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
+    for topic in ["orders", "invoices"] {
+        add(&narad, topic, json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+    }
+    produce(&narad, "invoices", "invoice 7").await;
+    reject_next(&narad, "invoices").await;
+    erase(&narad, "orders").await.is(200);
+    reject_next(&narad, "orders").await;
+    produce(&narad, "orders", ADDRESS).await;
+    reject_next(&narad, "orders").await;
+
+    let refusal = erase(&narad, "orders").await.error(409);
+
+    assert!(refusal.contains("topic dead has messages of the key that may be no copies"), "{refusal}");
+    assert!(has(&narad, "dead", "invoice 7").await && !has(&narad, "orders", ADDRESS).await);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_an_erase_finds_the_copies_of_former_links_and_of_redrives() {
+    let narad = Narad::start().await;
+    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
+    add(&narad, "repairs", json!({})).await;
+    add(&narad, "orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+    add(&narad, "child", json!({"parent": "orders"})).await;
+    produce(&narad, "orders", ADDRESS).await;
+    reject_next(&narad, "orders").await;
+    narad.until(&all_of("child"), |got| got.text.contains(ADDRESS)).await;
+    narad.post("/v1/topics/dead/redrive", r#"{"to":"repairs"}"#).await.is(200);
+    narad.send(Method::DELETE, "/v1/topics/orders/children/child", "").await.is(204);
+    edit(&narad, "orders", json!({"dead_letter": ""})).await;
+
+    let refusal = erase(&narad, "orders").await.error(409);
+
+    assert!(refusal.contains("topic child ") && refusal.contains("topic repairs "), "{refusal}");
+    assert!(!has(&narad, "dead", ADDRESS).await);
+    narad.stop().await;
+}
