@@ -169,7 +169,6 @@ async fn cp_33_a_failing_pass_shows_in_readiness_and_metrics_until_its_retry_wor
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_40_a_message_with_a_key_waits_for_its_failing_partition() {
     let bed = Simulated::start().await;
-    let mut homes = Vec::new();
     bed.create("plain", json!({"partitions": 2})).await;
     bed.create_compacted("t", json!("tombstones"), json!({"partitions": 2})).await;
     for topic in ["t", "plain"] {
@@ -178,16 +177,18 @@ async fn cp_40_a_message_with_a_key_waits_for_its_failing_partition() {
         bed.disk.inject(
             Fault::fail(CallKind::Write, Failure::Io).named(format!("{topic}/p0000{home}/*.log")).onwards(),
         );
-        bed.session.producer(topic).unwrap().produce(keyed("a", "2")).await.unwrap();
-        homes.push(home);
+        // Each partition gets one of the later messages, which have no key.
+        for message in [keyed("a", "2"), keyed("", "x"), keyed("", "y")] {
+            bed.session.producer(topic).unwrap().produce(message).await.unwrap();
+        }
+
+        until(async || bed.end(topic).await >= 3).await;
+        bed.disk.clear_faults();
+
+        until(async || bed.end(topic).await == 4).await;
+        let second = bed.consumer(topic, "").replay(PartitionId(home as u32), Offset::new(1).unwrap()).await;
+        assert!(matches!(&second, Ok(Replayed::Record(record)) if shown(record) == "a=2"), "{second:?}");
     }
-
-    // The later message has gone to another partition by now.
-    until(async || bed.end("plain").await == 2).await;
-    assert_eq!(bed.end("t").await, 1);
-
-    bed.disk.clear_faults();
-    until(async || bed.partitions("t").await[homes[0]].end().get() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -328,8 +329,11 @@ async fn cp_49_a_message_from_before_the_policy_is_not_rerouted_behind_its_tombs
     bed.session.erase(&topic, "ann".into()).await.unwrap_err();
 
     let other = PartitionId(u32::from(home == 0));
-    let first = bed.consumer("t", "").replay(other, Offset::ZERO).await.unwrap();
-    assert!(matches!(&first, Replayed::Record(record) if shown(record) == "ann=secret"), "{first:?}");
+    let others = bed.consumer("t", "");
+    for offset in (0..2).filter_map(Offset::new) {
+        let found = others.replay(other, offset).await.unwrap();
+        assert!(!matches!(&found, Replayed::Record(record) if !record.null_payload), "{found:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

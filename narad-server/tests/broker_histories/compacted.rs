@@ -8,9 +8,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use narad_produce_log::partitioner;
 use narad_server::broker::{
-    BrokerError, Consume, Consumer, DeliverTime, GroupStart, IdempotencyKey, Message, NewTopic, Offset,
-    PartitionId, ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, backup::BackupState,
-    internal,
+    BrokerError, Consume, Consumer, GroupStart, IdempotencyKey, Message, NewTopic, Offset, PartitionId,
+    ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, backup::BackupState, internal,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use serde_json::json;
@@ -215,14 +214,13 @@ impl Compacted {
         let mut messages = Vec::new();
         for _ in 0..if way == "produce" { 1 } else { 3 } {
             let value = self.rng.random_bool(0.8).then_some(self.next_value);
-            let deliver = self.rng.random_bool(0.1).then_some(DeliverTime::After(Duration::from_secs(600)));
-            let message = Message { key: name.clone().into(), deliver, ..Message::default() };
+            let message = Message { key: name.clone().into(), ..Message::default() };
             messages.push(match value {
                 Some(value) => Message { payload: value.to_string().into(), ..message },
                 None => message.into_tombstone(),
             });
             self.note_write(&name, value);
-            self.trace.push(format!("{way} {name} = {value:?} at {deliver:?}"));
+            self.trace.push(format!("{way} {name} = {value:?}"));
         }
         let session = self.machine.session();
         let mut producer = session.producer(TABLE).unwrap();

@@ -232,9 +232,6 @@ impl History {
     }
 
     pub(crate) async fn read(&self, topic: &str, request: ReadRun) -> Vec<Record> {
-        if self.sent.len() % 3 == 1 {
-            return self.read_at_owner(topic, request).await;
-        }
         let session = self.machine.session();
         until_answered(async || session.consumer(topic).unwrap().read_run(request).await)
             .await

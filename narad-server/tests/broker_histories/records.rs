@@ -1,13 +1,8 @@
 //! The calls that the Kafka front end makes, in the place of those of `/v1`. Only the owner of a partition takes them.
 
-use std::time::Duration;
-
 use narad_produce_log::partitioner;
 use narad_server::{
-    broker::{
-        Appended, BrokerError, Message, NewRecord, PartitionId, ReadFrom, ReadLimits, ReadRun, Record,
-        RecordBatch, Sequence, Session,
-    },
+    broker::{Appended, BrokerError, Message, NewRecord, PartitionId, RecordBatch, Sequence, Session},
     security::Caller,
 };
 
@@ -31,7 +26,10 @@ impl History {
     pub(crate) fn is_turn_of_records(&self, messages: &[Message]) -> bool {
         let is_like_first =
             |one: &Message| one.key == messages[0].key && one.partition == messages[0].partition;
+        // The first key decides the topic's hash, and the model expects the broker's own.
+        let has_keys = self.model.topics[ORDERS].records.values().any(|one| !one.record.key.is_empty());
         self.sent.len() % 3 == 1
+            && (has_keys || messages[0].key.is_empty())
             && self.model.broken.is_none()
             && messages.iter().all(|one| one.deliver.is_none() && is_like_first(one))
     }
@@ -72,23 +70,6 @@ impl History {
     pub(crate) fn age_batch(&mut self, may_lose: bool) {
         let now_ms = self.machine.now_ms();
         self.last_batch.take_if(|last| may_lose || now_ms - last.at_ms >= REMEMBERED_MS);
-    }
-
-    /// Like [`read`](Self::read).
-    pub(crate) async fn read_at_owner(&self, topic: &str, request: ReadRun) -> Vec<Record> {
-        let ReadRun { partition, from, max, max_bytes, .. } = request;
-        let read = async |session: &Session| {
-            let mut from = [ReadFrom::new(topic, partition, from)];
-            loop {
-                let run =
-                    session.read_here(&from, ReadLimits::new(max_bytes, Duration::ZERO)).await?.remove(0)?;
-                if from[0].from >= run.oldest {
-                    return Ok(run.records.into_iter().take(max).collect());
-                }
-                from[0].from = run.oldest;
-            }
-        };
-        self.at_owner(read).await.unwrap()
     }
 
     async fn append(&self, batch: &RecordBatch) -> Result<Appended, BrokerError> {

@@ -137,10 +137,11 @@ fn cl_04_cl_05_cl_07_cl_09_only_what_needs_a_dead_node_is_refused() {
             ]
         };
         let free = join_all((0..6).map(|number| produce(&session, number, None)));
-        let (refusals, free, keyed) = tokio::join!(refusals, free, join_all((6..12).map(keyed)));
+        let (refusals, free, keyed) = tokio::join!(refusals, free, join_all((6..26).map(keyed)));
 
-        assert!(free.iter().chain(&keyed).all(Result::is_ok), "{free:?} {keyed:?}");
-        for refusal in refusals.map(Option::unwrap) {
+        assert!(free.iter().all(Result::is_ok) && keyed.iter().any(Result::is_ok), "{free:?} {keyed:?}");
+        let keyed = keyed.into_iter().find_map(Result::err);
+        for refusal in refusals.into_iter().chain([keyed]).map(Option::unwrap) {
             assert!(
                 refusal.kind() == ErrorKind::Unavailable && refusal.to_string().contains("node c"),
                 "{refusal}"

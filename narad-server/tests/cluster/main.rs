@@ -46,6 +46,7 @@ mod offset_groups;
 mod one_broker;
 mod owners;
 mod ownership;
+mod placement;
 mod places;
 mod planned_waits;
 #[path = "../real_etcd/mod.rs"]

@@ -9,9 +9,12 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use narad_core::format::{Header, Headers, Record};
+use narad_core::{
+    format::{Header, Headers, Record},
+    identity::PartitionId,
+};
 use narad_meta::{Topic, internal::is_queue};
-use narad_produce_log::{Staged, partitioner};
+use narad_produce_log::Staged;
 use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
     leases::{DeadLetter, DeadLetters, Receipt},
@@ -19,7 +22,11 @@ use narad_queue::{
 use tracing::Instrument;
 
 use super::{Messages, encrypted::check_stays_encrypted, settle::lease_error, traced};
-use crate::{BrokerError, shard::Outcomes, topics::TopicEntry};
+use crate::{
+    BrokerError,
+    shard::Outcomes,
+    topics::{Key, KeyHash, TopicEntry},
+};
 
 /// The headers with the original topic, partition and offset of a dead message.
 pub(super) const DEAD_TOPIC: &str = "narad-dead-topic";
@@ -77,10 +84,13 @@ impl Messages {
         if is_queue(&entry.topic) {
             self.shards.expect_default_group(&target.hosted).await;
         }
+        let keys: Vec<_> =
+            letters.iter().map(|letter| Key::of_copy(letter.record.key.clone(), None)).collect();
+        let hash = self.topics.place_keys(target, &keys).await.map_err(BrokerError::without_index)?;
         // Each shard fails alone. What the others have stored must not be copied again.
         let mut parts: BTreeMap<u32, (Vec<Staged>, Vec<&mut bool>)> = BTreeMap::new();
         for (letter, is_copied) in zip(letters, copied) {
-            let mut copy = stage_dead(target, letter.clone())?;
+            let mut copy = stage_dead(target, hash, letter.clone())?;
             // As a tombstone, it would delete the other letters of its key, also those of other topics.
             copy.null_payload &= !entry.topic.is_compacted() && !target.topic.is_compacted();
             parts.entry(target.topic.shard_of(copy.partition)).or_default().extend([(copy, is_copied)]);
@@ -143,7 +153,7 @@ impl Messages {
 }
 
 /// Prepares the copy of a dead message, with the headers about its death.
-fn stage_dead(target: &TopicEntry, letter: DeadLetter) -> Result<Staged, BrokerError> {
+fn stage_dead(target: &TopicEntry, hash: KeyHash, letter: DeadLetter) -> Result<Staged, BrokerError> {
     let DeadLetter { topic, group, partition, record, deliveries, reason } = letter;
     let (partition, offset) = (partition.to_string(), record.offset.to_string());
     let deliveries = deliveries.to_string();
@@ -160,7 +170,13 @@ fn stage_dead(target: &TopicEntry, letter: DeadLetter) -> Result<Staged, BrokerE
     let before = if has_first_death(&record.headers) { FIRST } else { DEAD };
     let first = renamed(&record.headers, before, FIRST);
     let dead = dead.into_iter().map(|(name, value)| (name, Some(value.as_bytes()))).chain(first.iter());
-    restage(target, record, dead)
+    restage(target, partition_in(target, hash, &record.key), record, dead)
+}
+
+/// Returns the partition for a copy: by its key, or else in turn.
+pub(super) fn partition_in(target: &TopicEntry, hash: KeyHash, key: &[u8]) -> PartitionId {
+    let partitions = target.topic.settings.partitions;
+    if key.is_empty() { target.life.turns.next(partitions) } else { hash.partition(key, partitions) }
 }
 
 fn has_first_death(headers: &Headers) -> bool {
@@ -186,6 +202,7 @@ fn renamed(headers: &Headers, from: &str, to: &str) -> Headers {
 /// producer's and the front end's.
 pub(super) fn restage<'h>(
     target: &TopicEntry,
+    partition: PartitionId,
     record: Record,
     own: impl IntoIterator<Item = Header<'h>>,
 ) -> Result<Staged, BrokerError> {
@@ -193,11 +210,6 @@ pub(super) fn restage<'h>(
         record.headers.iter().filter(|(name, _)| !name.starts_with(PREFIX) || name.starts_with(OF_FRONT_END));
     #[expect(clippy::map_identity, reason = "it lets the two parts have different lifetimes")]
     let headers = Headers::new(kept.chain(own.into_iter().map(|(name, value)| (name, value))))?;
-    let partitions = target.topic.settings.partitions;
-    let partition = match &*record.key {
-        [] => target.life.turns.next(partitions),
-        key => partitioner::of_key(key, partitions),
-    };
     Ok(Staged {
         created_at_ms: record.created_at_ms,
         null_key: record.null_key,

@@ -1,4 +1,6 @@
 //! Reads many partitions of this process by offset, with one wait for all of them.
+//!
+//! Such a reader has only an offset, so it cannot come back to a message. A read therefore ends before one that is not due.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -7,14 +9,18 @@ use futures_util::{
     future::{BoxFuture, select_all},
     stream,
 };
-use narad_core::{format::Offset, identity::PartitionId};
+use narad_core::{
+    format::{Offset, Record},
+    identity::PartitionId,
+};
 use narad_produce_log::spans::{self, Operation};
-use tokio::time::{Instant, sleep_until};
+use narad_queue::headers::GROUP;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Messages, headers::hide_own, traced};
 use crate::{
     BrokerError,
-    shard::{Created, CreatedAt, News, PartitionRun, counted_bytes},
+    shard::{Created, CreatedAt, News, PartitionRun, Shard, counted_bytes},
     topics::TopicEntry,
 };
 
@@ -68,6 +74,8 @@ struct Followed<'a> {
     rest: ReadFrom<'a>,
     /// Its topic and what was found so far, or why the partition is not read.
     found: Result<(Arc<TopicEntry>, PartitionRun), BrokerError>,
+    /// When the next record is due, by the monotonic clock, if it was not yet when it was read.
+    due_at: Option<Duration>,
 }
 
 impl Messages {
@@ -89,7 +97,7 @@ impl Messages {
             };
             let found =
                 entry.map(|entry| (entry, PartitionRun { next: rest.from, ..PartitionRun::default() }));
-            all.push(Followed { rest, found });
+            all.push(Followed { rest, found, due_at: None });
         }
         let mut bytes = 0_usize;
         let mut is_last = false;
@@ -99,6 +107,7 @@ impl Messages {
             let news: Vec<_> = news.into_iter().flatten().collect();
             let mut is_full = false;
             for one in &mut all {
+                one.due_at.take_if(|due_at| *due_at <= self.clock.monotonic());
                 if !one.has_more() {
                     continue;
                 }
@@ -123,11 +132,14 @@ impl Messages {
             {
                 break;
             }
+            let next_due = all.iter().filter_map(|one| one.due_at).min();
+            let pause = next_due.map(|due_at| due_at.saturating_sub(self.clock.monotonic()));
             tokio::select! {
                 biased;
                 () = self.shards.consumes_stopped() => break,
                 (news, ..) = select_all(news) => is_last = news == News::Stopped,
                 () = sleep_until(until) => break,
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
         }
         all.into_iter().map(Followed::finish).collect()
@@ -174,10 +186,15 @@ impl Messages {
         }
         let read = async {
             let here = self.shards.partition_here(&entry.hosted, one.rest.partition).await?;
-            here.shard.read_now(&here.hosted, one.rest.partition, run.next, room).await
+            let mut more = here.shard.read_now(&here.hosted, one.rest.partition, run.next, room).await?;
+            let pause = keep_due(&here.shard, &mut more);
+            Ok::<_, BrokerError>((more, pause))
         };
         let mut more = match read.await {
-            Ok(more) => more,
+            Ok((more, pause)) => {
+                one.due_at = pause.map(|pause| self.clock.monotonic().saturating_add(pause));
+                more
+            }
             Err(error) => {
                 one.found = Err(error);
                 return false;
@@ -187,7 +204,7 @@ impl Messages {
         if (size > room && *bytes > 0) || (more.is_out_of_range && !run.records.is_empty()) {
             return true;
         }
-        let is_full = size > 0 && more.next < run.high_watermark;
+        let is_full = size > 0 && more.next < run.high_watermark && one.due_at.is_none();
         *bytes += size;
         one.rest.max_bytes = one.rest.max_bytes.saturating_sub(size);
         if !run.records.is_empty() {
@@ -225,16 +242,29 @@ impl Messages {
     }
 }
 
+/// Ends `run` before its first record that is not due, and returns how long that one still has to wait.
+fn keep_due(shard: &Shard, run: &mut PartitionRun) -> Option<Duration> {
+    let waits =
+        |(index, record): (usize, &Record)| Some((index, record.offset, shard.not_due_for(&record.headers)?));
+    let (index, offset, pause) = run.records.iter().enumerate().find_map(waits)?;
+    run.records.truncate(index);
+    run.next = offset;
+    Some(pause)
+}
+
 impl Followed<'_> {
-    /// Returns true if the last look has shown offsets that are not read yet.
+    /// Returns true if the last look has shown offsets that are not read yet, and may be due.
     fn has_more(&self) -> bool {
-        self.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range && run.next < run.high_watermark)
+        self.due_at.is_none()
+            && self.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range && run.next < run.high_watermark)
     }
 
     /// Counts and traces the records, and prepares them for a client.
     fn finish(self) -> Result<PartitionRun, BrokerError> {
         let (entry, mut run) = self.found?;
         let partition = self.rest.partition;
+        // A redrive is for the one group that has failed on the message. This reader has got the original.
+        run.records.retain(|record| record.headers.is_empty() || record.headers.get(GROUP).is_none());
         let Some(first) = run.records.first() else { return Ok(run) };
         let span = spans::of_group(Operation::Receive, "read", &entry.topic.name, None);
         spans::offset(&span, first.offset);

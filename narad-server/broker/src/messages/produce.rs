@@ -9,6 +9,7 @@ use narad_produce_log::{
     Staged,
     spans::{self, Operation},
 };
+use narad_queue::headers::DELIVER_AT;
 use smallvec::SmallVec;
 use tracing::Instrument;
 
@@ -34,13 +35,14 @@ impl Messages {
     pub(crate) async fn produce(
         &self,
         topic: &str,
-        messages: impl MessageList,
+        mut messages: impl MessageList,
         payer: &Payer,
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
+        let hash = self.topics.place_keys(&entry, &*messages.as_mut()).await?;
         let _producing = entry.life.turns.producing();
-        let (mut staged, turn) = self.stage(&entry, messages, None)?;
+        let (mut staged, turn) = self.stage(&entry, messages, hash, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         self.admit(&entry, &mut staged, payer).await.inspect_err(refused)?;
         write(&entry, staged, |staged| self.shards.produce(&entry.hosted, staged, first_run), |()| true)
@@ -85,12 +87,14 @@ impl Messages {
         key: &IdempotencyKey,
     ) -> Result<(), BrokerError> {
         let partitions = entry.topic.settings.partitions;
+        let hash = self.topics.place_keys(entry, &messages).await?;
         let turn = key.partition(partitions);
         let may_split_anew = messages.len() > 1 && messages.iter().any(|message| message.partition.is_none());
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
-        let places = messages.iter().map(|message| (message.partition(partitions, || turn), &*message.key));
+        let places =
+            messages.iter().map(|message| (message.partition(hash, partitions, || turn), &*message.key));
         let used = key.shares(&entry.topic, places);
-        let (admitted, staged) = match self.stage(entry, messages, Some(turn)) {
+        let (admitted, staged) = match self.stage(entry, messages, hash, Some(turn)) {
             Ok((mut staged, _)) => {
                 (self.try_admit(entry, &mut staged, payer, Some(fits_produce)).await, staged)
             }
@@ -141,7 +145,8 @@ impl Messages {
         }
         let count = messages.len() as u64;
         messages.iter_mut().for_each(|message| message.partition = Some(partition));
-        let (mut staged, _) = self.stage(&entry, messages, None)?;
+        let hash = self.topics.place_keys(&entry, &messages).await?;
+        let (mut staged, _) = self.stage(&entry, messages, hash, None)?;
         self.admit(&entry, &mut staged, payer).await?;
         let append = |staged| async {
             match expected {
@@ -189,6 +194,13 @@ impl Messages {
             self.run_check(entry, staged, caller, fits)?;
         }
         self.shards.check_room_to_wait(&entry.hosted, staged)?;
+        let is_delayed = |one: &Staged| !one.headers.is_empty() && one.headers.get(DELIVER_AT).is_some();
+        if let Some(index) = staged.iter().position(is_delayed)
+            // If a coordinator does not answer, the message is taken. Its group then waits, and loses nothing.
+            && self.shards.has_offset_group(&entry.topic).await == Some(true)
+        {
+            return Err(holds_up_offset_group(entry).at(index));
+        }
         self.count_against_quotas(entry, staged, payer).await
     }
 
@@ -200,6 +212,16 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         self.write_to_shards(entry, copies, None, Origin::Topic).await
     }
+}
+
+/// Returns the refusal of a delayed message. A group that has only an offset could not go on behind it.
+fn holds_up_offset_group(entry: &TopicEntry) -> BrokerError {
+    let reason = format!(
+        "topic {} has a group that reads by offset, such as one of Kafka, and a delayed message would hold it up: \
+         send it without a delay, delete that group, or use a share group",
+        entry.topic.name
+    );
+    BrokerError::invalid("deliver_at", reason)
 }
 
 /// Passes messages to `call`, a call of the shard. Traces it, and counts the messages as refused, or as produced if

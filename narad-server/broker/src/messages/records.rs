@@ -13,6 +13,7 @@ use narad_produce_log::{
     Staged,
     spans::{self, Operation},
 };
+use narad_queue::headers::OF_FRONT_END;
 use narad_security::quotas::Exceeded;
 use tokio::time::sleep;
 use tracing::{Instrument, Span};
@@ -25,7 +26,7 @@ use crate::{
     BrokerError,
     routing::Here,
     shard::{Appended, Offered, Placed, Sequence},
-    topics::TopicEntry,
+    topics::{Key, Keyed, TopicEntry},
 };
 
 /// The maximum number of records in a [`RecordBatch`].
@@ -43,7 +44,8 @@ pub struct NewRecord {
     pub key: Option<Bytes>,
     /// At most 1 MiB, together with the names and values of the headers. `None` is null, and passes each schema.
     pub payload: Option<Bytes>,
-    /// At most 1,024. Names that begin with `narad-` belong to the broker.
+    /// At most 1,024. Names that begin with `narad-` belong to the broker, except for the front end's own: see
+    /// [`Envelope::own`](super::Envelope::own).
     pub headers: Headers,
     /// When the producer created it, in Unix milliseconds.
     pub created_at_ms: Option<i64>,
@@ -183,8 +185,22 @@ impl Messages {
             return Err(BrokerError::invalid("key", reason).at(index));
         }
         here.shard.check_room_to_wait(&here.hosted, staged)?;
+        self.topics.place_keys(entry, &*staged).await?;
         self.try_admit(entry, staged, payer, Some(|one| check_limits(&one.key, &one.payload, &one.headers)))
             .await
+    }
+}
+
+/// Only records are staged before their keys are checked.
+impl Keyed for Staged {
+    #[inline]
+    fn key(&self) -> Key<&[u8]> {
+        Key {
+            bytes: &self.key,
+            partition: Some(self.partition),
+            is_tombstone: self.null_payload,
+            is_record: true,
+        }
     }
 }
 
@@ -235,7 +251,9 @@ fn check_limits(key: &[u8], payload: &[u8], headers: &Headers) -> Result<(), Bro
                 format!("a record has at most {MAX_RECORD_HEADERS}"),
             ));
         }
-        check_name(name)?;
+        if !name.starts_with(OF_FRONT_END) {
+            check_name(name)?;
+        }
         bytes += name.len() + value.map_or(0, <[u8]>::len);
     }
     if bytes > MAX_PAYLOAD_BYTES {

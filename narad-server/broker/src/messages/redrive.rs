@@ -21,12 +21,17 @@ use narad_security::{Caller, quotas::Exceeded};
 
 use super::{
     Messages, Payer,
-    dead_letters::{DEAD_GROUP, DEAD_TOPIC, first_death, restage},
+    dead_letters::{DEAD_GROUP, DEAD_PARTITION, DEAD_TOPIC, first_death, partition_in, restage},
     encrypted::check_redrive,
     publish::fits_envelope,
     staging::check_takes_produce,
 };
-use crate::{BrokerError, shard::Hosted, tasks::for_partitions, topics::TopicEntry};
+use crate::{
+    BrokerError,
+    shard::Hosted,
+    tasks::for_partitions,
+    topics::{Key, TopicEntry},
+};
 
 /// How many messages are read and moved at a time.
 const BATCH: usize = 100;
@@ -36,6 +41,8 @@ struct Target {
     topic: Arc<TopicEntry>,
     /// The only consumer group that receives it; `None` for all groups.
     group: Option<String>,
+    /// The partition that it came from, if it goes back.
+    partition: Option<PartitionId>,
 }
 
 /// The messages of one batch that go to the same topic, and their leases.
@@ -133,6 +140,9 @@ impl Messages {
                         ),
                     ..
                 } => outcome.and(Err(refusal)),
+                Redrive { moved: 0, refusal: Some(refusal), .. } if refusal.retry_after().is_some() => {
+                    outcome.and(Err(refusal))
+                }
                 Redrive { moved: 0, .. } => outcome.map(|()| 0),
                 Redrive { moved, .. } => Ok(moved),
             }
@@ -205,8 +215,10 @@ impl Messages {
         redrive: &mut Redrive<'_>,
         record: Record,
     ) -> Option<(Arc<TopicEntry>, Staged)> {
-        let (Target { topic, group }, first) = match &redrive.to {
-            Some(topic) => (Target { topic: Arc::clone(topic), group: None }, Headers::default()),
+        let (Target { topic, group, partition }, first) = match &redrive.to {
+            Some(topic) => {
+                (Target { topic: Arc::clone(topic), group: None, partition: None }, Headers::default())
+            }
             None => (self.origin(redrive, &record.headers).await?, first_death(&record.headers)),
         };
         if let Err(refusal) =
@@ -215,9 +227,16 @@ impl Messages {
             redrive.refusal = Some(refusal);
             return None;
         }
+        let partition = match self.partition_for(&topic, &record.key, partition).await {
+            Ok(partition) => partition,
+            Err(refusal) => {
+                redrive.refusal.get_or_insert(refusal.without_index());
+                return None;
+            }
+        };
         let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
         // This fails if the topic is not served now.
-        let mut staged = restage(&topic, record, first.iter().chain(group)).ok()?;
+        let mut staged = restage(&topic, partition, record, first.iter().chain(group)).ok()?;
         // Only the origin is known to take a null payload. The schema of another topic sees an empty one.
         let checked = Staged { null_payload: staged.null_payload && redrive.to.is_none(), ..staged.clone() };
         // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
@@ -234,6 +253,23 @@ impl Messages {
             return None;
         }
         Some((topic, staged))
+    }
+
+    /// Returns the partition `origin`, if the topic takes the key there. A later topic of the same name may not.
+    async fn partition_for(
+        &self,
+        topic: &TopicEntry,
+        key: &[u8],
+        origin: Option<PartitionId>,
+    ) -> Result<PartitionId, BrokerError> {
+        if let Some(origin) = origin.filter(|&origin| topic.hosted.check_partition(origin).is_ok()) {
+            match self.topics.place_keys(topic, &[Key::of_copy(key, Some(origin))]).await {
+                Err(BrokerError::Message { .. }) => {}
+                placed => return placed.map(|_| origin),
+            }
+        }
+        let hash = self.topics.place_keys(topic, &[Key::of_copy(key, None)]).await?;
+        Ok(partition_in(topic, hash, key))
     }
 
     /// Moves messages in their order, as far as their topic has room. The leases of the others stay in `load`.
@@ -274,7 +310,8 @@ impl Messages {
         };
         let has_group = group.is_empty() || self.shards.group(&topic.hosted, group).is_some();
         let is_possible = has_group && redrive.caller.may(Action::Produce, name);
-        is_possible.then(|| Target { topic, group: Some(group.to_owned()) })
+        let partition = text(DEAD_PARTITION).and_then(|number| number.parse().ok()).map(PartitionId);
+        is_possible.then(|| Target { topic, group: Some(group.to_owned()), partition })
     }
 }
 

@@ -9,14 +9,14 @@ use narad_core::{
     units::duration::{millis, shown},
 };
 use narad_meta::MAX_DELAY_MS;
-use narad_produce_log::{Staged, partitioner};
+use narad_produce_log::Staged;
 use narad_security::quotas::Exceeded;
 
 use super::{Messages, headers};
 use crate::{
     BrokerError,
     error::check_time,
-    topics::{TopicEntry, Turn},
+    topics::{Key, KeyHash, Keyed, TopicEntry, Turn},
 };
 
 /// The largest payload of a message, in bytes.
@@ -30,12 +30,13 @@ pub const MAX_BATCH_MESSAGES: usize = 1000;
 /// A message to produce.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Picks the partition if `partition` is `None`. Empty if there is no key; at most 64 KiB.
+    /// Picks the partition if `partition` is `None`. Empty if there is no key; at most 64 KiB. A message with a key
+    /// waits while its partition accepts no messages.
     pub key: Bytes,
     /// The content: 1 byte to 1 MiB. Only a [tombstone](Self::into_tombstone) has none.
     pub payload: Bytes,
     /// The partition, which takes precedence over the key. The message is never rerouted: it waits while this partition
-    /// accepts no messages.
+    /// accepts no messages. A compacted or ordered topic refuses another partition than that of the key.
     pub partition: Option<PartitionId>,
     /// When consumers may get it; at once if `None`. At most a year ahead.
     pub deliver: Option<DeliverTime>,
@@ -49,11 +50,28 @@ pub struct Message {
 impl Message {
     /// Returns its partition among `partitions`: by number, by key, or else `turn`.
     #[inline]
-    pub(super) fn partition(&self, partitions: u32, turn: impl FnOnce() -> PartitionId) -> PartitionId {
+    pub(super) fn partition(
+        &self,
+        hash: KeyHash,
+        partitions: u32,
+        turn: impl FnOnce() -> PartitionId,
+    ) -> PartitionId {
         match self.partition {
             Some(partition) => partition,
             None if self.key.is_empty() => turn(),
-            None => partitioner::of_key(&self.key, partitions),
+            None => hash.partition(&self.key, partitions),
+        }
+    }
+}
+
+impl Keyed for Message {
+    #[inline]
+    fn key(&self) -> Key<&[u8]> {
+        Key {
+            bytes: &self.key,
+            partition: self.partition,
+            is_tombstone: self.payload.is_empty(),
+            is_record: false,
         }
     }
 }
@@ -76,7 +94,7 @@ pub enum DeliverTime {
 impl Messages {
     /// Checks a batch and gives each message its partition. Messages without key and partition all go to the same one:
     /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `chosen` names
-    /// that partition. Without it, they take a turn of the topic, which is returned too.
+    /// that partition. Without it, they take a turn of the topic, which is returned too. `hash` places the keys.
     ///
     /// # Errors
     /// `Message` names the first refused message.
@@ -84,9 +102,10 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         messages: impl MessageList,
+        hash: KeyHash,
         chosen: Option<PartitionId>,
     ) -> Result<(Vec<Staged>, Option<Turn>), BrokerError> {
-        self.stage_with(entry, messages, chosen, |headers| headers::check_headers(headers.iter()))
+        self.stage_with(entry, messages, hash, chosen, |headers| headers::check_headers(headers.iter()))
     }
 
     /// Like [`stage`](Self::stage), with another check of the headers.
@@ -94,6 +113,7 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         mut messages: impl MessageList,
+        hash: KeyHash,
         chosen: Option<PartitionId>,
         check: fn(&Headers) -> Result<(), BrokerError>,
     ) -> Result<(Vec<Staged>, Option<Turn>), BrokerError> {
@@ -129,7 +149,7 @@ impl Messages {
         let staged = messages.into_iter().map(|message| {
             let in_turn =
                 || chosen.unwrap_or_else(|| turn.get_or_insert_with(take_turn).partition(partitions));
-            let partition = message.partition(partitions, in_turn);
+            let partition = message.partition(hash, partitions, in_turn);
             let mut staged = stager(partition, message.key, message.payload, message.headers);
             staged.pinned |= message.partition.is_some();
             staged.null_payload = staged.payload.is_empty();
@@ -182,6 +202,7 @@ impl Messages {
             *headers = headers::with_trace(mem::take(headers), mem::take(trace));
         }
         if let Some(at_ms) = deliver_at {
+            check_takes_delay(entry, key)?;
             let due = match *deliver {
                 Some(DeliverTime::After(pause)) => Some(self.shards.due_after(pause)),
                 _ => None,
@@ -204,6 +225,19 @@ pub(super) fn check_takes_produce(entry: &TopicEntry, messages: usize) -> Result
         }
         _ => Ok(()),
     }
+}
+
+/// Fails for a key of a compacted topic. Consumers would get the message after later ones that have replaced it.
+fn check_takes_delay(entry: &TopicEntry, key: &[u8]) -> Result<(), BrokerError> {
+    if key.is_empty() || !entry.hosted.is_compacted {
+        return Ok(());
+    }
+    let reason = format!(
+        "topic {} is compacted, and a delayed message would undo later values and tombstones of its key: \
+         send it without a delay, or to a topic without a policy",
+        entry.topic.name
+    );
+    Err(BrokerError::invalid("deliver_at", reason))
 }
 
 /// Returns when a message is to be delivered, in Unix milliseconds. `None` for a time that has passed.

@@ -54,14 +54,14 @@ impl Messages {
         }
         let hosted = &entry.hosted;
         hosted.check_erases(&key)?;
-        // A message from before the policy can still be rerouted, and would land behind a tombstone.
+        // A message that an earlier release has accepted can still be rerouted, and would land behind a tombstone.
         self.shards.finish_topic(hosted).await?;
         let key = &key;
-        // A producer can name any partition, and the topic may have grown or rerouted before it had a policy.
+        // Producers may have picked any partition, and the topic may have grown before it had a policy.
         let append = |partition| async move {
             let empty = hosted.staged(partition, key.clone(), Bytes::new(), Headers::default())?;
             let tombstone = Staged { null_payload: true, ..empty };
-            write(entry, vec![tombstone], |staged| self.shards.append(hosted, staged), |_| true).await
+            write(entry, vec![tombstone], |staged| self.shards.append_own(hosted, staged), |_| true).await
         };
         for_partitions(hosted.partitions(), append).await?;
         self.shards.compact(hosted).await

@@ -30,8 +30,6 @@ pub(super) struct Target {
     topic: usize,
     partition: PartitionId,
     may_move: bool,
-    /// Only messages with a key wait for a shard that is away.
-    has_keys: bool,
 }
 
 #[derive(Default)]
@@ -55,8 +53,7 @@ impl Target {
         let may_share = staged.iter().all(|one| one.partition == partition)
             && staged.iter().map(Staged::size).sum::<usize>() <= MOST_BYTES / 4
             && spans::current().is_none();
-        let has_keys = staged.iter().any(|one| !one.key.is_empty());
-        may_share.then_some(Self { topic: Arc::as_ptr(topic).addr(), partition, may_move, has_keys })
+        may_share.then_some(Self { topic: Arc::as_ptr(topic).addr(), partition, may_move })
     }
 }
 

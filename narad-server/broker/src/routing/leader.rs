@@ -104,7 +104,7 @@ impl Shards {
     }
 
     /// Runs `work`, one call of the metastore that needs no check and no lock. Any node can make it.
-    pub(super) async fn note<T: Send + 'static>(
+    pub(crate) async fn note<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
     ) -> Result<T, BrokerError> {

@@ -174,14 +174,12 @@ impl Shards {
         mut call: Store,
     ) -> Result<bool, BrokerError> {
         let (begun, shards) = (Instant::now(), topic.shards());
-        // A key should stay with its partition over a hand-over.
-        let has_keys = call.parcels.iter().any(|parcel| !parcel.key.is_empty());
-        call.has_alternative = self.is_node() && !has_keys && shards.len() > 1;
-        let (mut patience, mut doubt) = (if has_keys { HAND_OVER } else { Duration::ZERO }, None);
+        call.has_alternative = self.is_node() && shards.len() > 1;
+        let mut doubt = None;
         let (mut shard, mut others) =
             (first, shards.iter().copied().cycle().skip_while(|&shard| shard != first).skip(1));
         loop {
-            let error = match self.call(shard, call.clone(), patience).await {
+            let error = match self.call(shard, call.clone(), Duration::ZERO).await {
                 // If the caller cannot find out where the partition is, another one will do.
                 Err(moved @ BrokerError::Moved(_))
                     if doubt.is_some() || self.after_move(topic).await.is_none() =>
@@ -204,7 +202,7 @@ impl Shards {
                 return Err(doubt.unwrap_or(error));
             }
             doubt = doubt.or(Some(error).filter(is_in_doubt));
-            (shard, patience) = (others.next().unwrap_or(first), Duration::ZERO);
+            shard = others.next().unwrap_or(first);
             if shard == first {
                 // No shard takes them at once, so they wait for the bucket.
                 call.has_alternative = false;
@@ -259,6 +257,18 @@ impl Shards {
             return self.home.append(hosted, staged).await;
         }
         self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Producer).await
+    }
+
+    /// Like [`append`](Self::append), for the broker's own messages. No check refuses them.
+    pub(crate) async fn append_own(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        staged: Vec<Staged>,
+    ) -> Result<Offset, BrokerError> {
+        if self.is_direct(hosted) {
+            return self.home.append(hosted, staged).await;
+        }
+        self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Topic).await
     }
 
     pub(super) async fn copy_to_child(

@@ -95,7 +95,8 @@ impl Session {
     }
 
     /// Reads partitions of any topics by offset, without leases. Returns an outcome for each, in their order. It counts
-    /// as one consume in flight, and shows every message: also one that is acked or not due.
+    /// as one consume in flight, and also shows messages that are acked. It ends before a message that is not due, and
+    /// leaves out those that a redrive has brought back for one group.
     ///
     /// It waits until it has `min_bytes`, a partition has more than fits, a partition fails or is out of range, the time
     /// is over, or consumes are stopped. Until it returns, its records count against the caller's memory for responses.

@@ -5,7 +5,6 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::BoxFuture;
 use narad_core::{
     format::{FULL_RECORD_VERSION, Offset},
-    identity::PartitionId,
     internal::trace::step,
 };
 use narad_meta::TopicChange;
@@ -154,7 +153,7 @@ struct Write<'a> {
     log: &'a ProduceLog,
     /// True if the bucket does not get the messages.
     is_local: bool,
-    delays: Vec<(PartitionId, i64)>,
+    delays: Vec<waiting::Delay>,
     /// Keeps the topic with this produce log.
     _turn: Option<RwLockReadGuard<'a, ()>>,
     _running: Running,

@@ -10,7 +10,7 @@ use narad_core::metrics::{Histogram, WAIT_BOUNDS};
 use narad_security::quotas::StoredBytes;
 use parking_lot::Mutex;
 
-use super::turns::Turns;
+use super::{placement::Placing, turns::Turns};
 use crate::shard::RunningCalls;
 
 /// Counters of one partition.
@@ -115,6 +115,7 @@ impl Waits {
 pub(crate) struct TopicLife {
     /// Picks the partition of the next message without a key.
     pub(crate) turns: Turns,
+    pub(super) placing: Placing,
     /// Held while a new codec or schema is checked against the current one, and stored.
     pub(super) changes: tokio::sync::Mutex<()>,
     /// Consumes that returned no message.

@@ -33,6 +33,7 @@ impl Topics {
         delay_ms: u64,
     ) -> Result<Topic, BrokerError> {
         check_delay("delay_ms", delay_ms)?;
+        Box::pin(self.place_copies(&child.topic)).await?;
         let caller = caller.clone();
         self.change(|topics| async move {
             let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);

@@ -12,6 +12,7 @@ mod encryption;
 mod groups;
 mod links;
 mod manage;
+mod placement;
 mod planned;
 mod rehearsal;
 mod routes;
@@ -27,6 +28,7 @@ pub(crate) use self::{
     counters::{Outcome, TopicLife},
     encryption::name_for,
     groups::check_group_name,
+    placement::{Key, KeyHash, Keyed},
     planned::Planned,
     state::{TopicEntry, Topics},
     turns::Turn,

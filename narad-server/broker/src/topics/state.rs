@@ -12,7 +12,10 @@ use narad_core::{
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{TopicLife, counters::PartitionCounters, deletes::Deletes, schemas::Schemas, settings::Defaults};
+use super::{
+    TopicLife, counters::PartitionCounters, deletes::Deletes, placement::Placement, schemas::Schemas,
+    settings::Defaults,
+};
 use crate::{
     BrokerError,
     routing::Shards,
@@ -48,6 +51,8 @@ pub(crate) struct TopicEntry {
     pub(crate) counters: Vec<Arc<PartitionCounters>>,
     /// Its rate limits, if it has any.
     pub(crate) rates: Option<Arc<RateLimits>>,
+    /// Where its keys lie, if that is stored.
+    pub(super) placement: Option<Placement>,
     /// Held while its schema is compiled, so that concurrent produces compile it once.
     pub(super) compiling: tokio::sync::Mutex<()>,
 }
@@ -62,7 +67,8 @@ impl TopicEntry {
         counters.resize_with(topic.settings.partitions as usize, Arc::default);
         let rates = before.and_then(|before| before.rates.as_ref());
         let rates = RateLimits::of_topic(&topic.name, &topic.settings, rates);
-        Self { topic, hosted, life, counters, rates, compiling: tokio::sync::Mutex::default() }
+        let placement = Placement::of(&topic);
+        Self { topic, hosted, life, counters, rates, placement, compiling: tokio::sync::Mutex::default() }
     }
 
     /// Returns the counters of `partition`, if the topic has it.

@@ -53,7 +53,6 @@ async fn a_shard_keeps_its_own_pin_of_a_message_that_the_sender_has_not_pinned()
     create(&session, json!({"partitions": 2, "ordered": true})).await;
     let hosted = &broker.0.topics.get("t").await.unwrap().hosted;
     let mut sent = hosted.staged(PartitionId(0), "k".into(), "x".into(), Headers::default()).unwrap();
-    // As from a node that has missed a compaction policy.
     sent.pinned = false;
 
     let shard = &broker.0.shards.home;

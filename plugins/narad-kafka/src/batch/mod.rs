@@ -7,6 +7,7 @@
 
 mod compression;
 mod header;
+mod names;
 mod read;
 mod records;
 #[cfg(test)]

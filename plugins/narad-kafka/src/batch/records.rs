@@ -1,10 +1,10 @@
-//! Reads the records of a batch. The broker checks their sizes, and the names that belong to it.
+//! Reads the records of a batch. The broker checks their sizes.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use narad_broker::{Headers, MAX_RECORD_HEADERS, NewRecord};
+use narad_broker::{MAX_RECORD_HEADERS, NewRecord};
 
-use super::{header::Received, varint};
+use super::{header::Received, names, varint};
 use crate::fault::Fault;
 
 /// The fewest bytes of a record.
@@ -85,8 +85,8 @@ fn read_one<'a>(
     let mut new = NewRecord::new(key.map(|key| all.slice_ref(key)), value.map(|value| all.slice_ref(value)));
     new.created_at_ms = (time != NO_TIME).then_some(time);
     if !headers.is_empty() {
-        new.headers =
-            Headers::new(headers.drain(..)).map_err(|_| Refusal::invalid("a header has an empty name"))?;
+        new.headers = names::stored(headers).ok_or_else(|| Refusal::invalid("a header has an empty name"))?;
+        headers.clear();
     }
     Ok(new)
 }

@@ -5,7 +5,7 @@ use narad_broker::Record;
 
 use super::{
     header::{self, Sent},
-    varint,
+    names, varint,
 };
 
 /// A batch takes no further record once it has so many bytes. Clients check and keep a batch as a whole.
@@ -112,7 +112,7 @@ impl Writer {
         let mut size = 1 + varint::size(time_delta) + varint::size(offset_delta.into());
         for (name, value) in record.headers.iter() {
             header_count += 1;
-            size += field_size(Some(name.as_bytes())) + field_size(value);
+            size += field_size(Some(names::shown(name))) + field_size(value);
         }
         size += field_size(key) + field_size(value) + varint::size(length(header_count));
         Placed {
@@ -155,7 +155,7 @@ impl Placed<'_> {
         write_field(self.value, out);
         varint::write(length(self.header_count), out);
         for (name, value) in self.record.headers.iter() {
-            write_field(Some(name.as_bytes()), out);
+            write_field(Some(names::shown(name)), out);
             write_field(value, out);
         }
     }

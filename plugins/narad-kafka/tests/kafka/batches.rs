@@ -124,7 +124,6 @@ async fn ka_12_a_record_is_taken_up_to_each_limit_and_named_beyond_it() {
         (with_headers(1024), with_headers(1025), InvalidRecord),
         (with_header(b" "), with_header(b""), InvalidRecord),
         (with_header("é".as_bytes()), with_header(b"\xe9"), InvalidRecord),
-        (with_header(b"narad"), with_header(b"Narad-group"), InvalidRecord),
         (with_size(1 << 20), with_size((1 << 20) + 1), MessageTooLarge),
     ];
 

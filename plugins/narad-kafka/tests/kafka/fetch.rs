@@ -45,9 +45,9 @@ fn at_times(times: &[i64]) -> Batch {
 }
 
 #[tokio::test]
-async fn ka_11_a_late_reader_gets_messages_that_are_acked_or_not_due() {
+async fn ka_11_a_late_reader_gets_messages_that_are_acked_or_were_delayed() {
     let (bed, mut client) = with_topics(&["t", "swept"]).await;
-    let deliver = Some(DeliverTime::After(Duration::from_secs(3 * 3600)));
+    let deliver = Some(DeliverTime::After(Duration::from_secs(3600)));
     let messages = [("acked", None), ("later", deliver)].map(|(payload, deliver)| Message {
         payload: payload.into(),
         deliver,

@@ -1,11 +1,12 @@
 //! Keeps the [`Producers`] of a partition equal to what its log says.
 //!
-//! Three rules make that hold:
+//! Four rules make that hold:
 //!
 //! 1. The producers belong to one opening of the log. After another opening they are loaded again, from the summary and
 //!    the marks behind it. So a commit with an unknown outcome counts exactly if the log has it.
 //! 2. Only the partition's line commits marks. Outside its commits, the log can grow without being read.
 //! 3. The summary exists before the first mark does. So other partitions need no upkeep.
+//! 4. The summary names its topic. In a copy of the partition under another name or id, the marks so far do not count.
 
 use std::ops::Range;
 
@@ -52,6 +53,8 @@ struct Loaded {
     through: Offset,
     /// The summary has all marks below this offset.
     saved: Offset,
+    /// See [`Summary::inherited`].
+    inherited: Offset,
 }
 
 /// The calls that do no I/O.
@@ -133,7 +136,8 @@ impl Sequences {
             loaded.through = loaded.log.high_watermark();
         }
         loaded.producers.expire(place.runtime.clock().unix_ms());
-        if self.is_committing || !loaded.producers.is_empty() {
+        let has_inherited = loaded.inherited > loaded.log.oldest_offset();
+        if self.is_committing || has_inherited || !loaded.producers.is_empty() {
             return loaded.save(&place.runtime);
         }
         let removed = summary::remove(disk, &loaded.log);
@@ -145,12 +149,23 @@ impl Sequences {
 
 impl Loaded {
     fn read(Place { runtime, log, start }: &Place) -> Result<Self, Error> {
-        let from =
-            |through| Self { log: log.clone(), producers: Producers::default(), through, saved: through };
-        let needs_whole_day = match summary::read(&**runtime.disk(), log)? {
-            Found::Summary(Summary { anchor, producers }) if is_true(anchor, log, *start)? => {
+        let found = summary::read(&**runtime.disk(), log)?;
+        let is_copy = matches!(&found, Found::Summary(Summary { topic: Some(topic), .. }) if *topic != summary::topic_of(log));
+        let inherited = match &found {
+            _ if is_copy => log.high_watermark(),
+            Found::Summary(summary) => summary.inherited.min(log.high_watermark()),
+            Found::Missing | Found::Unusable => Offset::ZERO,
+        };
+        let from = |through: Offset| {
+            let through = through.max(inherited);
+            Self { log: log.clone(), producers: Producers::default(), through, saved: through, inherited }
+        };
+        let needs_whole_day = match found {
+            _ if is_copy => false,
+            Found::Summary(Summary { anchor, producers, topic, .. }) if is_true(anchor, log, *start)? => {
                 let mut loaded = Self { producers: Producers::from_list(producers), ..from(anchor.end) };
-                return loaded.scan().map(|()| loaded);
+                loaded.scan()?;
+                return if topic.is_some() { Ok(loaded) } else { loaded.save(runtime).map(|()| loaded) };
             }
             Found::Summary(_) | Found::Unusable => true,
             Found::Missing => false,
@@ -199,7 +214,9 @@ impl Loaded {
 
     fn save(&mut self, runtime: &Runtime) -> Result<(), Error> {
         let anchor = Anchor::at(&self.log, self.through)?;
-        summary::write(&**runtime.disk(), &self.log, &Summary { anchor, producers: self.producers.list() })?;
+        let topic = Some(summary::topic_of(&self.log));
+        let summary = Summary { anchor, producers: self.producers.list(), topic, inherited: self.inherited };
+        summary::write(&**runtime.disk(), &self.log, &summary)?;
         self.saved = self.through;
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::{io, path::Path};
 use narad_core::{
     Error,
     disk::{Disk, FileExt, OpenMode, if_there},
+    format::Offset,
     log::Log,
 };
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,18 @@ pub(super) struct Summary {
     /// The summary covers the records before it.
     pub(super) anchor: Anchor,
     pub(super) producers: Vec<Producer>,
+    /// The topic that the producers have written to: see [`topic_of`]. Release 388f939d has not stored it.
+    #[serde(default)]
+    pub(super) topic: Option<String>,
+    /// The marks below this offset were written to another topic, of which this one is a copy.
+    #[serde(default)]
+    pub(super) inherited: Offset,
+}
+
+/// Returns the name and the id of a log's topic. If either changes, producers take it for a new topic and count from 0.
+pub(super) fn topic_of(log: &Log) -> String {
+    let identity = log.identity();
+    format!("{} {}", identity.name, identity.incarnation.map(|id| id.to_string()).unwrap_or_default())
 }
 
 pub(super) enum Found {

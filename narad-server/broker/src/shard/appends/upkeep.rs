@@ -63,6 +63,21 @@ impl Shard {
         summed_up.unwrap_or(Err(Error::Internal { what: "the producers were not summed up" }))
     }
 
+    /// Makes each partition that has producers name its topic in their summary, so that a copy does not inherit them.
+    /// Leaves out the partitions that cannot be opened. Blocks.
+    pub(in crate::shard) fn sum_up_for_copy(&self, hosted: &Hosted) -> Result<(), Error> {
+        let Ok(spec) = hosted.spec() else { return Ok(()) };
+        for partition in hosted.partitions_here() {
+            if let Some((state, log)) = hosted.partition(partition).zip(self.store.opened(spec, partition)) {
+                let place = place(&self.runtime, hosted, partition, log);
+                let mut sequences = state.sequences.lock();
+                sequences.load(&place)?;
+                sequences.sum_up(&place, Offset::MAX)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Sums up the sealed and the deleted segments of a partition, if that is due.
     pub(super) async fn sum_up_sealed(&self, hosted: &Arc<Hosted>, partition: PartitionId) {
         let Some(log) = self.log_to_sum_up(hosted, partition) else { return };

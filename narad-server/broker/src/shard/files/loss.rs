@@ -195,7 +195,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Fails with `Missing` if messages would have to wait for missing files. These are messages whose producer named
+    /// Fails with `Missing` if messages would have to wait for missing files. These are messages that are pinned to
     /// such a partition, or all messages if the files of every partition are missing.
     pub(crate) async fn check_present(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError> {
         let store = &self.store;

@@ -241,7 +241,15 @@ async fn drain(
             |partition| Some((partition, shard.store.open_stats(spec.as_ref()?, partition)?.high_watermark?));
         ends.extend(hosted.partitions_here().filter_map(end));
         let store = shard.store.clone();
-        Ok((hosted, blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await?))
+        let is_plain =
+            blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await?;
+        // Only such a topic can become a copy.
+        if is_plain {
+            let shard = Arc::clone(&shard);
+            let hosted = Arc::clone(&hosted);
+            blocking(move || shard.sum_up_for_copy(&hosted)).await??;
+        }
+        Ok((hosted, is_plain))
     };
     let drained = drain.await;
     shard.close(PATIENCE).await?;

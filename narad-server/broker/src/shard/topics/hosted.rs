@@ -208,8 +208,8 @@ impl Hosted {
         Err(BrokerError::invalid("partition", format!("{partition} lies in shard {shard}")))
     }
 
-    /// Prepares a message for a partition of this topic. On an ordered topic, and with a key on a compacted one, it goes
-    /// to no other partition.
+    /// Prepares a message for a partition of this topic. With a key, and on an ordered topic, it goes to no other
+    /// partition.
     #[inline]
     pub(crate) fn staged(
         &self,
@@ -231,7 +231,7 @@ impl Hosted {
             id: self.topic.id,
             partition,
             // Another partition would break the order, or keep a value that nothing replaces.
-            pinned: self.topic.settings.ordered || self.is_compacted && !key.is_empty(),
+            pinned: self.topic.settings.ordered || !key.is_empty(),
             encrypt_for: encrypt_for.cloned(),
             key,
             payload,

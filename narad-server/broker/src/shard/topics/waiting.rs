@@ -1,13 +1,16 @@
 //! Counts the messages that wait in a partition, for their time or for an earlier one of their key.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use narad_core::identity::PartitionId;
+use narad_core::{format::Headers, identity::PartitionId};
 use narad_produce_log::Staged;
 use narad_queue::headers::{DELIVER_AT, own};
 use narad_security::quotas::Exceeded;
 
-use crate::shard::{Hosted, Shard};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard},
+};
 
 /// The default of [`max_waiting_messages`](crate::settings::BrokerSettings::max_waiting_messages).
 const MAX_WAITING: u64 = 10_000_000;
@@ -20,6 +23,8 @@ pub(in crate::shard) struct Delayed {
     /// How many are due at each time, in Unix milliseconds.
     by_time: BTreeMap<i64, u64>,
     count: u64,
+    /// When the last one with a key is due.
+    last_with_key_ms: Option<i64>,
 }
 
 impl Delayed {
@@ -38,23 +43,35 @@ impl Delayed {
 }
 
 /// Returns when a delayed message is due, in Unix milliseconds.
-fn due_ms(message: &Staged) -> Option<i64> {
-    if message.headers.is_empty() {
+fn due_ms(headers: &Headers) -> Option<i64> {
+    if headers.is_empty() {
         return None;
     }
-    str::from_utf8(own(&message.headers, DELIVER_AT)?).ok()?.parse().ok()
+    str::from_utf8(own(headers, DELIVER_AT)?).ok()?.parse().ok()
 }
 
-/// Returns the partition and the time of each delayed message.
-pub(in crate::shard) fn delays(staged: &[Staged]) -> Vec<(PartitionId, i64)> {
-    staged.iter().filter_map(|message| Some((message.partition, due_ms(message)?))).collect()
+/// A delayed message.
+pub(in crate::shard) struct Delay {
+    partition: PartitionId,
+    due_ms: i64,
+    has_key: bool,
+}
+
+/// Returns the delayed messages among `staged`.
+pub(in crate::shard) fn delays(staged: &[Staged]) -> Vec<Delay> {
+    let delay = |one: &Staged| {
+        Some(Delay { partition: one.partition, due_ms: due_ms(&one.headers)?, has_key: !one.key.is_empty() })
+    };
+    staged.iter().filter_map(delay).collect()
 }
 
 /// Counts the [`delays`] of messages that were accepted.
-pub(in crate::shard) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)>) {
-    for (partition, due_ms) in delays {
+pub(in crate::shard) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<Delay>) {
+    for Delay { partition, due_ms, has_key } in delays {
         if let Some(state) = hosted.partition(partition) {
-            state.delayed.lock().add(due_ms, shard.runtime.clock().unix_ms());
+            let mut delayed = state.delayed.lock();
+            delayed.add(due_ms, shard.runtime.clock().unix_ms());
+            delayed.last_with_key_ms = delayed.last_with_key_ms.max(has_key.then_some(due_ms));
         }
     }
 }
@@ -67,27 +84,52 @@ pub(in crate::shard) fn forget(hosted: &Hosted, partition: PartitionId) {
 }
 
 impl Shard {
+    /// Returns how long a stored message with these headers still has to wait for its time. `None` if it is due.
+    pub(crate) fn not_due_for(&self, headers: &Headers) -> Option<Duration> {
+        let left_ms = due_ms(headers)?.saturating_sub(self.runtime.clock().unix_ms());
+        let left =
+            self.queues.due_in(headers).or_else(|| Some(Duration::from_millis(left_ms.try_into().ok()?)));
+        left.filter(|left| !left.is_zero())
+    }
+
     /// Refuses messages that may have to wait, for their time or for an earlier one of their key, in a partition where
-    /// too many wait already.
-    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
+    /// too many wait already. Also refuses a tombstone that may overtake a delayed value from before the topic's policy.
+    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError> {
         let (most, mut checked) = (self.common.settings.max_waiting_messages.unwrap_or(MAX_WAITING), None);
         for message in staged {
-            let may_wait =
-                hosted.topic.settings.ordered && !message.key.is_empty() || due_ms(message).is_some();
+            let may_wait = hosted.topic.settings.ordered && !message.key.is_empty()
+                || due_ms(&message.headers).is_some();
             let partition = message.partition;
             if may_wait
                 && checked.replace(partition) != Some(partition)
                 && count(self, hosted, partition) >= most
             {
-                return Err(Exceeded::Waiting {
-                    topic: Arc::clone(&hosted.topic.name),
-                    partition: partition.0,
-                    most,
-                });
+                let topic = Arc::clone(&hosted.topic.name);
+                return Err(Exceeded::Waiting { topic, partition: partition.0, most }.into());
+            }
+            if message.null_payload && hosted.is_compacted && may_overtake(self, hosted, partition) {
+                let reason = format!(
+                    "partition {partition} of topic {} has delayed messages from before its policy, which could undo \
+                     a tombstone: erase the key, or wait until they are due",
+                    hosted.topic.name
+                );
+                return Err(BrokerError::invalid("tombstone", reason));
             }
         }
         Ok(())
     }
+}
+
+/// Returns true if consumers could get a new message of a partition before a delayed one of its key.
+fn may_overtake(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> bool {
+    !hosted.topic.settings.ordered
+        && hosted.partition(partition).is_some_and(|state| {
+            state
+                .delayed
+                .lock()
+                .last_with_key_ms
+                .is_some_and(|due_ms| due_ms > shard.runtime.clock().unix_ms())
+        })
 }
 
 /// Returns how many messages are known to wait in a partition.

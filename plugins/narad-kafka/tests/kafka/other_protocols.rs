@@ -1,0 +1,149 @@
+//! What a Kafka client gets of the delays, redrives and headers of other protocols.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::FetchRequest;
+use narad_broker::{Consume, DeliverTime, Delivery, Message, PartitionId};
+use serde_json::json;
+
+use crate::{
+    groups::requests::commit,
+    rig::{Batch, Bed, PATIENCE, Rec, fetch_request, fetched},
+};
+
+const A_MOMENT: Duration = Duration::from_millis(20);
+
+async fn send(bed: &Bed, payload: &'static str, deliver: Option<DeliverTime>) {
+    let message = Message { payload: payload.into(), deliver, ..Message::default() };
+    bed.session.producer("t").unwrap().append(PartitionId(0), vec![message]).await.unwrap();
+}
+
+async fn lease(bed: &Bed, topic: &str) -> Delivery {
+    let consume = Consume { wait: PATIENCE, ..Consume::default() };
+    bed.session.consumer(topic).unwrap().consume(consume).await.unwrap().remove(0)
+}
+
+async fn reject_one(bed: &Bed) {
+    let receipt = lease(bed, "t").await.receipt;
+    bed.session.consumer("t").unwrap().reject(receipt, None).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_fetch_ends_before_a_message_that_is_not_due_also_after_a_restart() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let hour = Duration::from_secs(3600);
+    send(&bed, "now", None).await;
+    send(&bed, "later", Some(DeliverTime::After(hour))).await;
+    send(&bed, "behind", None).await;
+
+    let before = bed.client().await.get("t", 0).await;
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
+    let at_it = client.get("t", 1).await;
+    bed.clock.advance(hour);
+
+    assert_eq!((before.values(), before.next_offset), (vec!["now"], Some(1)));
+    assert_eq!(at_it.next_offset, None);
+    assert_eq!(client.get("t", 1).await.values(), ["later", "behind"]);
+}
+
+#[tokio::test]
+async fn a_waiting_fetch_wakes_when_its_message_is_due() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    send(&bed, "now", None).await;
+    send(&bed, "later", Some(DeliverTime::At(bed.broker.unix_ms() + A_MOMENT.as_millis() as i64))).await;
+    let mut waiting = bed.client().await;
+    waiting.send(12, fetch_request(&[("t", 0, 1)]).with_max_wait_ms(i32::MAX)).await;
+    assert_eq!(bed.client().await.get("t", 0).await.values(), ["now"]);
+
+    bed.clock.advance(A_MOMENT);
+
+    let answer = waiting.receive::<FetchRequest>().await.unwrap();
+    assert_eq!(fetched(&answer.responses[0].partitions[0].records).values(), ["later"]);
+}
+
+#[tokio::test]
+async fn a_topic_takes_no_delay_while_it_has_a_consumer_group() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    let producer = bed.session.producer("t").unwrap();
+    let deliver = Some(DeliverTime::After(Duration::from_secs(60)));
+    let delayed = Message { payload: "later".into(), deliver, ..Message::default() };
+    assert_eq!(client.commit(commit("g", &[("t", 0, 0)])).await, [None]);
+
+    let produced = producer.produce(delayed.clone()).await;
+    let published = producer.publish(vec![delayed.clone().into()]).await.map(drop);
+
+    for refusal in [produced, published].map(|outcome| outcome.unwrap_err().to_string()) {
+        assert!(refusal.contains("would hold it up"), "{refusal}");
+    }
+    send(&bed, "now", Some(DeliverTime::At(bed.broker.unix_ms()))).await;
+    assert_eq!(client.commit(commit("g", &[("t", 0, -1)])).await, [None]);
+    producer.produce(delayed).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_fetch_passes_the_redrives_of_other_groups() {
+    let bed = Bed::start().await;
+    bed.create_topic("dead", 1).await;
+    bed.create_topic_with("t", json!({"partitions": 1, "dead_letter": "dead"})).await;
+    send(&bed, "failed", None).await;
+    reject_one(&bed).await;
+    assert_eq!(bed.session.consumer("dead").unwrap().redrive(None, 1).await.unwrap(), 1);
+    assert_eq!(lease(&bed, "t").await.record.offset.get(), 1);
+    let mut client = bed.client().await;
+
+    let only_the_redrive = client.get("t", 1).await;
+    send(&bed, "next", None).await;
+
+    assert_eq!((only_the_redrive.records.len(), only_the_redrive.next_offset), (0, Some(2)));
+    assert_eq!(client.get("t", 0).await.values(), ["failed", "next"]);
+}
+
+#[tokio::test]
+async fn a_fetched_dead_letter_can_be_sent_on_and_is_none_then() {
+    let bed = Bed::start().await;
+    bed.create_topic("dead", 1).await;
+    bed.create_topic("copies", 1).await;
+    bed.create_topic_with("t", json!({"partitions": 1, "dead_letter": "dead"})).await;
+    send(&bed, "failed", None).await;
+    reject_one(&bed).await;
+    lease(&bed, "dead").await;
+    let mut client = bed.client().await;
+    let letters = client.get("dead", 0).await.records;
+    assert!(letters[0].headers.iter().any(|(name, _)| name == "narad-dead-topic"));
+
+    client.put("copies", Batch::of(&letters)).await.unwrap();
+
+    assert_eq!(client.get("copies", 0).await.records, letters);
+    assert_eq!(bed.session.consumer("copies").unwrap().redrive(None, 1).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn the_brokers_headers_have_no_power_when_a_producer_sends_them() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let headers = [
+        ("narad-deliver-at", "9000000000000"),
+        ("narad-group", "another"),
+        ("narad-producer", "7 0 0 1"),
+        ("Narad-X-Kafka-narad-due", "1"),
+        ("narad-x-kafka-narad-due", "1"),
+    ];
+    let sent = [Rec {
+        headers: headers.map(|(name, value)| (name.into(), Some(Bytes::from(value)))).into(),
+        ..Rec::of("x")
+    }];
+    bed.client().await.put("t", Batch::of(&sent)).await.unwrap();
+
+    let bed = bed.crash().await;
+
+    let mut client = bed.client().await;
+    assert_eq!(client.get("t", 0).await.records, sent);
+    assert_eq!(lease(&bed, "t").await.record.offset.get(), 0);
+    assert_eq!(client.put("t", Batch::of_values(&["no repeat"]).by(7, 0, 0)).await, Ok(1));
+}
