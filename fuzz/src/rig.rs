@@ -117,7 +117,7 @@ pub fn read_all(log: &Log) -> Read {
     let mut read = Read { records: Records::new(), lost: Vec::new() };
     let mut from = oldest;
     while from < end {
-        let batch = log.read_batch(from, 500, 1 << 20).expect("a batch");
+        let batch = log.salvage(from, 500, 1 << 20).expect("a batch");
         assert!(batch.next > from && batch.next <= end, "from {from} to {} of {end}", batch.next);
         let mut pieces: Vec<Range<u64>> =
             batch.unreadable.iter().map(|lost| lost.start.get()..lost.end.get()).collect();

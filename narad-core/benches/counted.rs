@@ -75,7 +75,7 @@ fn read(dir: &Path, commits: usize, records: usize, bytes: usize) {
         let mut next = log.oldest_offset();
         while next < log.high_watermark() {
             let read = log.read_batch(next, 1000, 4 << 20).unwrap();
-            assert!(read.next > next && read.unreadable.is_empty());
+            assert!(read.next > next);
             next = read.next;
         }
     });

@@ -139,7 +139,7 @@ fn idle_logs(dir: &Path) {
     options.clock = Arc::new(clock.clone());
     let runtime = Runtime::new(options);
 
-    let mut options = StoreOptions::default();
+    let mut options = StoreOptions::with_metadata();
     // The passes take less time than this clock shows.
     options.idle_eviction = Some(DAY);
     let store = Store::open(&runtime, &data.dir, options).unwrap();
@@ -178,7 +178,7 @@ fn idle_logs(dir: &Path) {
     println!("CPU of {LOGS} idle logs with the store's threads: {} clock ticks in 10 s", cpu_ticks() - cpu);
     drop(store);
 
-    let mut options = StoreOptions::default();
+    let mut options = StoreOptions::with_metadata();
     options.idle_eviction = Some(Duration::ZERO);
     let store = Store::open(&runtime, &data.dir, options).unwrap();
     assert_eq!(store.open_all(&data.specs, None).len(), 0);
@@ -234,7 +234,7 @@ fn start_after_a_crash(dir: &Path) {
     let mut comparison = Comparison::new("2,000 partitions, start after a crash", "raw loop");
     for _ in 0..ROUNDS {
         let start = Instant::now();
-        let store = Store::open(&Runtime::default(), &data.dir, StoreOptions::default()).unwrap();
+        let store = Store::open(&Runtime::default(), &data.dir, StoreOptions::with_metadata()).unwrap();
         assert_eq!(store.open_all(&data.specs, None).len(), 0);
         let ours = start.elapsed();
         // As after another crash: no log is closed.
@@ -255,7 +255,7 @@ fn start_with_much(dir: &Path) {
     let mut comparison = Comparison::new("1 GiB in 16 partitions, start after a crash", "read once");
     for _ in 0..ROUNDS {
         let start = Instant::now();
-        let store = Store::open(&Runtime::default(), &data.dir, StoreOptions::default()).unwrap();
+        let store = Store::open(&Runtime::default(), &data.dir, StoreOptions::with_metadata()).unwrap();
         assert_eq!(store.open_all(&data.specs, None).len(), 0);
         let ours = start.elapsed();
         drop(store);
@@ -289,7 +289,7 @@ fn beside_a_recovery(dir: &Path) {
     drop(log);
     let file = fs::read_dir(&neighbour).unwrap().next().unwrap().unwrap().path();
 
-    let store = Store::open(&runtime, &dir.join("data"), StoreOptions::default()).unwrap();
+    let store = Store::open(&runtime, &dir.join("data"), StoreOptions::with_metadata()).unwrap();
     let log = store.log(&spec("topic", 0, 1), PartitionId(0)).unwrap();
     let recover = || {
         let options = LogOptions::new("neighbour", Arc::new(NoCodec));

@@ -27,7 +27,7 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use store_support::{p, position, topic};
 
 fn open(dir: &Path) -> Result<Store, Error> {
-    Store::open(&Runtime::default(), dir, StoreOptions::default())
+    Store::open(&Runtime::default(), dir, StoreOptions::with_metadata())
 }
 
 /// Runs `work`, and fails if it hangs. Nothing here takes long.

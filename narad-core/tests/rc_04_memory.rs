@@ -43,7 +43,7 @@ fn rc_04_a_full_segment_of_tiny_frames_with_damaged_blocks_opens_in_little_memor
     assert_eq!(log.high_watermark(), offset(count));
     for at in blocks {
         let lost = at / frame_len..(at + 4096).div_ceil(frame_len);
-        let batch = log.read_batch(offset(lost.start - 500), 1000, usize::MAX).unwrap();
+        let batch = log.salvage(offset(lost.start - 500), 1000, usize::MAX).unwrap();
         assert_eq!(batch.unreadable, vec![offset(lost.start)..offset(lost.end)]);
     }
     log.close().unwrap();

@@ -15,13 +15,13 @@ const HEADER: usize = 36;
 fn fuzz_ahead() {
     for (name, bytes) in GOLDEN.iter().flat_map(|golden| &golden.files) {
         if !name.ends_with(".log") {
-            check_eight_bytes(bytes);
+            check_position(bytes);
             check_slots(bytes);
         }
     }
     let target = |input: &[u8]| {
-        check_eight_bytes(input);
-        check_eight_bytes(input.get(..8).unwrap_or_default());
+        check_position(input);
+        check_position(input.get(..8).unwrap_or_default());
         check_slots(input);
         check_slots(&made_valid(input));
         check_encoding(input);
@@ -30,14 +30,14 @@ fn fuzz_ahead() {
     check!().with_iterations(drawn()).with_max_len(3 * AHEAD_SLOT_LEN).for_each(target);
 }
 
-fn check_eight_bytes(bytes: &[u8]) {
+fn check_position(bytes: &[u8]) {
     if let Some(watermark) = decode_watermark(bytes) {
-        assert_eq!(encode_watermark(watermark), bytes);
+        assert!(encode_watermark(watermark).starts_with(bytes));
     }
     if let Some(frontier) = decode_consumer_offset(bytes) {
-        assert_eq!(encode_consumer_offset(frontier), bytes);
+        assert!(encode_consumer_offset(frontier).starts_with(bytes));
     }
-    if bytes.len() != 8 {
+    if ![8, 12].contains(&bytes.len()) {
         assert_eq!((decode_watermark(bytes), decode_consumer_offset(bytes)), (None, None));
     }
 }
@@ -95,7 +95,7 @@ fn check_record(slot: &[u8], record: &AheadRecord) {
     if length(&again) == length(slot) {
         assert_eq!(again[..length(slot)], slot[..length(slot)]);
     }
-    check_eight_bytes(&encode_consumer_offset(record.frontier));
+    check_position(&encode_consumer_offset(record.frontier));
 }
 
 /// Checks that any ascending set is encoded with its lowest offsets, as many as fit.

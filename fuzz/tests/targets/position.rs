@@ -44,7 +44,7 @@ pub fn check_directory(directory: &Directory) {
 
     let store = open(&rig);
     let stated = store.consumer_position(&spec(&rig), P).expect("a position");
-    assert_eq!(stated, what_the_files_say(directory, None));
+    assert_eq!(stated, what_the_files_say(directory));
     let unchanged = planted.iter().all(|(path, bytes)| rig.disk.contents(path) == *bytes);
     assert!(unchanged, "a look at a position changes nothing");
 
@@ -54,18 +54,19 @@ pub fn check_directory(directory: &Directory) {
     };
     let (oldest, end) = (log.oldest_offset(), log.high_watermark());
     let position = store.consumer_position(&spec(&rig), P).expect("a position");
-    check_fit(&what_the_files_say(directory, Some(end)), &position, oldest, end);
+    check_fit(&what_the_files_say(directory), &position, oldest, end);
     assert_eq!(store.consumer_position(&spec(&rig), P).expect("a position"), position, "asked twice");
     check_written(&rig, store, directory, further(&position, oldest, end));
 }
 
 /// Computes the position from the format's description: the larger frontier, and the offsets settled above it.
-/// If the log's `end` is known, a valid `consumer.ahead` overrules a `consumer.offset` beyond it.
-fn what_the_files_say(directory: &Directory, end: Option<Offset>) -> ConsumerPosition {
+/// A valid `consumer.ahead` overrules a `consumer.offset` without a checksum.
+fn what_the_files_say(directory: &Directory) -> ConsumerPosition {
     let levelled = directory.file("consumer.offset").and_then(decode_consumer_offset).flatten();
     let slots = AheadSlots::decode(directory.file("consumer.ahead").unwrap_or_default());
     let newest = slots.newest().map(|(_, record)| record.clone()).unwrap_or_default();
-    let levelled = levelled.filter(|&at| slots.newest().is_none() || end.is_none_or(|end| at < end));
+    let has_checksum = directory.file("consumer.offset").is_some_and(|bytes| bytes.len() > 8);
+    let levelled = levelled.filter(|_| has_checksum || slots.newest().is_none());
     let frontier = levelled.max(newest.frontier);
     let acked = newest.acked.into_iter().filter(|offset| Some(*offset) > frontier).collect();
     ConsumerPosition { frontier, acked }
@@ -116,7 +117,7 @@ fn check_written(rig: &Rig, store: Store, directory: &Directory, position: Consu
 }
 
 fn open(rig: &Rig) -> Store {
-    Store::open(&rig.runtime, Path::new(DATA), StoreOptions::default()).expect("a store")
+    Store::open(&rig.runtime, Path::new(DATA), StoreOptions::with_metadata()).expect("a store")
 }
 
 fn spec(rig: &Rig) -> TopicSpec {

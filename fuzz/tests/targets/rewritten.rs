@@ -47,7 +47,7 @@ fn read(log: &Log) -> Read {
     let mut read = Read { records: Records::new(), lost: Vec::new() };
     let mut from = log.oldest_offset();
     while from < log.high_watermark() {
-        let batch = log.read_batch(from, 500, 1 << 20).expect("a batch");
+        let batch = log.salvage(from, 500, 1 << 20).expect("a batch");
         assert!(batch.next > from, "no progress at {from}");
         batch.unreadable.iter().for_each(|lost| read.lose(&numbers(lost)));
         read.records.extend(batch.records.into_iter().map(|record| (record.offset.get(), record)));

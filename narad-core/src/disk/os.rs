@@ -156,6 +156,7 @@ impl File for fs::File {
         let advice = match access {
             Access::Sequential => Advice::Normal,
             Access::Random => Advice::Random,
+            Access::Uncached => Advice::DontNeed,
         };
         // If the file system ignores the advice, it still reads correctly.
         _ = fadvise(self, 0, None, advice);

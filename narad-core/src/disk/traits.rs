@@ -179,6 +179,8 @@ pub enum Access {
     Sequential,
     /// Random reads: reading ahead does not help.
     Random,
+    /// The next reads should come from the device: the system should drop the synced bytes that it has in memory.
+    Uncached,
 }
 
 /// An open file. Several threads can call it at once.
@@ -195,7 +197,7 @@ pub trait File: Debug + Send + Sync {
     /// Sets the length. Bytes beyond it are removed, and new bytes read as zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Hints at the access pattern of future reads. The hint affects no result, and a disk may ignore it.
+    /// Hints at the access pattern of future reads. A disk may ignore the hint.
     fn advise(&self, access: Access) {
         _ = access;
     }

@@ -38,7 +38,7 @@ pub use headers::{Header, Headers, HeadersIter, HeadersRef, headers_as_bytes};
 pub use offset::Offset;
 pub use parts::RecordParts;
 pub use positions::{
-    AHEAD_SLOT_LEN, AheadRecord, AheadSlots, decode_consumer_offset, decode_watermark,
+    AHEAD_SLOT_LEN, AheadRecord, AheadSlots, POSITION_LEN, decode_consumer_offset, decode_watermark,
     encode_consumer_offset, encode_watermark,
 };
 pub use record::{FULL_RECORD_VERSION, RECORD_VERSION, Record, RecordError, split_records};
@@ -55,5 +55,7 @@ pub(crate) use frame::SPARSE;
 pub(crate) use gap::{Gap, SparseEntries, sparse_entries, write_entry};
 #[cfg(feature = "engine")]
 pub(crate) use index::{INDEX_HEADER_LEN, IndexEntry, IndexedSegment};
+#[cfg(feature = "engine")]
+pub(crate) use positions::UNCHECKED_LEN;
 #[cfg(feature = "engine")]
 pub(crate) use record::record_starts;

@@ -14,29 +14,45 @@ const AHEAD_VERSION: u8 = 1;
 const AHEAD_HEADER_LEN: usize = 36;
 const AHEAD_CRC_AT: usize = 32;
 
-/// Encodes `hwm`, which is written at close: the exclusive upper bound of visible offsets.
-pub fn encode_watermark(watermark: Offset) -> [u8; 8] {
-    watermark.to_i64().to_be_bytes()
+/// Bytes of a stored position: an i64 and its CRC-32C.
+pub const POSITION_LEN: usize = 12;
+/// Releases up to 388f939d stored only the i64.
+pub(crate) const UNCHECKED_LEN: usize = 8;
+
+fn encode_position(value: i64) -> [u8; POSITION_LEN] {
+    let number = value.to_be_bytes();
+    let mut bytes = [0; POSITION_LEN];
+    for (to, from) in bytes.iter_mut().zip(number.into_iter().chain(crc32c(&number).to_be_bytes())) {
+        *to = from;
+    }
+    bytes
 }
 
-/// Decodes `hwm`. `None` for a file of another length or a negative value, which are ignored. The log decides if zero,
+fn decode_position(bytes: &[u8]) -> Option<i64> {
+    let (number, crc) = bytes.split_first_chunk::<UNCHECKED_LEN>()?;
+    (crc.is_empty() || crc == crc32c(number).to_be_bytes()).then(|| i64::from_be_bytes(*number))
+}
+
+/// Encodes a file with one offset, such as `hwm`: the exclusive upper bound of visible offsets at a close.
+pub fn encode_watermark(watermark: Offset) -> [u8; POSITION_LEN] {
+    encode_position(watermark.to_i64())
+}
+
+/// Decodes such a file. `None` for another length, a wrong checksum or a negative value. The log decides if zero,
 /// or a value below the first retained offset, is plausible.
 pub fn decode_watermark(bytes: &[u8]) -> Option<Offset> {
-    Offset::from_i64(i64::from_be_bytes(bytes.try_into().ok()?))
+    Offset::from_i64(decode_position(bytes)?)
 }
 
 /// Encodes `consumer.offset`: the committed frontier, or −1 for "nothing settled" (`None`).
-pub fn encode_consumer_offset(frontier: Option<Offset>) -> [u8; 8] {
-    frontier.map_or(-1, Offset::to_i64).to_be_bytes()
+pub fn encode_consumer_offset(frontier: Option<Offset>) -> [u8; POSITION_LEN] {
+    encode_position(frontier.map_or(-1, Offset::to_i64))
 }
 
-/// Decodes `consumer.offset`. The outer `None` means that the bytes must be ignored: another length, a value below −1,
-/// or eight zero bytes, which a power loss leaves on some file systems.
+/// Decodes `consumer.offset`. The outer `None` means that the bytes must be ignored: another length, a wrong checksum,
+/// a value below −1, or only zeros, which a power loss leaves on some file systems.
 pub fn decode_consumer_offset(bytes: &[u8]) -> Option<Option<Offset>> {
-    match i64::from_be_bytes(bytes.try_into().ok()?) {
-        0 => None,
-        value => frontier_from_i64(value),
-    }
+    frontier_from_i64(decode_position(bytes).filter(|_| bytes != [0; UNCHECKED_LEN])?)
 }
 
 /// Decodes a stored frontier: −1 is "nothing settled", and lower values are invalid.
@@ -164,13 +180,27 @@ mod tests {
     }
 
     #[test]
-    fn fm_01_watermark_and_frontier_are_eight_big_endian_bytes() {
-        assert_eq!(encode_watermark(offset(0x0102)), [0, 0, 0, 0, 0, 0, 1, 2]);
+    fn fm_01_each_flipped_bit_of_a_position_is_noticed() {
+        for value in [0, 1, 0x0102] {
+            let bytes = encode_watermark(offset(value));
+            assert_eq!(decode_watermark(&bytes), Some(offset(value)));
+            assert_eq!(decode_consumer_offset(&bytes), Some(Some(offset(value))));
+            for bit in 0..8 * POSITION_LEN {
+                let mut damaged = bytes;
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                assert_eq!((decode_watermark(&damaged), decode_consumer_offset(&damaged)), (None, None));
+            }
+        }
+    }
+
+    #[test]
+    fn fm_01_watermark_and_frontier_begin_with_eight_big_endian_bytes() {
+        assert_eq!(encode_watermark(offset(0x0102))[..8], [0, 0, 0, 0, 0, 0, 1, 2]);
         assert_eq!(decode_watermark(&[0, 0, 0, 0, 0, 0, 1, 2]), Some(offset(0x0102)));
-        assert_eq!(encode_consumer_offset(None), [0xFF; 8]);
+        assert_eq!(encode_consumer_offset(None)[..8], [0xFF; 8]);
         assert_eq!(decode_consumer_offset(&[0xFF; 8]), Some(None));
         assert_eq!(decode_consumer_offset(&[0, 0, 0, 0, 0, 0, 0, 9]), Some(Some(offset(9))));
-        for none in [&[][..], &[0; 7], &[0; 9], &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFE]] {
+        for none in [&[][..], &[0; 7], &[0; 9], &[0; 12], &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFE]] {
             assert_eq!(decode_watermark(none), None);
             assert_eq!(decode_consumer_offset(none), None);
         }

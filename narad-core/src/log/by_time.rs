@@ -3,7 +3,7 @@
 //! The first search compares segments by the commit time of their first record. The second searches within one segment.
 //! Indexes only say where to look first: the records that were read must confirm each answer.
 
-use std::{future::Future, ops::Range, sync::Arc};
+use std::{collections::BTreeSet, future::Future, ops::Range, sync::Arc};
 
 use super::{Inner, Log, read::At};
 use crate::{
@@ -17,15 +17,16 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct OffsetAt {
-    /// The offset of the first record committed at or after that time, or the high watermark if there is none.
+    /// The offset of the first record committed at or after that time, or the high watermark if there is none. If
+    /// unreadable records lie directly before it, the offset of their first one: they may be new enough too.
     pub offset: Offset,
-    /// The commit time of that record in Unix milliseconds. `None` if there is none.
+    /// The commit time of the first readable record from `offset` on, in Unix milliseconds. `None` if there is none.
     pub committed_at_ms: Option<i64>,
 }
 
 impl Log {
-    /// Finds the first record that was committed at or after `unix_ms`. Unreadable and removed records are skipped. Reads a few
-    /// frames and indexes. Scans a segment only if it is damaged or has no stored index.
+    /// Finds the first record that was committed at or after `unix_ms`. Skips removed records, but no unreadable
+    /// ones that could be the answer: a read from the result fails at those. Reads a few frames and indexes. Scans a segment only if it is damaged or has no stored index.
     ///
     /// Commit times decrease only where a log was opened while its newest record was more than an hour ahead of the
     /// clock. In such a log, the result is a record at or after `unix_ms` that follows an older one, but not always the
@@ -56,8 +57,10 @@ impl Log {
 struct Search {
     /// The first record at or after the time.
     found: Option<Record>,
-    /// True if the search has read an older record. So no answer lies before the searched offsets.
-    saw_older: bool,
+    /// The offset after the last older record that the search has read. No answer lies before it.
+    after_older: Option<Offset>,
+    /// Where the search has met unreadable records. It reads every frame between `after_older` and `found`.
+    lost: BTreeSet<Offset>,
 }
 
 impl Inner {
@@ -66,15 +69,17 @@ impl Inner {
         let end = self.high_watermark();
         let hinted = self.likely_range(unix_ms, end, true)?;
         let mut search = self.search_from(unix_ms, hinted.clone(), end)?;
-        if !search.saw_older && hinted.start > self.view.read().oldest() {
+        if search.after_older.is_none() && hinted.start > self.view.read().oldest() {
             let likely = self.likely_range(unix_ms, end, false)?;
             if likely.start < hinted.start {
                 search = self.search_from(unix_ms, likely, end)?;
             }
         }
-        Ok(match search.found {
-            Some(record) => OffsetAt { offset: record.offset, committed_at_ms: Some(record.committed_at_ms) },
-            None => OffsetAt { offset: end, committed_at_ms: None },
+        let readable = search.found.as_ref().map_or(end, |record| record.offset);
+        let lost = search.lost.range(search.after_older.unwrap_or_default()..).next();
+        Ok(OffsetAt {
+            offset: lost.map_or(readable, |lost| readable.min(*lost)),
+            committed_at_ms: search.found.map(|record| record.committed_at_ms),
         })
     }
 
@@ -162,14 +167,14 @@ impl Inner {
             let middle = probes.find(|probe| range.contains(probe)).unwrap_or(halfway);
             let mut older = None;
             let mut newer = None;
-            for record in self.next_records(middle, &range, &mut window)? {
+            for record in self.next_records(middle, &range, &mut window, &mut search.lost)? {
                 if record.committed_at_ms >= unix_ms {
                     newer = Some(record);
                     break;
                 }
                 older = Some(record.offset);
             }
-            search.saw_older |= older.is_some();
+            search.after_older = search.after_older.max(older.map(|older| older.saturating_add(1)));
             match (older, newer) {
                 (Some(_), Some(record)) => {
                     search.found = Some(record);
@@ -187,23 +192,34 @@ impl Inner {
     }
 
     /// Returns the readable records of the frame that contains `from`, limited to `range`. If it has none, returns
-    /// those of the next frame that has some.
+    /// those of the next frame that has some. Adds the offsets at which it meets unreadable records to `lost`.
     fn next_records(
         &self,
         mut from: Offset,
         range: &Range<Offset>,
         window: &mut ReadWindow,
+        lost: &mut BTreeSet<Offset>,
     ) -> Result<Vec<Record>> {
         while from < range.end {
             from = match self.frame_at(from..range.end, window)? {
-                At::Lost(resume, _) => resume,
+                At::Lost(resume, _) => {
+                    lost.insert(from);
+                    resume
+                }
                 At::Frame(frame) => {
                     let (start, end) = (frame.base().max(range.start), frame.end().min(range.end));
                     let offsets = frame
                         .entries()
                         .map(|(offset, _)| offset)
                         .filter(|offset| (start..end).contains(offset));
-                    let records: Vec<_> = offsets.filter_map(|offset| frame.record(offset).ok()).collect();
+                    let mut records = Vec::new();
+                    for offset in offsets {
+                        match self.record(&frame, offset) {
+                            Ok(record) => records.push(record),
+                            Err(Error::Removed { .. }) => {}
+                            Err(_) => _ = lost.insert(offset),
+                        }
+                    }
                     if !records.is_empty() {
                         return Ok(records);
                     }

@@ -16,6 +16,8 @@ pub(crate) const CONSUMER_OFFSET: &str = "consumer.offset";
 pub(crate) const CONSUMER_AHEAD: &str = "consumer.ahead";
 /// The offset below which the log was trimmed.
 pub(super) const START: &str = "start";
+/// Says that more than the last frame may be unsynced.
+pub(super) const UNSYNCED: &str = "unsynced";
 /// How far the log is compacted.
 pub(super) const COMPACTION: &str = "compaction";
 

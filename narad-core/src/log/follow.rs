@@ -11,7 +11,7 @@ use std::{
 
 use futures_core::Stream;
 
-use super::{Log, cuts::CutWatch};
+use super::{Log, cuts::CutWatch, read::AtDamage};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
@@ -34,6 +34,7 @@ pub struct Follow {
     cuts: CutWatch,
     /// As in [`Records`](super::Records).
     lost_end: Option<Offset>,
+    _reader: Arc<()>,
 }
 
 /// What one read has found, and [`Follow::next`] after it.
@@ -42,7 +43,8 @@ type Read = (VecDeque<Result<Record>>, Option<Offset>);
 impl Log {
     /// Like [`records`](Self::records), for async code, and waits for new records at the end. Files are read on the
     /// runtime's workers. When the log is closed, the stream gives `Closed` and ends. After `Truncated`, it goes on at the cut,
-    /// and after `Expired` at the oldest offset.
+    /// and after `Expired` at the oldest offset. From above the high watermark, it gives `NotYet` and ends. A
+    /// [`Store`](crate::store::Store) does not close the log as idle while the stream exists.
     ///
     /// ```
     /// async fn print(log: &narad_core::log::Log) -> narad_core::Result<()> {
@@ -55,14 +57,21 @@ impl Log {
     /// ```
     pub fn follow(&self, from: Offset) -> Follow {
         let (cuts, lost_end) = (self.0.watch_cuts(), self.0.lost_end_from(from));
+        let from = lost_end.map_or(from, |lost| lost.min(from));
+        let high_watermark = self.high_watermark();
+        let is_beyond = from > high_watermark;
         Follow {
             log: self.clone(),
-            ready: VecDeque::new(),
-            next: Some(from),
+            ready: is_beyond
+                .then_some(Err(Error::NotYet { offset: from, high_watermark }))
+                .into_iter()
+                .collect(),
+            next: (!is_beyond).then_some(from),
             reading: None,
             returned: from,
             cuts,
             lost_end,
+            _reader: Arc::clone(&self.0.readers),
         }
     }
 }
@@ -125,9 +134,7 @@ async fn read(log: Log, from: Offset) -> Read {
         }
         subscription.changed().await;
     }
-    if let Some(Ok(batch)) = log.0.read_batch_cached(from, MOST_RECORDS, MOST_BYTES)
-        && batch.unreadable.is_empty()
-    {
+    if let Some(Ok(batch)) = log.0.read_batch_cached(from, MOST_RECORDS, MOST_BYTES, AtDamage::Stop) {
         return (batch.records.into_iter().map(Ok).collect(), Some(batch.next));
     }
     let runtime = log.0.runtime.clone();
@@ -136,8 +143,9 @@ async fn read(log: Log, from: Offset) -> Read {
 
 fn read_blocking(log: &Log, from: Offset) -> Read {
     let mut records = log.records(from);
-    // The stream reports that itself, and only once.
+    // The stream reports these itself, and only once.
     records.lost_end = None;
+    records.is_beyond = false;
     let mut found = VecDeque::new();
     let mut bytes = 0;
     for record in records.by_ref().take(MOST_RECORDS) {

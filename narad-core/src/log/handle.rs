@@ -11,7 +11,7 @@ use std::{
 use event_listener::Event;
 
 use super::{
-    Appended, LogOptions, LogStats, ReadBatch, Subscription, Swept,
+    Appended, LogOptions, LogStats, ReadBatch, Salvaged, Subscription, Swept,
     buffer::{Buffer, Gate},
     claim::Claim,
     codecs::Codecs,
@@ -19,6 +19,8 @@ use super::{
     cuts::Cuts,
     group_commit::GroupCommit,
     hot::HotSet,
+    read::AtDamage,
+    unreadable::Reported,
     view::{Times, View},
     writer::{WriteContext, Writer},
 };
@@ -105,6 +107,9 @@ pub(super) struct Inner {
     /// See [`exclude_truncate`](Self::exclude_truncate).
     pub(super) shrinking: Mutex<()>,
     pub(super) cuts: Cuts,
+    pub(super) reported: Mutex<Reported>,
+    /// Each [`Records`](super::Records) and [`Follow`](super::Follow) holds a clone.
+    pub(super) readers: Arc<()>,
     /// See [`LogOptions::lock_dir`]. It is the last field so that it is dropped last.
     pub(super) dir_lock: Mutex<Option<Box<dyn File>>>,
 }
@@ -186,10 +191,11 @@ impl Log {
     /// Skips what compaction has removed.
     ///
     /// # Errors
-    /// `Expired` when `from` lies below the oldest record kept, `Io` when nothing could be read, `Closed`. Unreadable
-    /// records are not an error: they are skipped and reported in the result. [`records`](Self::records) fails at them.
+    /// The batch ends before a record that cannot be read, and the next call fails with `Corrupt` or `UnknownCodec`.
+    /// [`salvage`](Self::salvage) goes on behind it. `Expired` when `from` lies below the oldest record kept, `NotYet`
+    /// above the high watermark, `LostEnd` at the end of a log that was longer, `Io` when nothing could be read, `Closed`.
     pub fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
-        self.0.read_batch(from, max_records, max_bytes)
+        self.0.read_batch(from, max_records, max_bytes, AtDamage::Stop).map(Salvaged::into_whole)
     }
 
     /// Like [`read_batch`](Self::read_batch), on the runtime's workers.
@@ -199,8 +205,40 @@ impl Log {
         max_records: usize,
         max_bytes: usize,
     ) -> impl Future<Output = Result<ReadBatch>> + Send + use<> {
-        let cached = self.0.read_batch_cached(from, max_records, max_bytes);
-        self.on_a_worker_unless(cached, from, move |log| log.read_batch(from, max_records, max_bytes))
+        let read = self.gather_async(from, max_records, max_bytes, AtDamage::Stop);
+        async move { read.await.map(Salvaged::into_whole) }
+    }
+
+    /// Like [`read_batch`](Self::read_batch), for a caller that accepts a loss: skips the records that cannot be read,
+    /// and lists them.
+    ///
+    /// # Errors
+    /// `Expired`, `NotYet`, `Io` and `Closed`, as that call.
+    pub fn salvage(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Salvaged> {
+        self.0.read_batch(from, max_records, max_bytes, AtDamage::Skip)
+    }
+
+    /// Like [`salvage`](Self::salvage), on the runtime's workers.
+    pub fn salvage_async(
+        &self,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> impl Future<Output = Result<Salvaged>> + Send + use<> {
+        self.gather_async(from, max_records, max_bytes, AtDamage::Skip)
+    }
+
+    fn gather_async(
+        &self,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+        at_damage: AtDamage,
+    ) -> impl Future<Output = Result<Salvaged>> + Send + use<> {
+        let cached = self.0.read_batch_cached(from, max_records, max_bytes, at_damage);
+        self.on_a_worker_unless(cached, from, move |log| {
+            log.0.read_batch(from, max_records, max_bytes, at_damage)
+        })
     }
 
     /// Drops the frames whose last record lies in `range` from the cache. Call it after reading records that will not

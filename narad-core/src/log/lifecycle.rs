@@ -16,7 +16,7 @@ use super::{
     observe::{Recovering, open_span},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
     replace::sync_dir,
-    tail,
+    tail, unsynced,
     view::View,
     watermark::WatermarkFile,
     writer::{Failure, Writer},
@@ -47,12 +47,18 @@ impl Inner {
         ensure_dir(disk, dir)?;
         let dir_lock = if options.lock_dir { claim::lock(disk, dir)? } else { None };
         let context = ReadContext { disk, codecs: &codecs.readable, log: &options.identity };
-        let mut survey = survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()))?;
+        let look = || survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()));
+        let mut survey = look()?;
         if options.may_truncate
             && (survey.has_marks || survey.sealed.iter().any(|file| file.rewritten.is_some()))
         {
             return Err(excludes_compaction());
         }
+        let needs_sync = survey.needs_sync();
+        if unsynced::settle(disk, dir, &survey)? {
+            survey = look()?;
+        }
+        let has_unsynced = survey.has_unsynced;
         if survey.has_renamed || options.may_truncate {
             // The last process may have died before its sync. A power loss must not undo what this one has seen.
             sync_dir(disk, dir)?;
@@ -77,10 +83,6 @@ impl Inner {
             _ = remove_index(disk, path)
                 .inspect_err(|error| tracing::warn!(%error, "could not remove an old index"));
         }
-        let needs_sync = survey.stated.is_none();
-        if let Some(frame) = survey.last_frame.take().filter(|_| needs_sync) {
-            tail::write_again(disk, &frame)?;
-        }
         let mut has_copies = survey.has_copies;
         let is_damaged = survey.active.as_ref().is_some_and(|active| active.is_damaged);
         if is_damaged {
@@ -93,8 +95,7 @@ impl Inner {
         let lost_at_open = survey.committed.since(survey.next);
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
         let mut writer = Writer::new(WatermarkFile::new(disk, dir), floor, options.prepare_segments);
-        // Without a watermark in `hwm`, the boundary comes from frames that a dead process may never have synced. Sync
-        // them, so that a power loss cannot take back what is visible now.
+        // A power loss must not take back what is visible now, or after the next commit.
         if needs_sync
             && survey.active.is_none()
             && let Some(last) = survey.sealed.last()
@@ -104,6 +105,9 @@ impl Inner {
         let (view, next) = adopt(survey, boundary, &mut writer);
         if needs_sync {
             writer.sync_recovered()?;
+        }
+        if has_unsynced {
+            unsynced::unmark(disk, dir);
         }
         let log = Arc::new(Self {
             runtime: runtime.clone(),
@@ -139,6 +143,8 @@ impl Inner {
             compaction,
             shrinking: Mutex::default(),
             cuts: Cuts::default(),
+            reported: Mutex::default(),
+            readers: Arc::default(),
             dir_lock: Mutex::new(dir_lock),
         });
         _ = log.unlink_detached();
@@ -262,6 +268,9 @@ impl Inner {
         };
         if let Err(error) = self.sync(writer) {
             return Err(self.poison_at_close(writer, error));
+        }
+        if writer.is_marked_unsynced {
+            unsynced::unmark(&**self.runtime.disk(), &self.dir);
         }
         let boundary = self.high_watermark();
         if writer.wants_roll(self.segment_bytes(), None, 0) {

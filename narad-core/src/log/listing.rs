@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    files::{COMPACTION, START, is_unfinished, passed_over_base},
+    files::{COMPACTION, START, UNSYNCED, is_unfinished, passed_over_base},
     tail,
 };
 use crate::{
@@ -59,6 +59,7 @@ pub(super) struct Listed {
     pub(super) has_copies: bool,
     pub(super) has_start: bool,
     pub(super) has_marks: bool,
+    pub(super) has_unsynced: bool,
     /// The highest first offset of the segments that were set aside. All offsets before it were in use once.
     pub(super) set_aside_base: Offset,
 }
@@ -83,6 +84,7 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
             tracing::debug!(dir = %dir.display(), name = ?entry.name, "not a segment");
             listed.has_start |= is_file && entry.name == START;
             listed.has_marks |= is_file && entry.name == COMPACTION;
+            listed.has_unsynced |= entry.name == UNSYNCED;
             listed.leftovers.extend((is_file && is_unfinished(&entry.name)).then_some(path));
             continue;
         };

@@ -58,6 +58,8 @@ mod tail;
 mod trim;
 mod truncate;
 mod unlink;
+mod unreadable;
+mod unsynced;
 mod view;
 mod watermark;
 mod writer;
@@ -74,7 +76,7 @@ pub use self::{
     options::{LogOptions, SEGMENT_BYTES},
     peek::{ClosedStats, peek, peek_segments},
     records::Records,
-    results::{Appended, LogStats, ReadBatch},
+    results::{Appended, LogStats, ReadBatch, Salvaged},
     retain::Swept,
 };
 pub(crate) use self::{

@@ -132,6 +132,10 @@ impl Inner {
         }
         let since = self.now();
         let writing = step("write").entered();
+        if writer.has_several_unsynced() && !writer.is_marked_unsynced {
+            super::unsynced::mark(context.disk, &self.dir).map_err(Failure::Clean)?;
+            writer.is_marked_unsynced = true;
+        }
         writer.anchor(context.disk)?;
         let written = writer.write(context);
         drop(writing);

@@ -22,7 +22,7 @@ pub struct LogOptions {
     pub identity: LogIdentity,
     /// The codec for new frames.
     pub codec: Arc<dyn Codec>,
-    /// The codecs that existing frames may use; `codec` is always among them.
+    /// The codecs that existing frames may use; `codec` is always among them. Plain frames need none.
     pub readable: CodecSet,
     /// When to sync records that are appended without a commit, and how long a commit waits for others.
     pub sync: Arc<dyn SyncPolicy>,

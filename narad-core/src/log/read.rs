@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Inner, ReadBatch, codecs::Codecs};
+use super::{Inner, Salvaged, codecs::Codecs};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
@@ -25,6 +25,15 @@ const MOST_RESERVED: usize = 1024;
 
 /// The maximum number of unreadable ranges in one batch. It limits how long a read of damaged files takes.
 const MOST_UNREADABLE: usize = 1000;
+
+/// What a batch read does at records that cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AtDamage {
+    /// It ends before them, and fails if it begins with them.
+    Stop,
+    /// It lists them, and goes on behind them.
+    Skip,
+}
 
 /// The state of an offset below the high watermark.
 pub(super) enum At {
@@ -53,10 +62,16 @@ impl Inner {
         Some(self.record(&frame, offset))
     }
 
-    pub(super) fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
+    pub(super) fn read_batch(
+        &self,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+        at_damage: AtDamage,
+    ) -> Result<Salvaged> {
         let mut window = self.window(from, max_records, 4 * READ_CHUNK);
         let until = from.saturating_add(max_records as u64);
-        self.gather(from, max_records, max_bytes, |offset| {
+        self.gather(from, max_records, max_bytes, at_damage, |offset| {
             self.frame_at(offset..until, &mut window).map(Some)
         })
     }
@@ -78,13 +93,14 @@ impl Inner {
         from: Offset,
         max_records: usize,
         max_bytes: usize,
-    ) -> Option<Result<ReadBatch>> {
+        at_damage: AtDamage,
+    ) -> Option<Result<Salvaged>> {
         if self.high_watermark().since(from).min(max_records as u64) > MAX_INLINE {
             return None;
         }
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         let mut is_whole = true;
-        let gathered = self.gather(from, max_records, max_bytes, |offset| {
+        let gathered = self.gather(from, max_records, max_bytes, at_damage, |offset| {
             let frame = self.runtime.cache().get(self.cache_id.get(), offset);
             is_whole = frame.is_some();
             Ok(frame.map(At::Frame))
@@ -98,12 +114,18 @@ impl Inner {
         from: Offset,
         max_records: usize,
         max_bytes: usize,
+        at_damage: AtDamage,
         mut frame_at: impl FnMut(Offset) -> Result<Option<At>>,
-    ) -> Result<ReadBatch> {
-        let (mut batch, mut bytes) = (ReadBatch { next: from, ..ReadBatch::default() }, 0usize);
+    ) -> Result<Salvaged> {
+        let (mut batch, mut bytes) = (Salvaged { next: from, ..Salvaged::default() }, 0usize);
         let end = self.high_watermark();
         if from >= end {
-            return self.check_open_for_reads().map(|()| batch);
+            self.check_open_for_reads()?;
+            return match self.lost_end_from(from).filter(|_| at_damage == AtDamage::Stop) {
+                Some(lost) => Err(self.lost_end_error(lost)),
+                None if from > end => Err(Error::NotYet { offset: from, high_watermark: end }),
+                None => Ok(batch),
+            };
         }
         self.check_visible(from)?;
         while batch.next < end
@@ -114,16 +136,15 @@ impl Inner {
                 Ok(Some(At::Frame(frame))) => frame,
                 // A truncate has lowered the high watermark.
                 Ok(None) | Err(Error::NotYet { .. }) => break,
-                Ok(Some(At::Lost(resume, error))) => {
-                    tracing::debug!(log = %self.options.identity, from = %batch.next, to = %resume, %error, "unreadable");
+                Ok(Some(At::Lost(resume, _))) if at_damage == AtDamage::Skip => {
                     let lost = batch.next..resume.min(end);
                     batch.next = lost.end;
                     batch.unreadable.push(lost);
                     continue;
                 }
                 // Return the records read so far; the next call reports the error.
-                Err(_) if !batch.records.is_empty() => break,
-                Err(error) => return Err(error),
+                Ok(Some(At::Lost(..))) | Err(_) if !batch.records.is_empty() => break,
+                Ok(Some(At::Lost(_, error))) | Err(error) => return Err(error),
             };
             let frame_end = frame.end().min(end);
             let left = usize::try_from(frame_end.since(batch.next)).unwrap_or(usize::MAX);
@@ -143,7 +164,14 @@ impl Inner {
                         batch.records.push(record);
                     }
                     Err(Unreadable::Removed(next)) => after = next,
-                    Err(_) => batch.unreadable.push(batch.next..after),
+                    Err(why) => {
+                        let error = self.record_error(batch.next, why);
+                        match at_damage {
+                            AtDamage::Skip => batch.unreadable.push(batch.next..after),
+                            AtDamage::Stop if batch.records.is_empty() => return Err(error),
+                            AtDamage::Stop => return Ok(batch),
+                        }
+                    }
                 }
                 batch.next = after;
             }
@@ -213,6 +241,9 @@ impl Inner {
                 self.wait_for_unlink();
             }
             if self.cache_id.get() == id {
+                if let Ok(At::Lost(resume, error)) = &found {
+                    self.report_unreadable(offset..self.high_watermark().min(*resume), error);
+                }
                 return found;
             }
         }
@@ -242,14 +273,19 @@ impl Inner {
     }
 
     pub(super) fn record(&self, frame: &DecodedFrame, offset: Offset) -> Result<Record> {
-        frame.record(offset).map_err(|why| {
-            if let Unreadable::Removed(next) = why {
-                return Error::Removed { offset, next };
-            }
-            let found = self.view.read().find(offset);
-            let path = found.map_or_else(|| self.dir.clone(), |(segment, _)| segment.path().to_owned());
-            why.error(offset, &path)
-        })
+        frame.record(offset).map_err(|why| self.record_error(offset, why))
+    }
+
+    /// Returns why a frame has no record at `offset`, and reports it if that is a loss.
+    fn record_error(&self, offset: Offset, why: Unreadable) -> Error {
+        if let Unreadable::Removed(next) = why {
+            return Error::Removed { offset, next };
+        }
+        let found = self.view.read().find(offset);
+        let path = found.map_or_else(|| self.dir.clone(), |(segment, _)| segment.path().to_owned());
+        let error = why.error(offset, &path);
+        self.report_unreadable(offset..offset.saturating_add(1), &error);
+        error
     }
 
     pub(super) fn read_context<'a>(&'a self, codecs: &'a Codecs) -> ReadContext<'a> {

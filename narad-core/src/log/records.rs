@@ -26,6 +26,9 @@ pub struct Records {
     cuts: CutWatch,
     /// See [`Inner::lost_end_from`].
     pub(super) lost_end: Option<Offset>,
+    /// True until it has reported that it begins above the high watermark.
+    pub(super) is_beyond: bool,
+    _reader: Arc<()>,
 }
 
 impl Log {
@@ -34,6 +37,9 @@ impl Log {
     /// Records that cannot be read give an error. `?` stops there. A caller that goes on gets the next record after
     /// `Corrupt`, `UnknownCodec`, `LostEnd` and `Expired`. After any other error the iterator ends, because a later attempt may
     /// succeed: begin again at [`Records::offset`].
+    ///
+    /// A `from` above the high watermark gives `NotYet`: the log is shorter than the caller remembers, and new records will
+    /// get offsets that the caller has passed. If the open has noticed that, it gives `LostEnd`, and goes on with those records.
     ///
     /// Missing oldest segments look like expired ones. To notice that, begin at the offset that you expect, and not at
     /// `oldest_offset`. A [`truncate`](Self::truncate) ends the iterator at the cut.
@@ -52,16 +58,25 @@ impl Log {
     pub fn records(&self, from: Offset) -> Records {
         let cuts = self.0.watch_cuts();
         let end = self.high_watermark();
-        let window = self.0.window(from, usize::MAX, 4 * READ_CHUNK);
+        let lost_end = self.0.lost_end_from(from);
+        let next = lost_end.map_or(from, |lost| lost.min(from));
+        let window = self.0.window(next, usize::MAX, 4 * READ_CHUNK);
         Records {
             log: self.clone(),
-            next: from,
+            next,
             end,
             frame: None,
             window,
             cuts,
-            lost_end: self.0.lost_end_from(from),
+            lost_end,
+            is_beyond: next > end,
+            _reader: Arc::clone(&self.0.readers),
         }
+    }
+
+    /// Returns true while a [`Records`] or a [`Follow`](super::Follow) of this log exists.
+    pub(crate) fn has_readers(&self) -> bool {
+        Arc::strong_count(&self.0.readers) > 1
     }
 }
 
@@ -121,7 +136,8 @@ impl Iterator for Records {
                 return Some(Err(self.log.0.lost_end_error(end)));
             }
             if offset >= self.end {
-                return None;
+                let is_beyond = std::mem::take(&mut self.is_beyond);
+                return is_beyond.then_some(Err(Error::NotYet { offset, high_watermark: self.end }));
             }
             let found = self.read();
             if let Some(from) = self.cuts.take() {

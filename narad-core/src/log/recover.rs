@@ -20,7 +20,8 @@ use crate::{
     disk::{Disk, DiskExt, File, FileExt, FileKind, OpenMode, ReadThrottle, ThrottledFile},
     error::{Error, Result},
     format::{
-        AHEAD_SLOT_LEN, AheadSlots, FrameHeader, HEADER_LEN, Offset, decode_consumer_offset, decode_watermark,
+        AHEAD_SLOT_LEN, AheadSlots, FrameHeader, HEADER_LEN, Offset, POSITION_LEN, decode_consumer_offset,
+        decode_watermark,
     },
     segment::{
         Bounds, DecodedFrame, MAX_RECORDS_PER_BYTE, Place, ReadContext, SparseIndex, Step, Unreadable, Walk,
@@ -147,6 +148,8 @@ pub(super) struct Survey {
     /// True if the log was trimmed or compacted. A process may have died before the names of those files were durable.
     pub(super) has_renamed: bool,
     pub(super) has_marks: bool,
+    /// True if more than the last frame may be unsynced.
+    pub(super) has_unsynced: bool,
 }
 
 impl Survey {
@@ -158,6 +161,11 @@ impl Survey {
         } else {
             self.passed_over = Some(active.segment.path);
         }
+    }
+
+    /// Returns true if there may be frames that no close has covered. A dead process may never have synced them.
+    pub(super) fn needs_sync(&self) -> bool {
+        self.stated.is_none_or(|stated| stated < self.next)
     }
 
     /// Returns the high watermark that an open recovers.
@@ -174,8 +182,16 @@ pub(super) fn survey(
     mode: OpenMode,
     read_throttle: Option<&Arc<ReadThrottle>>,
 ) -> Result<Survey> {
-    let Listed { segments, leftovers, wrongly_indexed, has_copies, has_start, has_marks, set_aside_base } =
-        list(context.disk, dir)?;
+    let Listed {
+        segments,
+        leftovers,
+        wrongly_indexed,
+        has_copies,
+        has_start,
+        has_marks,
+        has_unsynced,
+        set_aside_base,
+    } = list(context.disk, dir)?;
     let has_renamed = has_start || segments.iter().any(|segment| segment.rewritten.is_some());
     let start = if has_start { read_start(context.disk, dir)? } else { Some(Offset::ZERO) };
     if start.is_none() {
@@ -194,6 +210,7 @@ pub(super) fn survey(
         wrongly_indexed,
         has_renamed,
         has_marks,
+        has_unsynced,
         ..found
     })
 }
@@ -421,8 +438,8 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
         }
         Ok::<_, Error>(said.flatten())
     };
-    let watermark = said(HWM, 9, |bytes| decode_watermark(bytes).map(Some))?;
-    let frontier = said(CONSUMER_OFFSET, 9, decode_consumer_offset)?;
+    let watermark = said(HWM, POSITION_LEN + 1, |bytes| decode_watermark(bytes).map(Some))?;
+    let frontier = said(CONSUMER_OFFSET, POSITION_LEN + 1, decode_consumer_offset)?;
     let ahead = said(CONSUMER_AHEAD, 2 * AHEAD_SLOT_LEN, |bytes| {
         let slots = AheadSlots::decode(bytes);
         slots.newest().map(|(_, record)| record.acked.last().copied().or(record.frontier))

@@ -16,16 +16,33 @@ pub struct Appended {
     pub(super) fate: Fate,
 }
 
-/// The result of a batch read.
+/// The result of a batch read. Only compaction has removed the offsets that are missing in it.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct ReadBatch {
+    /// The records, ascending.
+    pub records: Vec<Record>,
+    /// Where the next read should begin.
+    pub next: Offset,
+}
+
+/// The result of [`Log::salvage`](super::Log::salvage).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Salvaged {
     /// The records, ascending.
     pub records: Vec<Record>,
     /// Where the next read should begin: after the last record, or after the damage that ended the batch.
     pub next: Offset,
     /// Ranges below `next` that could not be read: damaged, missing, or of an unknown codec.
     pub unreadable: Vec<Range<Offset>>,
+}
+
+impl Salvaged {
+    /// Converts the result of a read that has stopped at damage.
+    pub(super) fn into_whole(self) -> ReadBatch {
+        ReadBatch { records: self.records, next: self.next }
+    }
 }
 
 /// Statistics of a log.

@@ -1,4 +1,4 @@
-//! Handles the last frame of the active segment, and the bytes after it, during an open.
+//! Handles the bytes after the last frame of the active segment during an open.
 //!
 //! Zeros are preallocated space, and a write that a crash interrupted was never acknowledged. Both are cut off; the
 //! interrupted write is first copied to a file next to the segment. A damaged segment is never cut, because any of its
@@ -6,53 +6,19 @@
 
 use std::{
     ffi::OsStr,
-    io,
     path::{Path, PathBuf},
 };
 
-use super::{
-    files::free_name,
-    recover::{ActiveSurvey, LastFrame},
-};
+use super::{files::free_name, recover::ActiveSurvey};
 use crate::{
     disk::{Disk, FileExt, OpenMode, parent_of},
-    error::{Error, Result, is_disk_full},
-    format::HEADER_LEN,
+    error::{Error, Result},
 };
 
 /// Part of the names of the files that hold copies of truncated tails.
 const CUT: &str = ".log.cut-at-";
 /// Bytes copied at a time.
 const CHUNK: usize = 1 << 20;
-
-/// Writes the last frame of a log that was not closed once more, so that the next fsync of its file makes it durable.
-///
-/// After a failed fsync, the page cache can show bytes that count as written and never reach the disk. The log cuts them,
-/// but that can fail too, or the process can die first. No commit follows a failed fsync, so earlier ones are durable.
-pub(super) fn write_again(disk: &dyn Disk, frame: &LastFrame) -> Result<()> {
-    let LastFrame { path, pos, header, .. } = frame;
-    if disk.replica().is_some_and(|replica| replica.keeps(parent_of(path))) {
-        return Ok(());
-    }
-    let file = disk.open(path, OpenMode::ReadWrite).map_err(|error| Error::io("open", path, error))?;
-    let mut bytes = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
-    file.read_exact_at(&mut bytes, *pos).map_err(|error| Error::io("read", path, error))?;
-    // The system may have dropped those pages since the survey.
-    let is_same = bytes
-        .split_first_chunk::<HEADER_LEN>()
-        .is_some_and(|(head, stored)| *head == header.encode() && header.crc_with(stored) == header.crc);
-    if !is_same {
-        return Err(Error::io("read", path, io::Error::other("the last frame has changed during the open")));
-    }
-    match file.write_all_at(&bytes, *pos) {
-        // A file system that copies on write needs space for this. Only an open log can free some.
-        Err((_, error)) if is_disk_full(&error) => {
-            tracing::warn!(path = %path.display(), %error, "could not write the last frame again");
-            Ok(())
-        }
-        written => written.map_err(|(_, error)| Error::io("write", path, error)),
-    }
-}
 
 /// Durably cuts off the tail of an undamaged segment.
 pub(super) fn cut(disk: &dyn Disk, active: &mut ActiveSurvey) -> Result<()> {

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     disk::Disk,
     error::{Error, Result},
-    format::{Offset, decode_watermark, encode_watermark},
+    format::{Offset, decode_watermark},
 };
 
 impl Log {
@@ -58,7 +58,7 @@ impl Inner {
     /// Durably raises the start. Called in [`with_paths`](Self::with_paths).
     pub(super) fn move_start(&self, start: Offset) -> Result<()> {
         if start > self.view.read().start {
-            write_state(&**self.runtime.disk(), &self.dir.join(START), &encode_watermark(start))?;
+            write_state(&**self.runtime.disk(), &self.dir.join(START), &start.to_i64().to_be_bytes())?;
             self.change_segments(|view| view.start = start);
         }
         Ok(())

@@ -12,11 +12,11 @@ use super::files::HWM;
 use crate::{
     disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, parent_of},
     error::{Error, Result},
-    format::{Offset, decode_watermark, encode_watermark},
+    format::{Offset, POSITION_LEN, decode_watermark, encode_watermark},
 };
 
 /// One byte longer than a valid file, so that a longer file is noticed.
-const READ_LIMIT: usize = 9;
+const READ_LIMIT: usize = POSITION_LEN + 1;
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]

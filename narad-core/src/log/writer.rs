@@ -97,6 +97,8 @@ pub(super) struct Writer {
     pub(super) watermark: WatermarkFile,
     /// A file with a segment's name that must be renamed before a segment follows it.
     pub(super) passed_over: Option<PathBuf>,
+    /// True once the log has the file `unsynced`.
+    pub(super) is_marked_unsynced: bool,
 }
 
 impl Writer {
@@ -118,6 +120,7 @@ impl Writer {
             newest_ms,
             watermark,
             passed_over: None,
+            is_marked_unsynced: false,
         }
     }
 
@@ -406,6 +409,7 @@ impl Writer {
     /// Its position is used if all those frames are still there.
     pub(super) fn succeed(&mut self, before: &Self) {
         self.tail_dirty = self.active.is_some();
+        self.is_marked_unsynced = before.is_marked_unsynced;
         let path = |writer: &Self| writer.active.as_ref().map(|active| active.path.clone());
         if path(self) == path(before) {
             self.committed = before.committed.filter(|place| place.pos <= self.end);
@@ -466,6 +470,11 @@ impl Writer {
     /// Returns true if a failed write must be retried.
     pub(super) fn owes_write(&self) -> bool {
         self.written < self.unsynced.len()
+    }
+
+    /// Returns true if more than one frame is not yet durable.
+    pub(super) fn has_several_unsynced(&self) -> bool {
+        self.pending.last().is_some_and(|last| last.pos > self.unsynced_start)
     }
 
     /// Returns true if encoded frames are not yet durable.

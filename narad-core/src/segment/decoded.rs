@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::evidence::has_plausible_count;
+use super::{evidence::has_plausible_count, plain::Plain};
 use crate::{
     error::Error,
     format::{
@@ -314,14 +314,18 @@ pub(super) fn undo<'a>(
         // A newer format is reported like an unregistered codec.
         StoredCodec::Reserved(flags) => return Err(Unreadable::UnknownCodec(reserved(flags))),
     };
-    let codec = codecs.get(number).ok_or(Unreadable::UnknownCodec(number))?;
+    let codec: &dyn Codec = match codecs.get(number) {
+        Some(codec) => &**codec,
+        None if number == Plain.number() => &Plain,
+        None => return Err(Unreadable::UnknownCodec(number)),
+    };
     if !has_plausible_count(header) {
         return Err(Unreadable::Corrupt("more records than its length can hold"));
     }
     let context = FrameContext::new(log, header.base, header.count, header.uncompressed_len);
     let decoded = catch_unwind(AssertUnwindSafe(|| codec.decode_shared(&context, &stored)));
     match decoded {
-        Ok(Ok(raw)) if raw.len() == header.uncompressed_len as usize => Ok((raw, &**codec)),
+        Ok(Ok(raw)) if raw.len() == header.uncompressed_len as usize => Ok((raw, codec)),
         Ok(Ok(raw)) => {
             tracing::error!(
                 %log, codec = codec.name(), base = %header.base, stated = header.uncompressed_len, decoded = raw.len(),

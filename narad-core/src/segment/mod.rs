@@ -15,6 +15,7 @@ mod index;
 mod marks;
 mod missed;
 mod pages;
+mod plain;
 mod reading;
 mod run;
 mod scan;

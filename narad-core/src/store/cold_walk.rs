@@ -175,7 +175,7 @@ fn sweep_once(
     if let Some(now) = topic.spec().filter(|now| now.incarnation == spec.incarnation) {
         log.set_retention(now.retention);
     }
-    let position = stored.map(|stored| stored.for_log(log.high_watermark())).or(recorded).unwrap_or_default();
+    let position = stored.map(|stored| stored.position).or(recorded).unwrap_or_default();
     let swept = catch_unwind(AssertUnwindSafe(|| {
         store.sweep(topic, (spec.incarnation, partition), &log, position.frontier)
     }));

@@ -20,6 +20,7 @@ impl Inner {
         let disk = &**self.runtime.disk();
         let doomed = {
             let mut guarded = topic.directory.lock();
+            self.forget_histories(name, id)?;
             topic.retire(id);
             self.runtime.metrics().forget(name, id);
             guarded.look_again();

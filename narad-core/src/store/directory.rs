@@ -79,6 +79,16 @@ impl Directory {
         }
     }
 
+    /// Returns the error for a caller that asks for `wanted`, while the directory belongs to `found`.
+    fn foreign(&self, store: &Inner, found: Incarnation, wanted: Incarnation) -> Error {
+        Error::Unusable {
+            path: store.layout.entry(&self.name).dir().to_owned(),
+            reason: format!(
+                "it belongs to incarnation {found}, not to {wanted}; use that one, or delete it first"
+            ),
+        }
+    }
+
     pub(super) fn is_retired(&self, id: Incarnation) -> bool {
         self.retired.lock().contains(&id)
     }
@@ -159,6 +169,14 @@ impl Guarded<'_> {
     /// Like [`claim`](Self::claim), but does not trust an earlier claim of `id`: its directory may have been removed.
     fn claim_again(&mut self, store: &Inner, id: Incarnation) -> Result<()> {
         self.claimed.take_if(|former| *former == id);
+        // Without metadata, nothing says which of two incarnations is the wrong one.
+        if !store.options.has_metadata
+            && !self.directory.is_retired(id)
+            && let Owner::Of(found) = self.owner(store)?
+            && found != id
+        {
+            return Err(self.directory.foreign(store, found, id));
+        }
         self.claim(store, id)
     }
 

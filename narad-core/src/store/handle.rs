@@ -109,6 +109,7 @@ impl Store {
             lock: Mutex::new(Some(lock)),
         };
         inner.remove_leftovers()?;
+        inner.load_histories()?;
         let inner = Arc::new(inner);
         let spares: Weak<Inner> = Arc::downgrade(&inner);
         runtime.add_descriptor_holder(spares);
@@ -119,13 +120,15 @@ impl Store {
     /// been neither requested here nor written to for [`idle_eviction`](StoreOptions::idle_eviction). Blocks while a
     /// log of the same topic is being opened or closed, never because of another topic.
     ///
-    /// The first open of a topic marks its directory with the incarnation. If the directory belongs to another
-    /// incarnation, it is renamed to `<name>.stale-<id>`; the store never serves it and does not remove it here.
+    /// The first open of a topic marks its directory with the incarnation. The store never serves the directory of
+    /// another one. With [`has_metadata`](StoreOptions::has_metadata), it renames it to `<name>.stale-<id>`.
     ///
     /// # Errors
     /// `Closed` after [`close`](Self::close); `InvalidArgument` for a partition that the topic does not have, an
     /// invalid topic name, and an incarnation that was deleted or replaced; `Missing` when the partition's
-    /// [`history`](Self::history) records messages that are not on disk; any error of [`Log::open`].
+    /// [`history`](Self::history) records files that are not on disk; `Unusable` for the directory of
+    /// another incarnation, until [`delete_topic`](Self::delete_topic) or [`check_incarnation`](Self::check_incarnation);
+    /// any error of [`Log::open`].
     pub fn log(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Log> {
         self.inner.log(spec, partition)
     }

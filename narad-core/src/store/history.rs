@@ -1,7 +1,7 @@
 //! Records which offsets each partition of a topic may have used. This history is kept outside their directories, so
 //! that a partition whose files are gone is not mistaken for a new one.
 //!
-//! The owner of the metadata stores histories and passes them back at the next start. Nothing here touches a file. A
+//! The owner of the metadata, or else the store, keeps histories for the next start. Nothing here touches a file. A
 //! history only grows, so two of them are merged by keeping the later one.
 
 use parking_lot::RwLock;

@@ -4,6 +4,7 @@
 //! ```text
 //! <data>/LOCK
 //!        meta/                       the metastore
+//!        history/<name>/             which partitions were used, unless the caller keeps metadata
 //!        ingress/produce/            the produce log
 //!        ingress-local/              the produce log of topics that are not in the bucket, if there is one
 //!        topics/<name>/incarnation
@@ -70,6 +71,10 @@ impl Layout {
 
     pub(super) fn meta(&self) -> PathBuf {
         self.root.join("meta")
+    }
+
+    pub(super) fn history(&self) -> PathBuf {
+        self.root.join("history")
     }
 
     pub(super) fn produce_log_parent(&self) -> PathBuf {

@@ -68,9 +68,11 @@ impl Inner {
         } else {
             topic.missing.lock().remove(&partition);
         }
-        let log = self.open_partition(prepared?.dir(), &spec, partition)?;
+        let paths = prepared?;
+        let log = self.open_partition(paths.dir(), &spec, partition)?;
+        self.note_use(&topic, (&spec, partition), &paths, log.next_offset())?;
         let history = topic.directory.history(spec.incarnation).of(partition);
-        if history.limit.is_some() && log.next_offset() <= history.start {
+        if self.options.has_metadata && history.limit.is_some() && log.next_offset() <= history.start {
             tracing::warn!(topic = %spec.name, %partition, "the partition is empty, but it had messages; they are lost, unless the broker was killed while it wrote the first one");
         }
         let open = OpenLog::new(log.clone(), spec.incarnation, partition, spec.retention.clone(), self.now());

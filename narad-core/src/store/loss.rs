@@ -18,9 +18,9 @@ use crate::{
 };
 
 impl Store {
-    /// Returns the history of a topic's partitions. The owner of the metadata fills it before the first use of the
-    /// topic, and updates it before records are written beyond its limits. If a directory is missing and has no
-    /// history, the partition counts as new.
+    /// Returns the history of a topic's partitions. If a directory is missing and has no history, the partition counts
+    /// as new. A caller that [`has_metadata`](super::StoreOptions::has_metadata) fills it before the first use of the topic,
+    /// and updates it before records are written beyond its limits. Otherwise the store does that when it opens a log.
     ///
     /// # Errors
     /// `InvalidArgument` for an invalid topic name.
@@ -95,8 +95,8 @@ impl Store {
     }
 
     /// Accepts the loss of all partitions whose files are missing now, and returns these partitions. Their logs start
-    /// again at the next multiple of 2^32. The [`history`](Self::history) changes accordingly: store it before
-    /// acknowledging the acceptance. Idempotent.
+    /// again at the next multiple of 2^32. The [`history`](Self::history) changes accordingly: a caller with
+    /// metadata stores it before it acknowledges the acceptance. Idempotent.
     ///
     /// # Errors
     /// `Io` when a partition cannot be examined; nothing is given up then.
@@ -123,7 +123,9 @@ impl Store {
             }
         }
         for &partition in &missing {
-            history.learn([(partition, history.of(partition).given_up())]);
+            let given_up = history.of(partition).given_up();
+            store.store_history(spec, partition, given_up)?;
+            history.learn([(partition, given_up)]);
             tracing::warn!(topic = %spec.name, %partition, start = %history.of(partition).start,
                 "the messages of a missing partition were given up");
         }

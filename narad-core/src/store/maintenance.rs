@@ -119,7 +119,7 @@ fn sample(store: &Inner, codec: &dyn Codec, logs: Vec<&OpenLog>) -> Vec<Record> 
             // The codec may store parts of its sample in clear.
             behind = behind.max(open.codec_since.load(Ordering::SeqCst));
         }
-        let read = |from| open.log.read_batch(Offset::new(from)?.max(oldest), share.max(1), bytes).ok();
+        let read = |from| open.log.salvage(Offset::new(from)?.max(oldest), share.max(1), bytes).ok();
         // Older records may need what the codec loads only with a sample. Skip a log that cannot be read at all.
         let last = end.get().saturating_sub(1).max(behind);
         let Some(batch) = read(behind).or_else(|| read(last)) else { continue };

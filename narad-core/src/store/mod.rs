@@ -30,7 +30,7 @@
 //! = Arc::new(narad_retention::Age::new(week))`.
 //!
 //! Get the log from the store at each use, as above. The store may close a [`Log`](crate::log::Log) that is kept for
-//! longer (reads do not count as use); it then returns `Closed`.
+//! longer; it then returns `Closed`. A log stays open while a reader from `records` or `follow` exists.
 //!
 //! Lock order, outermost first: a log's produce lock, a partition's guard or the topic's, the maps. File I/O happens
 //! under a guard only, so opening or closing a log never blocks callers of another topic.
@@ -57,6 +57,7 @@ mod logs;
 mod loss;
 mod maintenance;
 mod open_log;
+mod own_history;
 mod plugin_place;
 mod presence;
 mod quarantine;

@@ -8,7 +8,7 @@ use super::{files, history::PartitionHistory, layout::PartitionPaths};
 use crate::{
     Error, Result,
     disk::{Disk, DiskExt, FileKind, OpenMode},
-    format::{Offset, decode_watermark},
+    format::{Offset, POSITION_LEN, decode_watermark},
     log::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, segment_base, segment_path},
 };
 
@@ -67,7 +67,10 @@ pub(super) fn is_whole(disk: &dyn Disk, paths: &PartitionPaths, history: Partiti
         return Ok(true);
     }
     // Without a watermark, the process may have died before the first commit.
-    let stated = disk.read_small(&paths.dir().join(HWM), 9).ok().and_then(|bytes| decode_watermark(&bytes));
+    let stated = disk
+        .read_small(&paths.dir().join(HWM), POSITION_LEN + 1)
+        .ok()
+        .and_then(|bytes| decode_watermark(&bytes));
     Ok(stated.is_none_or(|end| end <= history.start))
 }
 

@@ -186,7 +186,8 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
         open.log.release_files();
     }
     let idle = idle.min(now.saturating_sub(*topic.wanted_at.lock()));
-    if store.options.idle_eviction.is_none_or(|limit| idle < limit) || open.log.is_poisoned() {
+    let is_needed = open.log.is_poisoned() || open.log.has_readers();
+    if store.options.idle_eviction.is_none_or(|limit| idle < limit) || is_needed {
         return true;
     }
     // Without cold walks, closed logs are never swept. So a log whose records expire by age stays open until they are

@@ -17,8 +17,8 @@ pub struct StoreOptions {
     /// The interval at which changed positions are synced. A power loss loses at most this much consumer progress, and
     /// a crash of the process alone at most 100 ms. Lost progress means that messages are delivered again.
     pub consumer_commit_interval: Duration,
-    /// A log that was neither requested nor written to for this long is closed. It is opened again at the next use.
-    /// `None`: logs stay open.
+    /// A log that was neither requested nor written to for this long is closed, unless it has a reader. It is opened
+    /// again at the next use. `None`: logs stay open.
     pub idle_eviction: Option<Duration>,
     /// How often retention runs on the open logs, and compaction policies are asked.
     pub sweep_interval: Duration,
@@ -32,6 +32,17 @@ pub struct StoreOptions {
     /// How many descriptors are kept open for writing consumer positions; at least 1. Beyond that, each write of a
     /// position costs an open and a sync. A quarter of the process's descriptor limit is a good value.
     pub held_position_files: usize,
+    /// True if the caller keeps metadata about its topics, as the broker does. It then supplies each topic's
+    /// [`history`](super::Store::history), and the store sets the directory of another incarnation aside. By default, the
+    /// store keeps the histories itself, and refuses a topic whose directory belongs to another incarnation.
+    pub has_metadata: bool,
+}
+
+impl StoreOptions {
+    /// The default options, with [`has_metadata`](Self::has_metadata).
+    pub fn with_metadata() -> Self {
+        Self { has_metadata: true, ..Self::default() }
+    }
 }
 
 impl Default for StoreOptions {
@@ -44,6 +55,7 @@ impl Default for StoreOptions {
             codec_maintenance: Duration::from_secs(60),
             descriptor_release: Duration::from_secs(60),
             held_position_files: 256,
+            has_metadata: false,
         }
     }
 }

@@ -209,7 +209,7 @@ pub fn read_all(log: &Log) -> (BTreeMap<u64, Vec<u8>>, Vec<u64>) {
 pub fn read_ranges(log: &Log) -> (BTreeMap<u64, Vec<u8>>, Vec<Range<Offset>>) {
     let (mut from, mut records, mut unreadable) = (log.oldest_offset(), BTreeMap::new(), Vec::new());
     while from < log.high_watermark() {
-        let batch = log.read_batch(from, 1000, 1 << 20).unwrap();
+        let batch = log.salvage(from, 1000, 1 << 20).unwrap();
         assert!(batch.next > from, "no progress at {from}");
         for record in batch.records {
             assert!(records.insert(record.offset.get(), record.payload.to_vec()).is_none(), "twice");

@@ -20,7 +20,7 @@ pub fn look(log: &Log) -> Shown {
     let mut shown = Shown::new();
     let mut next = oldest;
     while next < end {
-        let batch = retried(|| log.read_batch(next, 100, 1 << 20));
+        let batch = retried(|| log.salvage(next, 100, 1 << 20));
         assert!(batch.next > next, "a batch read gets on");
         next = batch.next;
         for record in &batch.records {
@@ -37,12 +37,12 @@ pub fn look(log: &Log) -> Shown {
     assert!(shown.keys().copied().eq(oldest.get()..end.get().max(oldest.get())), "an answer for each offset");
     assert!(matches!(log.read(end), Err(Error::NotYet { .. })), "nothing shows at the watermark");
     assert!(matches!(log.read(log.next_offset().max(end)), Err(Error::NotYet { .. })));
-    let above = log.read_batch(end, 100, 1 << 20).unwrap();
+    let above = log.salvage(end, 100, 1 << 20).unwrap();
     assert!(above.records.is_empty() && above.unreadable.is_empty(), "nothing shows from the watermark on");
     if let Some(gone) = oldest.get().checked_sub(1).filter(|gone| *gone < end.get()) {
         for gone in [0, gone].map(|gone| Offset::new(gone).unwrap()) {
             assert!(matches!(log.read(gone), Err(Error::Expired { .. })), "{gone} was swept");
-            assert!(matches!(log.read_batch(gone, 9, 999), Err(Error::Expired { .. })), "{gone} was swept");
+            assert!(matches!(log.salvage(gone, 9, 999), Err(Error::Expired { .. })), "{gone} was swept");
         }
     }
     shown
@@ -52,7 +52,7 @@ pub fn look(log: &Log) -> Shown {
 pub fn assert_times_ascend(log: &Log) {
     let (mut next, mut newest_ms) = (log.oldest_offset(), i64::MIN);
     while next < log.high_watermark() {
-        let batch = retried(|| log.read_batch(next, 100, 1 << 20));
+        let batch = retried(|| log.salvage(next, 100, 1 << 20));
         next = batch.next;
         for record in &batch.records {
             assert!(record.committed_at_ms >= newest_ms, "commit times decrease at {}", record.offset);

@@ -140,7 +140,6 @@ pub fn visible(log: &Log) -> Vec<(u64, String)> {
     let mut next = log.oldest_offset();
     while next < log.high_watermark() {
         let batch = retried(|| log.read_batch(next, 100, 1 << 20));
-        assert_eq!(batch.unreadable, Vec::new(), "unreadable records");
         assert!(batch.next > next, "a batch read gets on");
         next = batch.next;
         for record in &batch.records {

@@ -55,7 +55,7 @@ fn cp_12_every_kind_of_read_goes_past_removed_records_without_damage() {
 
     assert!(matches!(log.read(offset(0)), Err(Error::Removed { next, .. }) if next == offset(2)));
     let found = log.read_batch(offset(3), 1, 1 << 20).unwrap();
-    assert_eq!((found.records[0].offset, found.next, found.unreadable), (offset(5), offset(6), vec![]));
+    assert_eq!((found.records[0].offset, found.next), (offset(5), offset(6)));
     assert_eq!([0, rig.clock.unix_ms()].map(|ms| log.offset_at(ms).unwrap().offset), [offset(2), offset(5)]);
     let mut seen = Vec::new();
     inspect(&rig.disk, DIR.as_ref(), log.identity(), &codecs(), &mut |found| {

@@ -74,7 +74,7 @@ impl Life<'_> {
                 // The records read before a fault are returned, and the next batch hits the fault.
                 let read = || log.read_batch(from, 100, 1 << 20);
                 let batch = self.try_twice(Some(&store), &what("a read"), read);
-                assert!(batch.unreadable.is_empty() && batch.next > from, "{}: {batch:?}", self.why);
+                assert!(batch.next > from, "{}: {batch:?}", self.why);
                 found.extend(batch.records.iter().map(|record| record.payload.to_vec()));
                 from = batch.next;
             }

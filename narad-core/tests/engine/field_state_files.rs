@@ -159,8 +159,7 @@ fn a_damaged_consumer_offset_skips_nothing_and_consumer_ahead_stands_in() {
         let (store, runtime) = open_counting(&bench);
         let found = assert_no_skip(&store, &format!("{harm:?}"));
         assert_eq!(found, (Some(FRONTIER), vec![ACKED]), "{harm:?}: the other file says it");
-        // All ones is the value -1 for "nothing settled", which is valid.
-        let quiet = matches!(harm, Harm::Missing | Harm::Empty | Harm::Ones);
+        let quiet = matches!(harm, Harm::Missing | Harm::Empty);
         assert_eq!(counted(&runtime), u64::from(!quiet), "{harm:?}");
     }
 }

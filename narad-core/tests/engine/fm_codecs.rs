@@ -222,14 +222,14 @@ fn fm_05_what_a_codec_lacks_is_told_apart_from_damage_and_the_record_is_not_skip
         other => panic!("{other:?}"),
     };
     lacking(log.read(offset(1)).map(drop), 1);
-    lacking(log.read_batch(offset(2), 10, 1000).map(drop), 2);
-    let batch = log.read_batch(offset(0), 10, 1000).unwrap();
+    lacking(log.salvage(offset(2), 10, 1000).map(drop), 2);
+    let batch = log.salvage(offset(0), 10, 1000).unwrap();
     assert_eq!(
         (batch.records.len(), batch.next, batch.unreadable.len()),
         (1, offset(1), 0),
         "what is there first"
     );
-    lacking(log.read_batch(batch.next, 10, 1000).map(drop), 1);
+    lacking(log.salvage(batch.next, 10, 1000).map(drop), 1);
     codec.is_wayward.store(false, Ordering::Relaxed);
     assert_eq!(read_all(&log).1, [] as [u64; 0], "once it has what it lacked");
     assert_eq!(say(&log, 2), Said::Record(b"two".to_vec()));

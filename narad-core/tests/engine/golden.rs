@@ -89,7 +89,7 @@ fn rd_05_a_batch_read_finds_what_single_reads_find() {
         let (_dir, log) = open_copy(&golden, &runtime);
         let (mut from, mut records, mut lost) = (log.oldest_offset(), Vec::new(), Vec::new());
         while from < log.high_watermark() {
-            let batch = log.read_batch(from, 37, 10_000).unwrap();
+            let batch = log.salvage(from, 37, 10_000).unwrap();
             assert!(batch.next > from, "a batch read makes progress");
             records.extend(batch.records);
             lost.extend(batch.unreadable.into_iter().flat_map(|range| range.start.get()..range.end.get()));

@@ -76,7 +76,7 @@ fn left<S, const N: usize>(expected: [&'static str; N]) -> impl Fn(&Bench, &S) -
 fn found(log: &Log) -> Vec<String> {
     let (mut found, mut next) = (Vec::new(), log.oldest_offset());
     while next < log.high_watermark() {
-        let batch = log.read_batch(next, 100, 1 << 20).unwrap();
+        let batch = log.salvage(next, 100, 1 << 20).unwrap();
         found
             .extend(batch.records.iter().map(|record| String::from_utf8_lossy(&record.payload).into_owned()));
         next = batch.next;
@@ -285,7 +285,10 @@ fn rc_02_the_sync_of_a_torn_tails_cut_is_needed() {
 
 /// Returns the total size of the complete frames. The segment must be longer than that.
 fn torn(bench: &Bench) -> usize {
-    closed(bench);
+    let log = bench.open();
+    log.commit(record("a")).unwrap();
+    log.commit(record("b")).unwrap();
+    log.close().unwrap();
     let whole = bench.segment(0).unwrap().len();
     bench.disk.alter(segment_path(0), |bytes| bytes.extend_from_slice(&[0; 100]));
     whole

@@ -5,7 +5,7 @@ use std::path::Path;
 use narad_core::{
     Error,
     disk::Disk,
-    format::Batch,
+    format::{Batch, encode_watermark},
     log::{Log, peek},
     testkit::{CallKind, Failure, Fault, Survival},
 };
@@ -28,18 +28,18 @@ fn closed(bench: &Bench) {
 fn hw_01_a_close_writes_the_exact_boundary_in_place_and_syncs_it() {
     let bench = Bench::new(1);
     closed(&bench);
-    assert_eq!(bench.hwm_file().unwrap(), 2i64.to_be_bytes());
+    assert_eq!(bench.hwm_file().unwrap(), encode_watermark(2.into()));
     let log = bench.open_with(options());
     log.commit(record("c")).unwrap();
     bench.disk.take_calls();
     log.close().unwrap();
-    assert_eq!(bench.hwm_file().unwrap(), 4i64.to_be_bytes());
+    assert_eq!(bench.hwm_file().unwrap(), encode_watermark(4.into()));
     let calls = bench.disk.take_calls();
     let on_hwm: Vec<_> =
         calls.iter().filter(|call| call.is_on("hwm")).map(|call| (call.kind, call.bytes)).collect();
     assert_eq!(
         on_hwm,
-        [(CallKind::Open, 0), (CallKind::Read, 9), (CallKind::Write, 8), (CallKind::SyncData, 0)]
+        [(CallKind::Open, 0), (CallKind::Read, 13), (CallKind::Write, 12), (CallKind::SyncData, 0)]
     );
     assert_eq!(calls.len(), on_hwm.len(), "everything else was on the disk already");
     assert_eq!(bench.disk.open_files(), 0);
@@ -81,7 +81,7 @@ fn hw_01_a_close_that_cannot_write_the_boundary_loses_nothing() {
 }
 
 #[test]
-fn hw_02_an_open_takes_the_smaller_of_file_and_tail_and_writes_nothing() {
+fn hw_02_an_open_takes_the_smaller_of_file_and_tail_and_writes_only_a_hidden_frame() {
     let bench = Bench::new(1);
     closed(&bench);
     for (stated, expected) in [(1i64, 1u64), (2, 2), (3, 3), (4, 3), (i64::MAX, 3)] {
@@ -89,8 +89,10 @@ fn hw_02_an_open_takes_the_smaller_of_file_and_tail_and_writes_nothing() {
         bench.disk.take_calls();
         let log = bench.open_with(options());
         assert_eq!((log.high_watermark(), log.next_offset()), (offset(expected), offset(3)), "{stated}");
-        assert_eq!(bench.syncs(), (0, 0), "{stated}");
-        for kind in [CallKind::Write, CallKind::SetLen, CallKind::Create] {
+        let rewrites = usize::from(expected < 3);
+        assert_eq!(bench.syncs(), (rewrites, 0), "{stated}");
+        assert_eq!(bench.disk.count(CallKind::Write), rewrites, "{stated}");
+        for kind in [CallKind::SetLen, CallKind::Create] {
             assert_eq!(bench.disk.count(kind), 0, "{stated}: {kind:?}");
         }
         bench.disk.crash_process();
@@ -107,7 +109,7 @@ fn hw_02_a_file_that_says_nothing_hides_nothing() {
         assert_eq!(payloads(&log), ["a", "b", "hidden"], "{nonsense:?}");
         log.commit(record("c")).unwrap();
         log.close().unwrap();
-        assert_eq!(bench.hwm_file().unwrap(), 4i64.to_be_bytes(), "{nonsense:?}");
+        assert_eq!(bench.hwm_file().unwrap(), encode_watermark(4.into()), "{nonsense:?}");
     }
 }
 
@@ -194,7 +196,7 @@ fn hw_03_a_missing_file_that_could_not_be_looked_at_fails_no_commit() {
     assert_eq!(bench.disk.fired(unseen), 1, "by the one who will have to empty it");
     log.commit(record("a")).unwrap();
     log.close().unwrap();
-    assert_eq!(bench.hwm_file().unwrap(), 1i64.to_be_bytes());
+    assert_eq!(bench.hwm_file().unwrap(), encode_watermark(1.into()));
 }
 
 #[test]

@@ -84,6 +84,7 @@ mod sh_03_missing_partitions;
 mod sim_disk;
 mod st_06_idle_files;
 mod st_06_store_descriptors;
+mod store_alone;
 mod store_background;
 mod store_consumer_state;
 mod store_directories;

@@ -32,7 +32,10 @@ fn assert_finds(log: &Log, start: i64, readable: &[u64], end: u64) {
             let unix_ms = start + at as i64 * 1000 + time;
             let expected = readable.iter().copied().find(|&readable| readable >= first);
             let found = log.offset_at(unix_ms).unwrap();
-            assert_eq!(found.offset, offset(expected.unwrap_or(end)), "{time} ms after second {at}");
+            // Damaged records after the last older one may be new enough.
+            let older = readable.iter().rfind(|&&readable| readable < first);
+            let answer = older.map_or(log.oldest_offset().get(), |older| older + 1).min(end);
+            assert_eq!(found.offset, offset(answer), "{time} ms after second {at}");
             assert_eq!(found.committed_at_ms, expected.map(|record| start + record as i64 * 1000));
         }
     }
@@ -97,7 +100,7 @@ fn ms_61_the_search_reads_a_small_part_of_the_log() {
 }
 
 #[test]
-fn ms_61_damage_is_passed_over() {
+fn ms_61_a_search_leads_to_damaged_records_that_may_be_new_enough() {
     let bench = Bench::new(1);
     let log = bench.open_with(segments_of(5000));
     let start = commit_by_the_second(&bench, &log, 40);
@@ -160,8 +163,7 @@ fn ms_61_deleted_segments_and_gaps_do_no_harm() {
 }
 
 fn assert_finds_after_gap(log: &Log, start: i64, later: i64, far: u64) {
-    for (unix_ms, expected) in
-        [(start + 39_000, 39), (start + 39_001, far), (later, far), (later + 1, far + 1)]
+    for (unix_ms, expected) in [(start + 39_000, 39), (start + 39_001, 40), (later, 40), (later + 1, far + 1)]
     {
         assert_eq!(log.offset_at(unix_ms).unwrap().offset, offset(expected), "{}", unix_ms - start);
     }

@@ -283,6 +283,58 @@ fn hw_04_a_log_opens_on_a_disk_that_is_too_full_to_write_a_frame_again() {
     assert_eq!(payloads(&bench.open_with(options())), ["a"]);
 }
 
+/// Returns a disk on which three long frames were appended. Their fsync and their cut have failed, and the process has died.
+fn after_refused_appends(seed: u64, was_closed: bool) -> Bench {
+    let bench = Bench::new(seed);
+    let mut log = bench.open_with(options());
+    log.commit(record("a")).unwrap();
+    if was_closed {
+        log.close().unwrap();
+        log = bench.open_with(options());
+    }
+    for _ in 0..3 {
+        log.append(&record(&long_text())).unwrap();
+        bench.pass(Duration::from_millis(100));
+    }
+    bench.fail(CallKind::SyncData, Failure::Io, "*.log");
+    bench.fail(CallKind::SetLen, Failure::Io, "*.log");
+    bench.pass(Duration::from_secs(1));
+    assert!(log.is_poisoned());
+    bench.disk.crash_process();
+    bench
+}
+
+#[test]
+fn hw_04_several_appended_frames_whose_fsync_has_failed_are_written_again() {
+    for was_closed in [false, true] {
+        let bench = after_refused_appends(1, was_closed);
+
+        let log = bench.open_with(options());
+        log.commit(record("b")).unwrap();
+
+        let (_, after) = bench.after_power_loss(Survival::Nothing);
+        assert_eq!(payloads(&log).len(), 5);
+        assert_eq!(payloads(&after), payloads(&log));
+        assert_eq!(bench.disk.contents(format!("{}/unsynced", write_path::DIR)), None);
+    }
+}
+
+#[test]
+fn hw_04_a_disk_that_is_too_full_to_write_frames_again_shows_what_its_device_has() {
+    let shown = |log: &Log| log.salvage(offset(0), 10, 1 << 20).unwrap().records;
+    for seed in 0..20 {
+        let bench = after_refused_appends(seed, false);
+        bench.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).onwards());
+
+        let before = shown(&bench.open_with(options()));
+
+        bench.disk.clear_faults();
+        let (_, after) = bench.after_power_loss(Survival::Nothing);
+        assert_eq!(before[0].payload, "a");
+        assert_eq!(shown(&after), before, "seed {seed}");
+    }
+}
+
 #[test]
 fn po_01_what_a_failed_fsync_has_refused_is_not_shown_by_the_next_process_and_then_lost() {
     for number in 1..40 {

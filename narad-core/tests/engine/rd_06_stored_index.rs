@@ -256,7 +256,7 @@ fn rd_06_damage_is_reported_as_without_an_index() {
 
     for from in [99, 100, 101, 200, 202, 203, 300, 301, 302, 310] {
         let [with, without] = [&indexed, &plain].map(|rig| {
-            let batch = fork(rig).open_with(two_mib()).read_batch(offset(from), 3, 1 << 20).unwrap();
+            let batch = fork(rig).open_with(two_mib()).salvage(offset(from), 3, 1 << 20).unwrap();
             (batch.records, batch.unreadable, batch.next)
         });
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use narad_core::{
-    Result,
+    Error, Result,
     format::{Offset, Record},
     identity::LogIdentity,
     log::Log,
@@ -139,7 +139,65 @@ fn a_lost_end_is_an_error_where_its_records_were() {
 
     assert_eq!(both(&log, 3), "0 1 LostEnd");
     assert_eq!(log.records(offset(4)).map(word).collect::<Vec<_>>(), ["LostEnd"]);
+    assert!(matches!(log.read_batch(offset(2), 9, 999), Err(Error::LostEnd { .. })));
+    let mut follow = log.follow(offset(4));
     commit_each(&log, "e=1 f=1");
+    assert_eq!([(); 2].map(|()| wait(follow.recv()).map(word).unwrap()), ["LostEnd", "2"]);
     assert_eq!(both(&log, 5), "0 1 LostEnd 2 3");
     assert_eq!(log.records(offset(3)).map(word).collect::<Vec<_>>(), ["3"]);
+}
+
+#[test]
+fn a_batch_read_ends_before_damage_and_then_fails_at_it() {
+    let rig = Rig::new();
+    let log = rig.open_with(small());
+    commit_each(&log, "a=0 a=1 a=2 a=3 a=4 a=5 a=6");
+    log.close().unwrap();
+    rig.disk.alter(segment(3), |bytes| bytes[80] ^= 1);
+    let log = rig.open();
+    let reported = || rig.runtime.metrics().error_count("reader", "damage");
+    assert_eq!(reported(), 0);
+
+    let before = log.read_batch(Offset::ZERO, 100, 1 << 20).unwrap();
+    let at = wait(log.read_batch_async(before.next, 100, 1 << 20));
+    let salvaged = log.salvage(before.next, 100, 1 << 20).unwrap();
+
+    assert_eq!((before.records.len(), before.next), (4, offset(4)));
+    assert!(matches!(at, Err(Error::Corrupt { .. })), "{at:?}");
+    assert_eq!(salvaged.unreadable, vec![offset(4)..offset(5)]);
+    assert_eq!((salvaged.records.len(), salvaged.next), (2, offset(7)));
+    assert_eq!(reported(), 1, "three reads have met one loss");
+}
+
+#[test]
+fn a_reader_that_begins_beyond_the_end_gets_an_error() {
+    let log = Rig::new().open();
+    commit_each(&log, "a=0 a=1");
+    assert!(matches!(log.read_batch(offset(3), 9, 999), Err(Error::NotYet { .. })));
+    assert_eq!(log.read_batch(offset(2), 9, 999).unwrap().records, []);
+    let records = log.records(offset(3));
+    let mut beyond = log.follow(offset(3));
+    let mut at_the_end = log.follow(offset(2));
+
+    commit_each(&log, "a=2 a=3");
+
+    assert_eq!(records.map(word).collect::<Vec<_>>(), ["NotYet"]);
+    assert_eq!([(); 2].map(|()| wait(beyond.recv()).map(word)), [Some("NotYet".to_owned()), None]);
+    assert_eq!(wait(at_the_end.recv()).map(word).unwrap(), "2");
+}
+
+#[test]
+fn plain_records_are_read_after_the_log_gets_a_codec() {
+    let rig = Rig::new();
+    let log = rig.open();
+    commit_each(&log, "a=0 a=1");
+    log.close().unwrap();
+    let mut only_zstd = options();
+    only_zstd.codec = zstd();
+    only_zstd.readable = Default::default();
+
+    let log = rig.open_with(only_zstd);
+    commit_each(&log, "a=2");
+
+    assert_eq!(both(&log, 3), "0 1 2");
 }

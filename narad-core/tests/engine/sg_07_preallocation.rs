@@ -177,7 +177,7 @@ fn sg_07_damage_in_front_of_zeros_costs_the_damaged_frame_alone() {
             case.disk.power_loss();
             let log = case.open_with(segments_of(SEGMENT));
             assert_eq!(log.next_offset(), offset(11), "frame {damaged}, byte {at}");
-            let batch = log.read_batch(offset(0), 100, 1 << 20).unwrap();
+            let batch = log.salvage(offset(0), 100, 1 << 20).unwrap();
             let offsets: Vec<_> = batch.records.iter().map(|record| record.offset.get()).collect();
             let expected: Vec<_> = (0..11).filter(|offset| *offset != damaged).collect();
             assert_eq!(offsets, expected, "frame {damaged}, byte {at}");

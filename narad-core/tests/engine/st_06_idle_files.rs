@@ -3,6 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
+    format::encode_watermark,
     log::{Log, LogOptions},
     plugin::RetentionPolicy,
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
@@ -258,7 +259,7 @@ fn st_06_a_released_log_closes_with_the_exact_boundary_and_opens_again() {
     assert_eq!(bench.disk.count(CallKind::List), 0, "a reopen of a log that is well does nothing");
     log.close().unwrap();
     assert_eq!(bench.disk.count_on(CallKind::Open, "*.log"), 0, "a close needs no segment");
-    assert_eq!(bench.hwm_file().unwrap(), 1u64.to_be_bytes());
+    assert_eq!(bench.hwm_file().unwrap(), encode_watermark(1.into()));
     let log = bench.open();
     assert!(log.release_files());
     log.commit(record("b")).unwrap();

@@ -4,6 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use narad_core::{
     clock::SystemClock,
+    format::encode_watermark,
     runtime::Runtime,
     store::{Store, StoreOptions},
     testkit::{CallKind, Fault, Gate, SimDisk},
@@ -33,7 +34,7 @@ fn cs_01_a_started_store_writes_positions_by_itself() {
     store.close().unwrap();
     assert_eq!(disk.open_files(), 0);
     let offset = disk.contents("/data/topics/orders/p00000/consumer.offset").unwrap();
-    assert_eq!(offset, 3i64.to_be_bytes());
+    assert_eq!(offset, encode_watermark(3.into()));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use narad_core::{
-    format::{AHEAD_SLOT_LEN, AheadRecord, FanoutCursor},
+    format::{AHEAD_SLOT_LEN, AheadRecord, FanoutCursor, encode_watermark},
     store::{ConsumerPosition, Store},
     testkit::{CallKind, Failure, Fault, Survival, seed},
 };
@@ -222,7 +222,7 @@ fn cs_03_consumer_offset_is_levelled_every_half_minute_and_exactly_at_close() {
     store.close().unwrap();
     drop(store);
     bench.disk.power_loss();
-    assert_eq!(bench.disk.contents(OFFSET).unwrap(), 1000i64.to_be_bytes());
+    assert_eq!(bench.disk.contents(OFFSET).unwrap(), encode_watermark(1000.into()));
     assert_eq!(recovered(&bench), position(1000, &[1002]));
 }
 
@@ -234,7 +234,7 @@ fn cs_03_the_larger_frontier_counts_and_what_was_acked_above_it() {
     };
     for (levelled, expected) in [(5, position(7, &[9, 12])), (10, position(10, &[12]))] {
         let bench = Bench::new(1);
-        bench.disk.plant(OFFSET, i64::to_be_bytes(levelled));
+        bench.disk.plant(OFFSET, encode_watermark(at(levelled)));
         bench.disk.plant(AHEAD, ahead(7, &[9, 12]));
         assert_eq!(recovered(&bench), expected);
     }
@@ -270,7 +270,11 @@ fn cs_06_a_frontier_of_zero_comes_back_and_its_zeros_are_not_taken_for_damage() 
         }
         drop(store);
         bench.disk.power_loss();
-        assert_eq!(bench.disk.contents(OFFSET).unwrap(), [0u8; 0], "levelled, closed: {closed}");
+        assert_eq!(
+            bench.disk.contents(OFFSET).unwrap(),
+            encode_watermark(at(0)),
+            "levelled, closed: {closed}"
+        );
         let runtime = bench.runtime();
         let store = Store::open(&runtime, store_support::DATA.as_ref(), Default::default()).unwrap();
         let found = store.consumer_position(&topic("orders", 1), p(0)).unwrap();

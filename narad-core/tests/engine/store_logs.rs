@@ -11,7 +11,7 @@ use std::{
 use narad_core::{
     Error,
     disk::Disk,
-    format::{Batch, Offset},
+    format::{Batch, Offset, encode_watermark},
     identity::Incarnation,
     log::Log,
     store::{Store, StoreOptions},
@@ -42,7 +42,7 @@ fn st_01_a_log_is_opened_once_and_is_there_after_a_restart() {
     assert!(log.is_closed());
     assert!(matches!(store.log(&spec, p(0)), Err(Error::Closed)));
     assert_eq!(bench.disk.open_files(), 0, "nothing is held any more");
-    assert_eq!(bench.disk.contents("/data/topics/orders/p00000/hwm").unwrap(), 2i64.to_be_bytes());
+    assert_eq!(bench.disk.contents("/data/topics/orders/p00000/hwm").unwrap(), encode_watermark(2.into()));
 
     let store = bench.open();
     assert!(bench.disk.open_files() == 1, "a start opens no log, only the lock");
@@ -265,7 +265,7 @@ fn cs_06_a_position_is_brought_into_the_bounds_of_its_log() {
     store.log(&spec, p(0)).unwrap();
     assert_eq!(store.consumer_position(&spec, p(0)).unwrap(), position(49, &[]));
     store.close().unwrap();
-    assert_eq!(bench.disk.contents(file).unwrap(), 49i64.to_be_bytes());
+    assert_eq!(bench.disk.contents(file).unwrap(), encode_watermark(49.into()));
 }
 
 #[test]
@@ -400,4 +400,33 @@ fn a_sweep_frees_a_deleted_topic_whose_incarnation_stays_refused() {
     commit(&store.log(&new, p(0)).unwrap(), "new");
     assert!(matches!(store.log(&old, p(0)), Err(Error::InvalidArgument { name: "incarnation", .. })));
     assert_eq!(payloads(&store.log(&new, p(0)).unwrap()), ["new"]);
+}
+
+#[test]
+fn cs_06_no_flipped_bit_of_consumer_offset_skips_a_record() {
+    const FILE: &str = "/data/topics/orders/p00000/consumer.offset";
+    // Earlier releases wrote 8 bytes, which only `consumer.ahead` can check.
+    for (len, has_ahead) in [(12, true), (12, false), (8, true)] {
+        for bit in 0..8 * len {
+            let bench = Bench::new(1);
+            let spec = topic("orders", 1);
+            let store = bench.open();
+            store.log(&spec, p(0)).unwrap().commit([("", "job"); 100].into_iter().collect()).unwrap();
+            store.record_position(&spec, p(0), position(9, &[]));
+            store.close().unwrap();
+            bench.disk.alter(FILE, |bytes| {
+                bytes.truncate(len);
+                bytes[bit / 8] ^= 1 << (bit % 8);
+            });
+            if !has_ahead {
+                bench.disk.remove_file(FILE.replace(".offset", ".ahead").as_ref()).unwrap();
+            }
+
+            let store = bench.open();
+            store.log(&spec, p(0)).unwrap();
+
+            let expected = position(has_ahead.then_some(9), &[]);
+            assert_eq!(store.consumer_position(&spec, p(0)).unwrap(), expected, "bit {bit} of {len} bytes");
+        }
+    }
 }

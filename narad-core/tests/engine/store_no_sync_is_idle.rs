@@ -2,7 +2,7 @@
 //! loss must then lose a topic, its marker or a position.
 
 use narad_core::{
-    format::{AHEAD_SLOT_LEN, AheadRecord},
+    format::{AHEAD_SLOT_LEN, AheadRecord, encode_watermark},
     store::ConsumerPosition,
     testkit::{CallKind, Failure, Fault, SimDisk, Survival},
 };
@@ -133,7 +133,7 @@ fn in_01_the_name_of_a_partition_whose_sync_failed_is_synced_before_it_is_used()
 
 #[test]
 fn cs_06_the_truncate_of_a_longer_consumer_offset_is_needed() {
-    let longer = |bench: &Bench| bench.disk.plant(OFFSET, [0xFF; 9]);
+    let longer = |bench: &Bench| bench.disk.plant(OFFSET, [0xFF; 13]);
     let close = |bench: &Bench, (): &()| {
         let store = bench.open();
         store.record_position(&topic("orders", 1), p(0), position(41, &[]));
@@ -142,7 +142,7 @@ fn cs_06_the_truncate_of_a_longer_consumer_offset_is_needed() {
     let is_levelled = |bench: &Bench, (): &()| {
         let fork = bench.disk.fork();
         fork.power_loss();
-        fork.contents(OFFSET).as_deref() == Some(&41i64.to_be_bytes())
+        fork.contents(OFFSET).as_deref() == Some(&encode_watermark(41.into()))
     };
     truncate("consumer.offset").is_needed(longer, close, is_levelled);
 }

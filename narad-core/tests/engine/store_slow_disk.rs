@@ -37,7 +37,7 @@ impl Clock for Racing {
 
 fn open(disk: &SimDisk) -> Store {
     let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(Racing(ManualClock::new())));
-    let mut options = StoreOptions::default();
+    let mut options = StoreOptions::with_metadata();
     // The fsync of each write is due at the next tick.
     options.consumer_commit_interval = Duration::from_millis(10);
     Store::open(&runtime, Path::new(DATA), options).unwrap()
@@ -124,7 +124,7 @@ fn a_tick_without_time_for_all_fsyncs_writes_every_ack_and_later_ticks_sync_them
 fn position_files_close_30_seconds_after_the_last_ack() {
     let (disk, clock) = (SimDisk::new(seed()), Arc::new(ManualClock::new()));
     let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), clock.clone());
-    let store = Store::open(&runtime, Path::new(DATA), StoreOptions::default()).unwrap();
+    let store = Store::open(&runtime, Path::new(DATA), StoreOptions::with_metadata()).unwrap();
     let idle = disk.open_files();
     let open_after = |seconds| {
         store.tick();

@@ -38,14 +38,15 @@ impl Bench {
     }
 
     pub(crate) fn try_open(&self) -> narad_core::Result<Store> {
-        Store::open(&self.runtime(), Path::new(DATA), StoreOptions::default())
+        Store::open(&self.runtime(), Path::new(DATA), StoreOptions::with_metadata())
     }
 
     pub(crate) fn open(&self) -> Store {
         self.try_open().expect("the store opens")
     }
 
-    pub(crate) fn open_with(&self, options: StoreOptions) -> Store {
+    pub(crate) fn open_with(&self, mut options: StoreOptions) -> Store {
+        options.has_metadata = true;
         Store::open(&self.runtime(), Path::new(DATA), options).expect("the store opens")
     }
 

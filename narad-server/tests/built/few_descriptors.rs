@@ -52,7 +52,7 @@ fn places() -> BTreeSet<Place> {
 
 /// Writes the data directory with the library, five segments per partition.
 fn write(dir: &Path) {
-    let store = Store::open(&Runtime::default(), dir, StoreOptions::default()).unwrap();
+    let store = Store::open(&Runtime::default(), dir, StoreOptions::with_metadata()).unwrap();
     let topics: Vec<u64> = (0..TOPICS).collect();
     std::thread::scope(|scope| {
         for topics in topics.chunks(13) {

@@ -46,6 +46,7 @@ pub(crate) struct Connection {
     /// The host that the client has asked for in its TLS handshake.
     pub(crate) tls_name: Option<String>,
     pub(crate) share: Arc<share::Sessions>,
+    pub(crate) told_damage: crate::fetch::ToldDamage,
     has_ended: watch::Sender<bool>,
     cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
@@ -112,6 +113,7 @@ impl Connection {
             local,
             tls_name,
             share: Arc::default(),
+            told_damage: Default::default(),
             has_ended: watch::Sender::new(false),
             cleanups: Mutex::default(),
         }

@@ -197,9 +197,11 @@ impl SnapshotState {
                 "retention or compaction removed too many files since; the target is too slow",
             ))
         } else {
-            // Open for writing, because a file that is only in a bucket then gets a local copy.
-            self.disk.open(path, OpenMode::ReadWrite).map(|file| {
+            // A file that is only in a bucket gets a local copy when it is opened for writing and then used.
+            self.disk.open(path, OpenMode::ReadWrite).and_then(|file| {
+                file.read_at(&mut [0], 0)?;
                 self.removed.lock().insert(state.number, file.into());
+                Ok(())
             })
         };
         if let Err(error) = held {

@@ -22,7 +22,7 @@ fn read_on(log: &Log) {
         }
         let batch = log.read_batch(offset(0), 10, 1 << 20).unwrap();
         let seen: Vec<String> = batch.records.iter().map(|record| text(&record.payload)).collect();
-        assert_eq!((seen[0].as_str(), batch.unreadable.len()), ("kept", 0));
+        assert_eq!(seen[0], "kept");
         assert!(seen[1..].iter().all(|payload| payload == "accepted"), "{seen:?}");
     }
 }

@@ -46,7 +46,7 @@ impl Inner {
             return Ok(from_start(recovered.position));
         };
         let found = recovered.position.frontier;
-        let mut position = recovered.for_log(open.end_of_positions());
+        let mut position = recovered.position;
         skip_to(&mut position, start);
         let fitted = self.fit(spec, &open, found, &mut position);
         open.set_frontier(position.frontier);

@@ -9,27 +9,17 @@ use super::ConsumerPosition;
 use crate::{
     Error, Result,
     disk::{Disk, DiskExt, FileKind},
-    format::{AHEAD_SLOT_LEN, AheadSlots, Offset, decode_consumer_offset},
+    format::{AHEAD_SLOT_LEN, AheadSlots, Offset, POSITION_LEN, UNCHECKED_LEN, decode_consumer_offset},
     store::{files::kind, layout::PartitionPaths},
 };
 
 /// The state recovered from the files.
 pub(in crate::store) struct Recovered {
     pub(in crate::store) position: ConsumerPosition,
-    /// The position of `consumer.ahead` alone, which has a checksum.
-    checked: Option<ConsumerPosition>,
     /// The highest offset that any file or slot calls settled.
     pub(super) furthest: Option<Offset>,
     /// True if one of them had invalid content; that was logged.
     pub(super) passed_over: bool,
-}
-
-impl Recovered {
-    /// Returns the position for a log that ends at `end`. A `consumer.offset` beyond the end may be damaged, so it
-    /// counts only if there is nothing else.
-    pub(in crate::store) fn for_log(self, end: Offset) -> ConsumerPosition {
-        self.checked.filter(|_| self.position.frontier >= Some(end)).unwrap_or(self.position)
-    }
 }
 
 /// Returns the position according to the files.
@@ -43,9 +33,11 @@ pub(super) fn recover(disk: &dyn Disk, paths: &PartitionPaths) -> Result<Recover
         passed_over = true;
     };
     let path = paths.consumer_offset();
+    let mut is_unchecked = false;
     // One byte longer than a valid file, so that a longer file is noticed.
-    let levelled = match read(disk, &path, 9)? {
+    let mut levelled = match read(disk, &path, POSITION_LEN + 1)? {
         Content::Bytes(bytes) => {
+            is_unchecked = bytes.len() == UNCHECKED_LEN;
             let decoded = decode_consumer_offset(&bytes);
             if decoded.is_none() && !bytes.is_empty() {
                 pass_over(&path, "no frontier in it");
@@ -74,12 +66,15 @@ pub(super) fn recover(disk: &dyn Disk, paths: &PartitionPaths) -> Result<Recover
         Content::Missing => None,
     };
     let newest = slots.as_ref().and_then(AheadSlots::newest).map(|(_, record)| record);
+    // `consumer.ahead` is written first, so a file without a checksum that says more may be damaged.
+    if is_unchecked && newest.is_some_and(|record| record.frontier < levelled) {
+        pass_over(&paths.consumer_offset(), "it has no checksum, and says more than consumer.ahead");
+        levelled = None;
+    }
     let frontier = levelled.max(newest.and_then(|record| record.frontier));
     let acked = newest.map_or_else(Vec::new, |record| above(&record.acked, frontier));
     Ok(Recovered {
         position: ConsumerPosition { frontier, acked },
-        checked: newest
-            .map(|record| ConsumerPosition { frontier: record.frontier, acked: record.acked.clone() }),
         furthest: levelled.max(slots.as_ref().and_then(AheadSlots::furthest)),
         passed_over,
     })

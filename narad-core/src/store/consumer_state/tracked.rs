@@ -249,10 +249,7 @@ impl TrackedPosition {
             files.level_due = Some(step.now.saturating_add(TICK));
             return Ok(());
         };
-        let bytes = encode_consumer_offset(position.frontier);
-        // Eight zero bytes look like damage, so write an empty file instead. Recovery then uses consumer.ahead.
-        let bytes = if position.frontier == Some(Offset::ZERO) { &[][..] } else { &bytes };
-        files::overwrite(&*file, bytes, &paths.consumer_offset())?;
+        files::overwrite(&*file, &encode_consumer_offset(position.frontier), &paths.consumer_offset())?;
         files::sync_dir(disk, paths.dir())?;
         files.level_due = None;
         Ok(())

@@ -82,6 +82,9 @@ impl Directory {
         let (disk, history) = (&**store.runtime.disk(), self.remembered(id, partition));
         let paths = store.layout.topic(&self.name)?.partition(partition);
         let is_here = match owner {
+            Owner::Of(other) if other != id && !store.options.has_metadata => {
+                return Err(self.foreign(store, other, id));
+            }
             Owner::Of(other) if other != id => history.limit.is_none(),
             Owner::NoDirectory => history.limit.is_none(),
             Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {

@@ -123,6 +123,15 @@ impl Content {
         }
     }
 
+    /// Takes the dropped sectors out of the cache, so that reads show what the platter has.
+    pub(super) fn forget_dropped(&mut self) {
+        for sector in std::mem::take(&mut self.dropped) {
+            for (at, byte) in self.cached.iter_mut().enumerate().skip(sector * SECTOR).take(SECTOR) {
+                *byte = self.platter.get(at).copied().unwrap_or(0);
+            }
+        }
+    }
+
     pub(super) fn lose_power(&mut self, survival: Survival, rng: &mut StdRng) {
         let lengths = self.pending.iter().filter(|change| matches!(change, Pending::Length(_))).count();
         let mut lengths_left = survival.of(lengths, rng);

@@ -136,6 +136,16 @@ impl File for SimFile {
         Ok(())
     }
 
+    fn advise(&self, access: crate::disk::Access) {
+        let mut state = self.shared.state();
+        if access == crate::disk::Access::Uncached
+            && state.epoch == self.epoch
+            && let Ok(content) = state.tree.file_mut(self.node)
+        {
+            content.forget_dropped();
+        }
+    }
+
     fn len(&self) -> io::Result<u64> {
         let Entered { state, .. } = self.enter(CallKind::Metadata, 0)?;
         Ok(state.tree.file(self.node)?.len() as u64)

@@ -151,8 +151,7 @@ impl<'a> History<'a> {
 
     fn read_batch(&self, at: f64, max_records: usize, max_bytes: usize, fault: Option<&Fault>) {
         let from = self.offset(at);
-        let read =
-            self.during(fault, |log| log.read_batch(Offset::new(from).unwrap(), max_records, max_bytes));
+        let read = self.during(fault, |log| log.salvage(Offset::new(from).unwrap(), max_records, max_bytes));
         let batch = match read {
             Ok(batch) => batch,
             Err(Error::Expired { oldest, .. }) => return assert!(oldest.get() > from),

@@ -47,7 +47,7 @@ fn runtime(disk: &SimDisk) -> Runtime {
 
 /// Returns a trimmed log with two records in each segment. A snapshot holds such large segments open.
 fn filled(disk: &SimDisk, snapshot_at: Option<usize>) -> (Log, Arc<Interrupting>) {
-    let store = Store::open(&runtime(disk), Path::new(DATA), StoreOptions::default()).unwrap();
+    let store = Store::open(&runtime(disk), Path::new(DATA), StoreOptions::with_metadata()).unwrap();
     let mut spec = TopicSpec::new("orders", Incarnation::new(7), 1, Arc::new(Verbatim));
     spec.segment_bytes = 70_000;
     let log = store.log(&spec, PartitionId(0)).unwrap();

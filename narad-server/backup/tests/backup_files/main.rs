@@ -34,7 +34,7 @@ impl Source {
     fn new() -> Self {
         let disk = SimDisk::new(1);
         let runtime = Runtime::driven_by_hand(Arc::new(disk.clone()), Arc::new(ManualClock::new()));
-        let store = Store::open(&runtime, Path::new(DATA), StoreOptions::default()).unwrap();
+        let store = Store::open(&runtime, Path::new(DATA), StoreOptions::with_metadata()).unwrap();
         let mut spec = TopicSpec::new("orders", Incarnation::new(7), 1, Arc::new(Verbatim));
         spec.segment_bytes = 4000;
         let log = store.log(&spec, PartitionId(0)).unwrap();

@@ -39,12 +39,14 @@ pub struct ReadFrom<'a> {
     pub from: Offset,
     /// The most bytes to return of this partition.
     pub max_bytes: usize,
+    /// True to pass over damaged records before the first readable one. Otherwise they are the error `Unreadable`.
+    pub skips_damage: bool,
 }
 
 impl<'a> ReadFrom<'a> {
     /// Reads as much from `from` on as the [`ReadLimits`] allow.
     pub fn new(topic: &'a str, partition: PartitionId, from: Offset) -> Self {
-        Self { topic, partition, from, max_bytes: usize::MAX }
+        Self { topic, partition, from, max_bytes: usize::MAX, skips_damage: false }
     }
 }
 
@@ -184,9 +186,11 @@ impl Messages {
         if room == 0 && *bytes > 0 {
             return true;
         }
+        let is_first = run.next == one.rest.from;
+        let skips_damage = is_first && one.rest.skips_damage;
         let read = async {
             let here = self.shards.partition_here(&entry.hosted, one.rest.partition).await?;
-            let mut more = here.shard.read_now(&here.hosted, one.rest.partition, run.next, room).await?;
+            let mut more = here.shard.read_now(&here.hosted, one.rest.partition, run.next, room, skips_damage).await?;
             let pause = keep_due(&here.shard, &mut more);
             Ok::<_, BrokerError>((more, pause))
         };
@@ -195,6 +199,8 @@ impl Messages {
                 one.due_at = pause.map(|pause| self.clock.monotonic().saturating_add(pause));
                 more
             }
+            // The caller gets what was read before, and the error at its next call.
+            Err(BrokerError::Unreadable { .. }) if !is_first => return true,
             Err(error) => {
                 one.found = Err(error);
                 return false;

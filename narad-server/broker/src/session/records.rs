@@ -104,7 +104,8 @@ impl Session {
     ///
     /// # Errors
     /// `TooManyInFlight`; `Quota`. For a partition: `Forbidden`; `NoTopic`; `Invalid` if the topic does not have it;
-    /// `NotOwner`, `Away` or `Moved` unless this node serves it; `Unserved`; `Missing`; a failure of the disk.
+    /// `NotOwner`, `Away` or `Moved` unless this node serves it; `Unserved`; `Missing`; a failure of the disk; `Unreadable`
+    /// if it begins with damaged records, unless it [`skips_damage`](ReadFrom::skips_damage).
     pub fn read_here<'a>(
         &'a self,
         partitions: &'a [ReadFrom<'a>],

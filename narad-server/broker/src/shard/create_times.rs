@@ -32,7 +32,8 @@ const LEAST_BYTES: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Created {
-    /// The first record that was created at or after this time, in Unix milliseconds.
+    /// The first record that was created at or after this time, in Unix milliseconds. If a damaged record lies directly
+    /// before it, or at the end, that one: it may be new enough too.
     Since(i64),
     /// The first record with the latest time.
     Last,
@@ -73,6 +74,19 @@ fn time_of(record: &Record) -> i64 {
 /// Returns the records from `from` on that can still be read.
 fn records(log: &Log, from: Offset) -> impl Iterator<Item = Result<Record, Error>> {
     log.records(from).filter(|record| !record.as_ref().is_err_and(is_gone))
+}
+
+/// Moves the answer of a search to a damaged record directly before it, so that a read from there reports the loss.
+fn back_to_damage(log: &Log, wanted: Created, found: Option<CreatedAt>) -> Result<Option<CreatedAt>, Error> {
+    let Created::Since(since_ms) = wanted else { return Ok(found) };
+    let CreatedAt { offset, unix_ms } =
+        found.unwrap_or(CreatedAt { offset: log.high_watermark(), unix_ms: since_ms });
+    let Some(before) = offset.get().checked_sub(1).and_then(Offset::new) else { return Ok(found) };
+    match log.read(before) {
+        Err(error) if error.is_unreadable_record() => Ok(Some(CreatedAt { offset: before, unix_ms })),
+        Err(error) if !is_gone(&error) => Err(error),
+        _ => Ok(found),
+    }
 }
 
 /// All calls block.
@@ -165,7 +179,7 @@ impl Shard {
             async move {
                 let mut times = times.lock_owned().await;
                 // Not on a worker of the runtime, which commits need.
-                let found = blocking(move || times.find(&log, wanted)).await;
+                let found = blocking(move || back_to_damage(&log, wanted, times.find(&log, wanted)?)).await;
                 found.unwrap_or(Err(Error::Internal { what: "a search by create time was stopped" }))
             }
         };

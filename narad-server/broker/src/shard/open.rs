@@ -318,7 +318,7 @@ pub(super) async fn close_files(metastore: Option<&RedbMetaStore>, store: Store)
 }
 
 fn store_options(settings: &Storage) -> StoreOptions {
-    let mut options = StoreOptions::default();
+    let mut options = StoreOptions::with_metadata();
     options.consumer_commit_interval = Duration::from_millis(settings.consumer_offset_commit_interval_ms);
     let unless_off = |ms: u64| (ms != 0).then(|| Duration::from_millis(ms));
     // Consumer positions get a quarter of the file descriptors that the process may open.

@@ -6,7 +6,7 @@ use narad_core::{
     Error,
     format::{Offset, Record},
     identity::PartitionId,
-    log::{Log, OffsetAt},
+    log::{Log, OffsetAt, Salvaged},
     store::TopicSpec,
 };
 use narad_meta::GroupStart;
@@ -84,11 +84,7 @@ impl Shard {
             Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
             Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
             Err(Error::Removed { offset, next }) => Err(BrokerError::Removed { offset, next }),
-            Err(source @ (Error::Corrupt { .. } | Error::UnknownCodec { .. })) => {
-                let topic = &hosted.topic.name;
-                tracing::warn!(%topic, %partition, error = %source, "a record that was asked for cannot be read");
-                Err(BrokerError::Unreadable { offset, source })
-            }
+            Err(source) if source.is_unreadable_record() => Err(BrokerError::Unreadable { offset, source }),
             Err(error) => Err(failed(self, hosted, error).await),
         }
     }
@@ -104,8 +100,14 @@ impl Shard {
         loop {
             let read = move |log: &Log| {
                 // Subscribe before looking for records, so that none is missed between looking and waiting.
-                let (news, batch) = (log.subscribe(), log.read_batch_async(from, max, max_bytes));
-                async move { batch.await.map(|batch| (batch, news)) }
+                let (news, batch) = (log.subscribe(), log.salvage_async(from, max, max_bytes));
+                async move {
+                    match batch.await {
+                        // The caller may wait for a later offset.
+                        Err(Error::NotYet { .. }) => Ok((nothing_at(from), news)),
+                        read => read.map(|batch| (batch, news)),
+                    }
+                }
             };
             let (batch, news) = match with_log(self, hosted.spec()?, partition, read).await {
                 Ok(read) => read,
@@ -200,6 +202,12 @@ impl Shard {
             }
         }
     }
+}
+
+fn nothing_at(from: Offset) -> Salvaged {
+    let mut nothing = Salvaged::default();
+    nothing.next = from;
+    nothing
 }
 
 /// Opens the log of a partition and reads from it.

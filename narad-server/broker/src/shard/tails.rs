@@ -24,7 +24,7 @@ pub const RECORD_OVERHEAD_BYTES: usize = 32;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionRun {
-    /// The records by offset, without those that are compacted or damaged.
+    /// The records by offset, without those that are compacted. They end before damaged ones.
     pub records: Vec<Record>,
     /// Where the next read begins.
     pub next: Offset,
@@ -92,27 +92,43 @@ impl Shard {
     }
 
     /// Reads the records from `from` on that fit into `max_bytes`, but at least one if there is any. Does not wait.
+    /// Fails with `Unreadable` if they begin with damaged ones, unless it `skips_damage`.
     pub(crate) async fn read_now(
         &self,
         hosted: &Hosted,
         partition: PartitionId,
         from: Offset,
         max_bytes: usize,
+        skips_damage: bool,
     ) -> Result<PartitionRun, BrokerError> {
-        let read = |log: &Log| read_past_gaps(log.clone(), from, max_bytes);
+        let read = |log: &Log| read_past_gaps(log.clone(), from, max_bytes, skips_damage);
         match with_log(self, hosted.spec()?, partition, read).await {
             Ok(run) => Ok(run),
+            Err(source @ (Error::Corrupt { offset, .. } | Error::UnknownCodec { offset, .. })) => {
+                Err(BrokerError::Unreadable { offset, source })
+            }
             Err(error) => Err(failed(self, hosted, error).await),
         }
     }
 }
 
-async fn read_past_gaps(log: Log, from: Offset, max_bytes: usize) -> Result<PartitionRun, Error> {
+async fn read_past_gaps(
+    log: Log,
+    from: Offset,
+    max_bytes: usize,
+    skips_damage: bool,
+) -> Result<PartitionRun, Error> {
     let max_records = (max_bytes / RECORD_OVERHEAD_BYTES).max(1);
     let mut run = PartitionRun { next: from, ..PartitionRun::default() };
     while run.records.is_empty() && run.next < log.high_watermark() {
-        match log.read_batch_async(run.next, max_records, max_bytes).await {
-            Ok(batch) if batch.next > run.next => (run.records, run.next) = (batch.records, batch.next),
+        let read = match log.read_batch_async(run.next, max_records, max_bytes).await {
+            Err(error) if skips_damage && error.is_unreadable_record() => {
+                log.salvage_async(run.next, 1, max_bytes).await.map(|batch| (batch.records, batch.next))
+            }
+            read => read.map(|batch| (batch.records, batch.next)),
+        };
+        match read {
+            Ok((records, next)) if next > run.next => (run.records, run.next) = (records, next),
             Ok(_) => break,
             Err(Error::Expired { .. }) => {
                 run = PartitionRun { next: from, is_out_of_range: true, ..run };

@@ -30,16 +30,18 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path, root: &Path) -> Result<Vec<Targe
             "it is no partition (NNNNNNNNNNNNNNNNNNNN.log), topic (p00000) or data directory (topics)".into(),
         )
     })?;
-    logs.into_iter()
+    Ok(logs
+        .into_iter()
         .map(|log| {
             let name = match log.strip_prefix(root) {
                 Ok(below) if below != Path::new("") => below.display().to_string(),
                 _ => dir.display().to_string(),
             };
-            let bytes = segment_bytes(disk, &log).map_err(|error| cannot(format!("{name}: {error}")))?;
-            Ok(Target { dir: log, name, bytes })
+            // The check of a directory that cannot be listed says so.
+            let bytes = segment_bytes(disk, &log).unwrap_or(0);
+            Target { dir: log, name, bytes }
         })
-        .collect()
+        .collect())
 }
 
 /// Returns an error if the directory holds several partitions. A dump would otherwise look empty.
@@ -100,11 +102,21 @@ fn logs_of_shard(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let topics = dir.join("topics");
     for topic in sorted(disk.list(&topics)?) {
         if topic.kind == FileKind::Directory {
-            let topic = topics.join(topic.name);
-            logs.extend(partitions(&topic, &disk.list(&topic)?).unwrap_or_default());
+            let dir = topics.join(&topic.name);
+            match disk.list(&dir) {
+                Ok(entries) => logs.extend(partitions(&dir, &entries).unwrap_or_default()),
+                Err(error) if error.kind() == io::ErrorKind::NotFound || is_foreign(&topic.name) => {}
+                // It may be a topic. Its check fails, and the others are still made.
+                Err(_) => logs.push(dir),
+            }
         }
     }
     Ok(logs)
+}
+
+/// Returns true for the names that file systems and file servers give their own folders, such as `.snapshot`.
+fn is_foreign(name: &OsStr) -> bool {
+    name == "lost+found" || name.as_encoded_bytes().first().is_some_and(|first| b".#@~$".contains(first))
 }
 
 /// Returns true if the directory contains a file that only a log has.
@@ -165,7 +177,10 @@ fn partition_number(name: &OsStr) -> u64 {
 mod tests {
     use std::fs;
 
-    use narad_core::disk::OsDisk;
+    use narad_core::{
+        disk::OsDisk,
+        testkit::{CallKind, Failure, Fault, SimDisk},
+    };
 
     use super::*;
 
@@ -211,6 +226,21 @@ mod tests {
             [root.path().to_owned(), root.path().join("topics/b"), root.path().join("topics/empty")]
         {
             assert!(require_single(&OsDisk, &several).is_err(), "{several:?}");
+        }
+    }
+
+    #[test]
+    fn a_folder_that_cannot_be_listed_hides_no_partition() {
+        for (name, is_reported) in [(".snapshot", false), ("lost+found", false), ("a", true)] {
+            let disk = SimDisk::new(1);
+            disk.plant("/data/topics/b/p00000/hwm", []);
+            disk.plant(format!("/data/topics/{name}/file"), []);
+            disk.inject(Fault::fail(CallKind::List, Failure::Io).named(name).onwards());
+
+            let found = find(&disk, Path::new("/data"), Path::new("/data")).unwrap();
+
+            let names: Vec<_> = found.iter().map(|target| target.name.as_str()).collect();
+            assert_eq!(names, ["topics/a", "topics/b/p00000"][usize::from(!is_reported)..]);
         }
     }
 

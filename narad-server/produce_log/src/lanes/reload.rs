@@ -127,7 +127,7 @@ impl Lanes {
 /// Reads the first records at `offsets`. Also returns the offset that it has reached.
 async fn read_range(log: &Log, offsets: Range<Offset>) -> Result<(Vec<Record>, Offset), Error> {
     let count = offsets.end.since(offsets.start).min(READ_RECORDS) as usize;
-    let read = calmly(async { log.read_batch_async(offsets.start, count, READ_BYTES).await });
+    let read = calmly(async { log.salvage_async(offsets.start, count, READ_BYTES).await });
     let (mut records, next) = match read.await.flatten() {
         Ok(read) if read.next > offsets.start => (read.records, read.next),
         Ok(read) => return Err(Error::NotYet { offset: offsets.start, high_watermark: read.next }),

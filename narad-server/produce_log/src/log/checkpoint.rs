@@ -1,5 +1,5 @@
 //! Reads and writes the file `checkpoint`, which holds the first produce log offset that is neither dispatched nor
-//! parked. The offset is 8 bytes big-endian and is overwritten in place.
+//! parked. The offset has a checksum, and is overwritten in place.
 //!
 //! Every call does file I/O in the caller's thread. An unreadable or unwritable checkpoint costs duplicates at the next
 //! start, never a message. So no error here fails an open produce log.
@@ -13,12 +13,11 @@ use std::{
 use narad_core::{
     Error,
     disk::{Disk, DiskExt, File, FileExt, OpenMode, parent_of},
-    format::Offset,
+    format::{Offset, POSITION_LEN, decode_watermark, encode_watermark},
     metrics::Metrics,
 };
 
 const FILE_NAME: &str = "checkpoint";
-const LEN: usize = 8;
 
 /// The checkpoint's file.
 #[derive(Debug)]
@@ -86,7 +85,7 @@ impl CheckpointFile {
     /// # Errors
     /// The disk's error. The next call tries everything again.
     fn write(&mut self, checkpoint: Offset) -> Result<(), Error> {
-        let bytes = checkpoint.to_i64().to_be_bytes();
+        let bytes = encode_watermark(checkpoint);
         if let Some(file) = &self.file {
             return file.write_all_at(&bytes, 0).map_err(|(_, source)| self.error("write", source));
         }
@@ -100,7 +99,7 @@ impl CheckpointFile {
         };
         file.write_all_at(&bytes, 0).map_err(|(_, source)| self.error("write", source))?;
         // The existing file may have an odd size.
-        file.set_len(LEN as u64).map_err(|source| self.error("truncate", source))?;
+        file.set_len(POSITION_LEN as u64).map_err(|source| self.error("truncate", source))?;
         if created {
             file.sync_data().map_err(|source| self.error("fsync", source))?;
             self.disk.sync_dir(parent_of(&self.path)).map_err(|source| self.error("fsync", source))?;
@@ -130,10 +129,6 @@ impl CheckpointFile {
 
 /// Returns the offset that the file in `dir` states, without judging it.
 pub(crate) fn stated(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
-    decode(&disk.read_small(&dir.join(FILE_NAME), LEN + 1)?)
+    decode_watermark(&disk.read_small(&dir.join(FILE_NAME), POSITION_LEN + 1)?)
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it does not hold one offset"))
-}
-
-fn decode(bytes: &[u8]) -> Option<Offset> {
-    Offset::from_i64(i64::from_be_bytes(bytes.try_into().ok()?))
 }

@@ -122,7 +122,7 @@ impl Parked {
         let (mut found, mut routes, mut index) = (Found::new(), HashSet::<Route>::new(), self.index.lock());
         let mut next = log.oldest_offset();
         while next < log.high_watermark() {
-            let read = log.read_batch(next, AT_ONCE, SMALL_SEGMENT as usize)?;
+            let read = log.salvage(next, AT_ONCE, SMALL_SEGMENT as usize)?;
             if !read.unreadable.is_empty() {
                 tracing::error!(dir = %self.dir.display(), damaged = ?read.unreadable, "parked messages cannot be read and are lost");
             }

@@ -1,6 +1,9 @@
 //! The checkpoint: where a restart resumes, whatever the file contains, and which segments are deleted.
 
-use narad_core::testkit::{Call, CallKind, SimDisk, Survival, seed};
+use narad_core::{
+    format::encode_watermark,
+    testkit::{Call, CallKind, SimDisk, Survival, seed},
+};
 
 use crate::support::{BOUND, CHECKPOINT, ID, PRODUCE_LOG, message, open, quick, texts, until};
 
@@ -28,7 +31,7 @@ fn once_and_new() -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_close_nothing_is_dispatched_twice_even_if_the_power_goes() {
     let disk = used().await;
-    assert_eq!(disk.contents(CHECKPOINT).unwrap(), 10u64.to_be_bytes());
+    assert_eq!(disk.contents(CHECKPOINT).unwrap(), encode_watermark(10.into()));
     disk.power_loss_keeping(Survival::Nothing);
     assert_eq!(after_a_start(&disk).await, once_and_new());
 }
@@ -58,7 +61,7 @@ async fn a_checkpoint_that_says_nothing_means_the_start_of_the_log() {
         let received = after_a_start(&disk).await;
         let twice: Vec<String> = (0..10).map(|n| n.to_string()).chain(once_and_new()).collect();
         assert_eq!(received, twice, "{what}: at worst duplicates");
-        assert_eq!(disk.contents(CHECKPOINT).unwrap(), 11u64.to_be_bytes(), "{what}");
+        assert_eq!(disk.contents(CHECKPOINT).unwrap(), encode_watermark(11.into()), "{what}");
     }
 }
 

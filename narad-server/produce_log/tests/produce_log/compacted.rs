@@ -7,7 +7,7 @@ use std::{
 };
 
 use narad_core::{
-    format::Batch,
+    format::{Batch, Offset, encode_watermark},
     log::{Log, LogOptions},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
 };
@@ -129,7 +129,10 @@ async fn cp_41_an_append_waits_for_the_messages_from_before_the_policy() {
 }
 
 async fn checkpoint_reaches(disk: &SimDisk, offset: u64) {
-    until("the checkpoint", || disk.contents(CHECKPOINT).unwrap() == offset.to_be_bytes()).await;
+    until("the checkpoint", || {
+        disk.contents(CHECKPOINT).unwrap() == encode_watermark(Offset::new(offset).unwrap())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -169,7 +172,7 @@ async fn cp_41_a_refused_release_does_not_move_the_checkpoint_of_an_earlier_proc
     log.close(BOUND).await;
 
     assert!(disk.fired(full) > 0);
-    assert_eq!(disk.contents(CHECKPOINT).unwrap(), 1u64.to_be_bytes());
+    assert_eq!(disk.contents(CHECKPOINT).unwrap(), encode_watermark(1.into()));
 }
 
 #[tokio::test]

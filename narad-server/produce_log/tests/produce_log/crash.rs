@@ -2,7 +2,10 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use narad_core::testkit::{SimDisk, Survival, seed};
+use narad_core::{
+    format::encode_watermark,
+    testkit::{SimDisk, Survival, seed},
+};
 
 use crate::support::{BOUND, Fake, ID, message, open, open_with, quick, runtime};
 
@@ -68,7 +71,7 @@ async fn only_the_window_behind_the_last_checkpoint_comes_twice() {
     produce_log.produce((0..100).map(|n| message(0, format!("a{n}"))).collect()).await.unwrap();
     fake.wait_for("orders", ID, 0, 100).await;
     let written = || disk.contents(crate::support::CHECKPOINT).unwrap();
-    crate::support::until("the checkpoint", || written() == 100u64.to_be_bytes()).await;
+    crate::support::until("the checkpoint", || written() == encode_watermark(100.into())).await;
     drop(produce_log);
     disk.crash_process();
     let (produce_log, fake) = open(&disk, quick()).await;

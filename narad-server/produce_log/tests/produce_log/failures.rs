@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed};
+use narad_core::{
+    format::encode_watermark,
+    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+};
 use narad_produce_log::ProduceLogError;
 
 use crate::support::{BOUND, ID, PRODUCE_LOG, message, open, quick, texts, until};
@@ -86,7 +89,7 @@ async fn the_produce_log_opens_on_a_full_disk_and_a_later_checkpoint_is_written(
     produce_log.produce(vec![message(0, "a")]).await.unwrap();
     fake.wait_for("orders", ID, 0, 1).await;
     produce_log.close(BOUND).await;
-    assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 1u64.to_be_bytes());
+    assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), encode_watermark(1.into()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
+    format::encode_watermark,
     identity::Incarnation,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
@@ -92,7 +93,7 @@ async fn what_comes_while_all_memory_is_full_follows_in_order_and_nothing_overta
     }
     produce_log.close(BOUND).await;
     assert_eq!(fake.payloads("orders", ID, 21)[0], "first");
-    assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), 203u64.to_be_bytes());
+    assert_eq!(disk.contents(format!("{PRODUCE_LOG}/checkpoint")).unwrap(), encode_watermark(203.into()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_core::{
-    format::Headers,
+    format::{Headers, Offset, encode_watermark},
     identity::PartitionId,
     testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
 };
@@ -38,7 +38,10 @@ async fn open_broken(disk: &SimDisk, options: ProduceLogOptions) -> (ProduceLog,
 }
 
 async fn checkpoint_reaches(disk: &SimDisk, offset: u64) {
-    until("the checkpoint", || disk.contents(CHECKPOINT).unwrap() == offset.to_be_bytes()).await;
+    until("the checkpoint", || {
+        disk.contents(CHECKPOINT).unwrap() == encode_watermark(Offset::new(offset).unwrap())
+    })
+    .await;
 }
 
 /// Starts again with all partitions sound, and returns what `STUCK` and `SOUND` have in the end.

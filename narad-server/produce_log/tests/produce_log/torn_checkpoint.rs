@@ -5,6 +5,7 @@ use std::path::Path;
 
 use narad_core::{
     disk::Disk,
+    format::{Offset, encode_watermark},
     testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed},
 };
 use narad_produce_log::ProduceLog;
@@ -63,6 +64,22 @@ async fn a_checkpoint_outside_the_log_is_counted_and_skips_no_new_message() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpoint_with_a_flipped_bit_skips_no_message_that_waits() {
+    let disk = used().await;
+    let (produce_log, fake) = open(&disk, quick()).await;
+    fake.set_unavailable(0, true);
+    produce_log.produce(vec![message(0, "waits")]).await.unwrap();
+    disk.power_loss_keeping(Survival::Nothing);
+
+    // That makes it one more, which is the end of the log.
+    disk.alter(CHECKPOINT, |bytes| bytes[7] ^= 1);
+
+    let (received, doubted) = after_a_start(&disk).await;
+    assert_eq!(received[SENT as usize..], ["waits", "new"]);
+    assert_eq!(doubted, 1);
+}
+
 /// Accepts a message that stays in the produce log, and cuts the power. Asserts that the next start delivers it.
 async fn assert_a_waiting_message_survives(disk: &SimDisk) {
     let (produce_log, fake) = open(disk, quick()).await;
@@ -109,7 +126,7 @@ async fn a_checkpoint_before_the_logs_start_resumes_at_its_start_and_is_counted(
     let (received, doubted) = after_a_start(&disk).await;
     assert_nothing_skipped(&received, "before the start");
     assert_eq!(doubted, 1);
-    assert_eq!(disk.contents(CHECKPOINT).unwrap(), (SENT + 1).to_be_bytes());
+    assert_eq!(disk.contents(CHECKPOINT).unwrap(), encode_watermark(Offset::new(SENT + 1).unwrap()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,7 +193,7 @@ async fn a_checkpoint_whose_sync_failed_is_written_again_and_no_segment_goes_bef
     disk.power_loss_keeping(Survival::Nothing);
     assert_eq!(
         disk.contents(CHECKPOINT).unwrap(),
-        SENT.to_be_bytes(),
+        encode_watermark(Offset::new(SENT).unwrap()),
         "the later sync had something to write"
     );
     let (received, _) = after_a_start(&disk).await;

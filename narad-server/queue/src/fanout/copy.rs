@@ -13,7 +13,7 @@ use narad_core::{
     Error,
     format::{Batch, Offset, Record},
     identity::{Incarnation, PartitionId},
-    log::{Log, ReadBatch},
+    log::{Log, Salvaged},
     store::TopicSpec,
 };
 use narad_produce_log::{
@@ -230,7 +230,7 @@ impl Copy<'_> {
         parent: &TopicSpec,
         mut next: Offset,
         progress: &mut Progress,
-    ) -> Result<(Log, ReadBatch), Stop> {
+    ) -> Result<(Log, Salvaged), Stop> {
         let options = &self.shared.options;
         let most = options.batch_records.min(progress.read_limit.unwrap_or(usize::MAX));
         let start = self.shared.store.log_start(parent, self.partition);
@@ -244,7 +244,7 @@ impl Copy<'_> {
             let open = |_| self.shared.store.log_async(parent, self.partition);
             let read = move |log: Log| async move {
                 let end = log.high_watermark();
-                let batch = log.read_batch_async(next.min(end), most, options.batch_bytes).await?;
+                let batch = log.salvage_async(next.min(end), most, options.batch_bytes).await?;
                 Ok((log, end, batch))
             };
             match with_open_log(open, read).await.map_err(failed("open"))? {

@@ -71,7 +71,7 @@ impl Delays {
                 break;
             }
             let most = usize::try_from(end.since(next)).unwrap_or(usize::MAX).min(step);
-            let batch = match log.read_batch_async(self.read, most, READ_BYTES).await {
+            let batch = match log.salvage_async(self.read, most, READ_BYTES).await {
                 Err(Error::Expired { oldest, .. }) if oldest > self.read => {
                     self.read = oldest;
                     continue;

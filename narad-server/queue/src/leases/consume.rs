@@ -8,7 +8,7 @@ use narad_core::{
     format::{Offset, Record},
     identity::PartitionId,
     internal::trace::step,
-    log::{Log, ReadBatch},
+    log::{Log, Salvaged},
 };
 use narad_produce_log::partitions::with_open_log;
 use smallvec::SmallVec;
@@ -233,13 +233,13 @@ impl Reader<'_> {
         self.read.is_empty() || self.bytes < self.max_bytes
     }
 
-    async fn read_run(&self, log: Log, run: &Range<Offset>) -> Result<ReadBatch, Error> {
+    async fn read_run(&self, log: Log, run: &Range<Offset>) -> Result<Salvaged, Error> {
         let records = usize::try_from(run.end.since(run.start)).unwrap_or(usize::MAX);
         if records == 1 {
             // A record that was just committed is still in memory.
             match log.read_async(run.start).await {
                 Ok(record) => {
-                    let mut batch = ReadBatch::default();
+                    let mut batch = Salvaged::default();
                     (batch.next, batch.records) = (run.end, vec![record]);
                     return Ok(batch);
                 }
@@ -251,7 +251,7 @@ impl Reader<'_> {
             }
         }
         let bytes = self.max_bytes.saturating_sub(self.bytes).max(1);
-        log.read_batch_async(run.start, records, bytes).await
+        log.salvage_async(run.start, records, bytes).await
     }
 
     /// Collects the records from a read of `run`. Returns where the next read begins.
@@ -259,7 +259,7 @@ impl Reader<'_> {
         &mut self,
         partition: PartitionId,
         run: &Range<Offset>,
-        batch: ReadBatch,
+        batch: Salvaged,
     ) -> Result<Offset, Error> {
         if batch.next <= run.start {
             return Err(Error::NotYet { offset: run.start, high_watermark: batch.next });

@@ -2,12 +2,12 @@
 
 use std::{ops::Range, time::Duration};
 
-use narad_core::{format::Offset, identity::PartitionId, log::ReadBatch, store::Store};
+use narad_core::{format::Offset, identity::PartitionId, log::Salvaged, store::Store};
 
 use super::{Receipt, topic::State};
 
 /// Returns the runs of offsets that a read from `from` has passed without a record.
-pub(super) fn gaps(from: Offset, batch: &ReadBatch) -> Vec<Range<Offset>> {
+pub(super) fn gaps(from: Offset, batch: &Salvaged) -> Vec<Range<Offset>> {
     if batch.next.since(from) == batch.records.len() as u64 {
         return Vec::new();
     }

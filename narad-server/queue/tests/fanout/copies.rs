@@ -238,7 +238,7 @@ async fn what_cannot_be_read_is_passed_over_and_counted() {
     settle().await;
     assert_eq!(bed.payloads(COPIES, 0), ["first", "third"]);
     assert_eq!(bed.fanout.stats().await[0].dropped, 1);
-    assert!(bed.cursor(0, COPIES).unwrap().ends_with("\"next_offset\":3}"));
+    assert_eq!(bed.cursor(0, COPIES).unwrap().next.get(), 3);
     bed.close().await;
 }
 

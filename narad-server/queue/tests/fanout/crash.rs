@@ -104,7 +104,7 @@ async fn one_call_that_fails_costs_a_second_and_nothing_else() {
         // Messages of a commit whose fsync failed may reappear when the log is reopened.
         check(&bed, &all, 2, &context);
         let cursor = bed.cursor(0, CHILD);
-        assert!(cursor.is_some_and(|cursor| cursor.ends_with("\"next_offset\":5}")), "{context}");
+        assert!(cursor.is_some_and(|cursor| cursor.next.get() == 5), "{context}");
     }
 }
 
@@ -124,7 +124,7 @@ async fn a_file_that_is_no_cursor_costs_duplicates_and_no_message() {
         settle().await;
         check(&bed, &all, 2, what);
         assert_eq!(bed.runtime.metrics().error_count("storage", "state_file"), 1, "{what}");
-        assert!(bed.cursor(0, CHILD).unwrap().ends_with("\"next_offset\":5}"), "{what}");
+        assert_eq!(bed.cursor(0, CHILD).unwrap().next.get(), 5, "{what}");
         bed.close().await;
     }
 }
@@ -149,7 +149,7 @@ async fn something_else_in_a_cursors_place_costs_duplicates_and_no_message() {
 async fn the_cursor_of_another_attachment_says_nothing() {
     let (disk, clock, _) = begun().await;
     let bed = Bed::open(&disk, &clock);
-    assert!(bed.cursor(0, CHILD).unwrap().contains("\"epoch\":\"0000000000000001\""));
+    assert_eq!(bed.cursor(0, CHILD).unwrap().epoch, 1);
     let mut later = link(CHILD, 2, NOW);
     later.starts = [4u32, 1, 0].map(Offset::from).into();
     bed.link(&[later.clone()]).await;

@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use narad_core::{
     clock::Clock,
     disk::Disk,
-    format::{Batch, CodecNumber, Offset, Record},
+    format::{Batch, CodecNumber, FanoutCursor, Offset, Record, decode_fanout_cursor},
     identity::{Incarnation, PartitionId},
     log::Log,
     plugin::{Codec, FrameContext, PluginError},
@@ -136,7 +136,7 @@ impl Bed {
         let (process, ticking): (Arc<dyn Disk>, Arc<dyn Clock>) =
             (Arc::new(disk.process()), Arc::new(clock.clone()));
         let runtime = Runtime::driven_by_hand(process, ticking);
-        let store = Store::open(&runtime, Path::new("/data"), StoreOptions::default())?;
+        let store = Store::open(&runtime, Path::new("/data"), StoreOptions::with_metadata())?;
         let (signals, topics) = (Arc::<Signals>::default(), Arc::<Directory>::default());
         let codecs = [Arc::<Flaky>::default(), Arc::<Flaky>::default()];
         let mut parent = TopicSpec::new(PARENT, PARENT_ID, PARTITIONS, Arc::new(Flaky::default()));
@@ -200,9 +200,8 @@ impl Bed {
     }
 
     /// Returns the contents of a cursor file.
-    pub(crate) fn cursor(&self, partition: u32, child: &str) -> Option<String> {
-        let bytes = self.disk.contents(cursor_path(partition, child))?;
-        Some(String::from_utf8_lossy(&bytes).trim_end().to_owned())
+    pub(crate) fn cursor(&self, partition: u32, child: &str) -> Option<FanoutCursor> {
+        decode_fanout_cursor(&self.disk.contents(cursor_path(partition, child))?)
     }
 }
 

@@ -93,7 +93,7 @@ struct World {
 
 fn start(disk: &SimDisk, clock: &ManualClock, dead: &Arc<Dead>) -> (Store, Queues) {
     let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(clock.clone()));
-    let store = Store::open(&runtime, Path::new("/data"), StoreOptions::default()).unwrap();
+    let store = Store::open(&runtime, Path::new("/data"), StoreOptions::with_metadata()).unwrap();
     let queues = Queues::new(&runtime, store.clone());
     queues.set_dead_letters(Arc::<Dead>::clone(dead));
     (store, queues)

@@ -50,7 +50,7 @@ impl Bed {
         options.disk = Arc::new(disk.process());
         options.clock = clock;
         let runtime = Runtime::new(options);
-        let store = Store::open(&runtime, Path::new("/data"), StoreOptions::default()).unwrap();
+        let store = Store::open(&runtime, Path::new("/data"), StoreOptions::with_metadata()).unwrap();
         let queues = Arc::new(Queues::new(&runtime, store.clone()));
         let mut spec = TopicSpec::new("orders", id, 3, Arc::new(narad_codecs::None));
         spec.retention = Arc::new(NewestSegment);

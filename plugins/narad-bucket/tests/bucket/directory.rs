@@ -41,7 +41,6 @@ async fn payloads(log: &Log) -> Vec<Vec<u8>> {
     let (mut from, mut found) = (Offset::ZERO, Vec::new());
     while from < log.high_watermark() {
         let batch = log.read_batch_async(from, 100, 1 << 20).await.unwrap();
-        assert!(batch.unreadable.is_empty(), "{:?}", batch.unreadable);
         found.extend(batch.records.iter().map(|record| record.payload.to_vec()));
         from = batch.next;
     }

@@ -13,6 +13,7 @@ use narad_core::{
     format::Batch,
     log::{Log, LogOptions},
     runtime::{Runtime, RuntimeOptions},
+    store::{Store, StoreOptions},
     testkit::Verbatim,
 };
 use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory};
@@ -141,4 +142,35 @@ async fn sh_11_a_directory_is_found_from_below() {
         let found = BucketSnapshot::find_prefix(&*bucket, &path.into()).await.unwrap();
         assert_eq!(found, prefix.map(Into::into), "{path}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_keeps_a_segment_that_is_removed_before_it_has_a_local_copy() {
+    let bucket = Arc::new(InMemory::new());
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let segment = Path::new("topics/orders/00000000000000000000.log");
+    let owner = own(&bucket, first.path()).await;
+    let log = open_log(&owner, first.path()).await;
+    commit(&log, 0..200).await;
+    log.close_async().await.unwrap();
+    owner.close().await.unwrap();
+    let expected = std::fs::read(first.path().join(segment)).unwrap();
+    let mut options = RuntimeOptions::default();
+    options.disk = own(&bucket, second.path()).await;
+    let runtime = Runtime::new(options);
+
+    let backed_up = tokio::task::block_in_place(|| {
+        let store = Store::open(&runtime, second.path(), StoreOptions::default()).unwrap();
+        let snapshot = store.snapshot().unwrap();
+        assert!(!second.path().join(segment).exists(), "only the bucket has it");
+        runtime.disk().remove_file(&second.path().join(segment)).unwrap();
+
+        let file = snapshot.files().iter().find(|file| file.path() == segment).unwrap();
+        let mut bytes = vec![0; expected.len()];
+        let read = snapshot.open(file).unwrap().read(&mut bytes).unwrap();
+        bytes.truncate(read);
+        bytes
+    });
+
+    assert!(backed_up == expected, "{} of {} bytes", backed_up.len(), expected.len());
 }

@@ -69,7 +69,6 @@ fn assert_holds(store: &Store, spec: &TopicSpec, count: u32) {
     let mut from = Offset::ZERO;
     while from.get() < u64::from(count) {
         let batch = log.read_batch(from, 1000, 1 << 20).unwrap();
-        assert_eq!(batch.unreadable, []);
         for record in &batch.records {
             assert_eq!(record.payload, expected[record.offset.get() as usize].payload);
         }

@@ -34,7 +34,8 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
         return FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code());
     }
     drop_repeats(&mut request);
-    let wanted = wanted(&request);
+    let mut wanted = wanted(&request);
+    context.connection.told_damage.allow(&mut wanted);
     let fields: usize = request
         .topics
         .iter()
@@ -137,6 +138,11 @@ impl Answer<'_> {
     fn add(&mut self, wanted: &ReadFrom<'_>, run: Result<PartitionRun, BrokerError>) -> PartitionData {
         let run = match run {
             Ok(run) => run,
+            Err(BrokerError::Unreadable { .. }) => {
+                self.context.connection.told_damage.note(wanted);
+                let code = ResponseError::CorruptMessage.code();
+                return PartitionData::default().with_error_code(code).with_high_watermark(-1);
+            }
             Err(error) => {
                 let fault = fault_of(error, is_node(self.context));
                 let code = code_of(read_error(&fault), self.context.version >= KNOWS_STORAGE_ERROR);

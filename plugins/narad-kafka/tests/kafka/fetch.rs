@@ -134,7 +134,7 @@ async fn ka_30_an_answer_has_at_most_16_mib() {
 }
 
 #[tokio::test]
-async fn ka_30_compacted_and_damaged_offsets_are_skipped() {
+async fn ka_30_compacted_offsets_are_skipped_and_damaged_ones_after_an_error() {
     let bed = Bed::start().await;
     create_compacted(&bed, "compacted").await;
     bed.create_topic_with("damaged", json!({"partitions": 1, "codec": "none"})).await;
@@ -155,8 +155,14 @@ async fn ka_30_compacted_and_damaged_offsets_are_skipped() {
     let bed = bed.restart().await;
     let mut client = bed.client().await;
 
+    assert_eq!(client.get("compacted", 0).await.offsets, [0, 2]);
+    assert_eq!(client.get("damaged", 0).await.offsets, [0]);
+    for client in [&mut client, &mut bed.client().await] {
+        let at_damage = client.fetch_all(fetch_request(&[("damaged", 0, 1)])).await;
+        assert_eq!(at_damage[0].error_code, CorruptMessage.code());
+    }
+    assert!(bed.metrics().await.contains("narad_errors_total{component=\"reader\",kind=\"damage\"} 1\n"));
     for topic in ["compacted", "damaged"] {
-        assert_eq!(client.get(topic, 0).await.offsets, [0, 2]);
         let one = client.fetch_all(fetch_request(&[(topic, 0, 1)]).with_max_bytes(1)).await;
         assert_eq!(fetched(&one[0].records).values(), ["last"]);
     }
@@ -311,6 +317,26 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
     bed.session.producer("t").unwrap().produce(message).await.unwrap();
     // The wait for the lane has a timeout.
     assert_eq!(without_timers(list(&mut client, 7, "t", 71)).await, (0, 6, bed.broker.unix_ms()));
+}
+
+#[tokio::test]
+async fn ka_33_a_search_leads_to_a_damaged_record_before_its_answer() {
+    let bed = Bed::start().await;
+    bed.create_topic_with("t", json!({"partitions": 1, "codec": "none"})).await;
+    let mut client = bed.client().await;
+    for (base_timestamp, value) in [(10, "first"), (20, "broken"), (30, "third"), (40, "last")] {
+        client.put("t", Batch { base_timestamp, ..Batch::of_values(&[value]) }).await.unwrap();
+    }
+    bed.disk.alter("/data/topics/t/p00000/00000000000000000000.log", |bytes| {
+        let at = bytes.windows(6).position(|part| part == b"broken").unwrap();
+        bytes[at] ^= 1;
+    });
+    let bed = bed.restart().await;
+    let mut client = bed.client().await;
+
+    assert_eq!(list(&mut client, 7, "t", 10).await, (0, 0, 10));
+    assert_eq!(list(&mut client, 7, "t", 15).await, (0, 1, 30));
+    assert_eq!(list(&mut client, 7, "t", 35).await, (0, 3, 40));
 }
 
 #[tokio::test]

@@ -173,7 +173,7 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
             if is_marked {
                 break;
             }
-            match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
+            match log.salvage_async(next, READ_RECORDS, READ_BYTES).await {
                 Ok(batch) if batch.records.iter().any(|record| record.parts().is_full()) => {
                     if let Err(error) = writes::note_record_version(&shard, &hosted).await {
                         tracing::warn!(topic = %spec.name, %error, "the version of its records is not noted");

@@ -114,7 +114,7 @@ async fn open(store: &Store, name: &str) -> Result<Log, Error> {
 async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
     let mut next = log.oldest_offset();
     while next < log.high_watermark() {
-        let batch = match log.read_batch_async(next, READ_RECORDS, READ_BYTES).await {
+        let batch = match log.salvage_async(next, READ_RECORDS, READ_BYTES).await {
             Err(Error::Expired { oldest, .. }) if oldest > next => {
                 next = oldest;
                 continue;
