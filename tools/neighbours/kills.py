@@ -65,8 +65,7 @@ class Gate:
 class Kills:
     def __init__(self, stage: Stage, verdicts: Verdicts) -> None:
         self.stage, self.verdicts, self.gate = stage, verdicts, Gate(stage.ports)
-        # With the default, a long job would stop its partition after 1,024 later ones.
-        stage.call("POST", "topics", {"name": TOPIC, "visibility_timeout_ms": LEASE_MS, "max_acked_ahead_per_partition": JOBS})
+        stage.call("POST", "topics", {"name": TOPIC, "visibility_timeout_ms": LEASE_MS})
         self.workers = [stage.worker(TOPIC, url) for url in stage.urls]
         self.producer = stage.start("produce", self.gate.relay.url, TOPIC, JOBS, LONG_EVERY, LONG_MS, PACE_MS="10")
 

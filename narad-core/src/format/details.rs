@@ -9,7 +9,7 @@ const MAGIC: [u8; 8] = *b"NADT\x01\0\0\0";
 const CRC_AT: usize = 24;
 const HEADER_LEN: usize = 28;
 
-/// The content of one of the two files.
+/// Whole details at the start of one of the two files, or changes behind them with the same sequence.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DetailsRecord {
     /// The sequence number. If both files are valid, the higher one wins.
@@ -19,9 +19,14 @@ pub struct DetailsRecord {
 }
 
 impl DetailsRecord {
+    /// Returns how many bytes the record takes in its file.
+    pub fn encoded_len(&self) -> usize {
+        HEADER_LEN + self.content.len()
+    }
+
     /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(HEADER_LEN + self.content.len());
+        let mut bytes = Vec::with_capacity(self.encoded_len());
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&self.sequence.to_le_bytes());
         bytes.extend_from_slice(&(self.content.len() as u64).to_le_bytes());

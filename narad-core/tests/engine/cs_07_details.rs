@@ -168,6 +168,96 @@ fn cs_07_no_crash_loses_details_that_were_synced() {
     }
 }
 
+/// Details that are a text. Their changes are what was added to it.
+#[derive(Debug)]
+struct Growing {
+    text: Vec<u8>,
+    len: AtomicUsize,
+    encoded: AtomicUsize,
+    /// How often they were encoded whole.
+    wholes: AtomicUsize,
+}
+
+impl Growing {
+    fn new() -> Arc<Self> {
+        Arc::new(Self { text: encoded(700_000), len: 0.into(), encoded: 0.into(), wholes: 0.into() })
+    }
+
+    fn grow_to(self: &Arc<Self>, store: &Store, len: usize) {
+        self.len.store(len, Ordering::Relaxed);
+        store.record_details(&topic("orders", 1), p(0), Arc::<Self>::clone(self));
+    }
+}
+
+impl ConsumerDetails for Growing {
+    fn encode(&self) -> Vec<u8> {
+        self.wholes.fetch_add(1, Ordering::Relaxed);
+        self.encoded.store(0, Ordering::Relaxed);
+        self.encode_changes().unwrap()
+    }
+
+    fn encode_changes(&self) -> Option<Vec<u8>> {
+        let len = self.len.load(Ordering::Relaxed);
+        Some(self.text[self.encoded.swap(len, Ordering::Relaxed)..len].to_vec())
+    }
+}
+
+#[test]
+fn cs_07_changes_of_large_details_are_written_after_a_tick_also_after_a_pause() {
+    let bench = Bench::new(seed());
+    let (store, details) = (bench.open(), Growing::new());
+    details.grow_to(&store, 4_000_000);
+    bench.ticks(&store, 1);
+
+    for (len, pause) in [(4_000_010, 0), (4_000_020, 50), (4_000_030, 0)] {
+        bench.ticks(&store, pause);
+        details.grow_to(&store, len);
+        bench.ticks(&store, 1);
+
+        let crashed = Bench { disk: bench.disk.fork(), clock: bench.clock.clone() };
+        crashed.disk.crash_process();
+        assert!(recovered(&crashed) == details.text[..len], "{len}");
+    }
+    assert_eq!(details.wholes.load(Ordering::Relaxed), 1);
+}
+
+/// Fails each file operation in turn: once, or until the power goes.
+#[test]
+fn cs_07_no_failure_loses_changes_that_were_synced() {
+    let seed = seed();
+    let text = Growing::new().text[..300_000].to_vec();
+    for (call, lasts) in (1..).flat_map(|call| [(call, false), (call, true)]) {
+        let bench = Bench::new(seed.wrapping_add(call));
+        let store = bench.open();
+        let details =
+            Arc::new(Growing { text: text.clone(), len: 0.into(), encoded: 0.into(), wholes: 0.into() });
+        let fault = Fault::fail_all(Failure::Io).at(call);
+        let cut = bench.disk.inject(if lasts { fault.onwards() } else { fault });
+        let lens = [5000, 5100, 50_000, 200_000, 200_100, 210_000];
+        let mut safe = 0;
+        for len in lens {
+            details.grow_to(&store, len);
+            bench.ticks(&store, 35);
+            if !lasts || bench.disk.fired(cut) == 0 {
+                safe = len;
+            }
+        }
+        let is_uncut = bench.disk.fired(cut) == 0;
+        let crashed = Bench { disk: bench.disk.fork(), clock: bench.clock.clone() };
+        crashed.disk.power_loss();
+        crashed.disk.clear_faults();
+
+        let found = recovered(&crashed);
+        assert!(text.starts_with(&found), "call {call}");
+        assert!(found.is_empty() || lens.contains(&found.len()), "call {call}: {}", found.len());
+        assert!(found.len() >= safe, "call {call}: {}, and {safe} was synced", found.len());
+        if is_uncut {
+            assert_eq!(details.wholes.load(Ordering::Relaxed), 2, "many changes are joined");
+            break;
+        }
+    }
+}
+
 /// Details that stop the write of a position: it waits at the barrier twice.
 #[derive(Debug)]
 struct Stalling(Barrier);

@@ -110,8 +110,7 @@ pub struct TopicDefaults {
     pub default_visibility_timeout_ms: u64,
     /// The most leases at a time in one partition.
     pub default_max_in_flight_per_partition: u32,
-    /// The most messages acked out of order in one partition. After that, it gives only the message that holds the
-    /// frontier back.
+    /// How many messages can be acked behind one that keeps failing before `/readyz` names it.
     pub default_max_acked_ahead_per_partition: u32,
     /// How long an unused consumer group is listed, and holds retention: 0 for ever, otherwise at least 1000.
     pub group_expiry_ms: u64,

@@ -175,7 +175,7 @@ struct Settings {
     #[arg(long = "max-in-flight", value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_in_flight_per_partition: Option<u32>,
-    /// Maximum number of messages per partition that may be acked ahead of the oldest unsettled one
+    /// How many messages can be acked behind one that keeps failing before /readyz names it
     #[arg(long = "max-acked-ahead", value_name = "N")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_acked_ahead_per_partition: Option<u32>,

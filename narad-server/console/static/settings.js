@@ -72,7 +72,7 @@ function fields(topic = {}) {
       field("Messages a second", number("max_messages_per_second", { min: 0, placeholder: "no limit" }), "The most that producers can send."),
       field("Bytes on disk", number("max_bytes", { min: 0, placeholder: "no limit" }), "Above that, the topic accepts nothing until retention has deleted messages."),
       field("Leases of a partition", number("max_in_flight_per_partition", { min: 0, placeholder: "default" }), "The most at one time."),
-      field("Messages acked out of order", number("max_acked_ahead_per_partition", { min: 0, placeholder: "default" }), "The most for each partition.")),
+      field("Messages acked out of order", number("max_acked_ahead_per_partition", { min: 0, placeholder: "default" }), "After so many, the broker reports a message that keeps failing.")),
   ]
 }
 

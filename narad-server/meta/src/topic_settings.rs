@@ -63,8 +63,7 @@ pub struct TopicSettings {
     pub visibility_timeout_ms: u64,
     /// The maximum number of concurrent leases per partition.
     pub max_in_flight_per_partition: u32,
-    /// The maximum number of messages per partition that are acked out of order. Beyond this, the partition delivers
-    /// only the message that holds the frontier back.
+    /// How many messages can be acked behind one that keeps failing before `/readyz` names it. The partition goes on.
     pub max_acked_ahead_per_partition: u32,
     /// Missing if the broker had no bucket when the topic was created. With a bucket, the topic then counts as `shared`.
     #[serde(skip_serializing_if = "Option::is_none")]

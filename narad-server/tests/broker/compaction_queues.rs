@@ -68,7 +68,7 @@ impl Simulated {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cp_42_a_long_gap_is_no_loss_and_no_ack_out_of_order_even_after_a_restart() {
+async fn cp_42_a_long_gap_is_no_loss_and_holds_up_nothing_even_after_a_restart() {
     let count = std::env::var("NARAD_GAP").map_or(20_000, |text| text.parse().unwrap());
     let bed = Simulated::start().await;
     let topic = bed.create_compacted("t", json!("latest"), json!({"max_acked_ahead_per_partition": 3})).await;
@@ -90,7 +90,10 @@ async fn cp_42_a_long_gap_is_no_loss_and_no_ack_out_of_order_even_after_a_restar
     }
     bed.clock.advance(HOUR);
     for group in ["", "named"] {
-        assert_eq!(bed.drained("t", group).await, ["slow=1"]);
+        // The log may have been closed meanwhile, and a consume without a wait gives up on a slow open.
+        let slow = bed.take_one("t", group).await;
+        assert_eq!(shown(&slow.record), "slow=1");
+        bed.settle("t", group, &slow, Settle::Ack).await;
         bed.assert_is_done("t", group).await;
     }
 }

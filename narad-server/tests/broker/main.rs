@@ -14,6 +14,7 @@ mod append;
 mod apply;
 mod authenticator;
 mod backups;
+mod bad_messages;
 mod batches;
 mod builder;
 mod busy_consumers;

@@ -7,7 +7,7 @@ use crate::simulated::{HOUR, NOTHING, Simulated, after, message, text, until};
 
 impl Simulated {
     /// Produces messages in batches, and waits until they are in their partition.
-    async fn put_all(&self, topic: &str, messages: Vec<Message>) {
+    pub(crate) async fn put_all(&self, topic: &str, messages: Vec<Message>) {
         let end = self.end(topic).await + messages.len() as u64;
         for batch in messages.chunks(1000) {
             self.session.producer(topic).unwrap().produce_batch(batch.to_vec()).await.unwrap();
@@ -16,7 +16,7 @@ impl Simulated {
     }
 
     /// Consumes and acks until nothing comes. Returns the payloads.
-    async fn drain_all(&self, topic: &str, group: &str) -> Vec<String> {
+    pub(crate) async fn drain_all(&self, topic: &str, group: &str) -> Vec<String> {
         let mut all = Vec::new();
         loop {
             let some = self.drain(topic, group).await;

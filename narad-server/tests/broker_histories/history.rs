@@ -8,7 +8,6 @@ use std::{
 
 use narad_server::broker::{Message, Offset, PartitionId, PartitionReport, ReadRun, Record};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
-use serde_json::json;
 
 use crate::{
     machine::{Machine, Shape},
@@ -153,9 +152,6 @@ impl History {
     /// Waits until every message is due, and consumes all that is owed. Then retention must free the space.
     pub(crate) async fn end(&mut self) {
         self.mend_partition().await;
-        if self.model.topic(ORDERS).max_acked_ahead.take().is_some() {
-            self.edit(ORDERS, json!({"max_acked_ahead_per_partition": 0})).await.unwrap();
-        }
         for pause in [0, 60, 3 * 3600, 3 * 86_400] {
             self.pass(Duration::from_secs(pause)).await;
             for (topic, group) in self.consumers() {

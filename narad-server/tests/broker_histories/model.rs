@@ -59,7 +59,6 @@ pub(crate) struct Topic {
     pub(crate) has_dead_letter: bool,
     pub(crate) max_deliveries: u32,
     pub(crate) max_in_flight: Option<usize>,
-    pub(crate) max_acked_ahead: Option<usize>,
     /// True if the bucket does not keep it.
     pub(crate) is_local: bool,
     pub(crate) has_crashed: bool,
@@ -399,21 +398,12 @@ impl Topic {
             let leased =
                 claims.filter(|(place, claim)| place.partition == partition && claim.lease.is_some());
             self.max_in_flight.is_none_or(|most| leased.count() < most)
-                && self.max_acked_ahead.is_none_or(|most| self.acked_ahead(group, partition) < most)
         };
         self.owed(group).find_map(|(place, claim, stored)| {
             let is_due = claim.busy_until_ms <= now_ms && stored.due_ms <= now_ms;
             (is_due && has_room(place.partition) && self.ahead_of(group, place).next().is_none())
                 .then_some(stored.id)
         })
-    }
-
-    /// Returns how many messages a group can have settled behind one that it has not.
-    fn acked_ahead(&self, group: &str, partition: u32) -> usize {
-        let places = self.records.keys().filter(|place| place.partition == partition);
-        let claims = places.map(|place| self.groups[group].claims.get(place));
-        let behind = claims.skip_while(|claim| claim.is_some_and(|claim| !claim.may_be_open()));
-        behind.filter(|claim| claim.is_none_or(|claim| claim.is_settled)).count()
     }
 
     /// Checks a delivery, and takes note of its lease.

@@ -150,10 +150,7 @@ impl History {
                 orders.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
                 json!({"durability": "shared"})
             }
-            6 => {
-                orders.max_acked_ahead = (number > 0).then_some(number as usize);
-                json!({"max_acked_ahead_per_partition": number})
-            }
+            6 => json!({"max_acked_ahead_per_partition": number}),
             _ => return self.set_or_remove_schema().await,
         };
         self.edit(ORDERS, json).await.unwrap();

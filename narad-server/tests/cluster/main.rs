@@ -51,6 +51,7 @@ mod places;
 mod planned_waits;
 #[path = "../real_etcd/mod.rs"]
 mod real_etcd;
+mod replaced_reads;
 mod restores;
 mod retention;
 mod seek;

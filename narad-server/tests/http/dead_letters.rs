@@ -274,7 +274,7 @@ async fn a_message_that_always_fails_is_named_until_it_has_a_dead_letter_topic()
         narad.settle("t", &message, "").await.is(204);
         acked += 1;
     }
-    assert_eq!(acked, 3);
+    assert_eq!(acked, 8);
     narad.settle("t", &failing, "extend=0").await.is(204);
     let failing = narad.take_next("t", "").await;
     assert_eq!((&failing["payload"], narad.take("t", "").await), (&json!(0), None));
@@ -285,7 +285,7 @@ async fn a_message_that_always_fails_is_named_until_it_has_a_dead_letter_topic()
     let change = json!({"dead_letter": "dead", "max_deliveries": 2}).to_string();
     narad.send(Method::PATCH, "/v1/topics/t", change).await.is(200);
     assert_eq!(narad.take_next("dead", "").await["payload"], 0);
-    assert_eq!(narad.take_next("t", "").await["payload"], 4);
+    assert_eq!(narad.take("t", "").await, None);
     assert!(!narad.get("/readyz").await.text.contains("t/0"));
     narad.stop().await;
 }

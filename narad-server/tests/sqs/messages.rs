@@ -317,3 +317,38 @@ async fn a_count_does_not_read_the_settled_messages_between_those_that_wait() {
     let read: u64 = reads.map(|call| call.bytes).sum();
     assert!(read < segment / 2, "{read} of {segment} bytes");
 }
+
+#[tokio::test]
+async fn a_message_that_is_visible_again_at_once_holds_up_only_its_own_group() {
+    for (queue, most) in [("q", 1), ("q.fifo", 1), ("q.fifo", 10)] {
+        let bed = Bed::start().await;
+        let is_fifo = queue.ends_with(".fifo");
+        bed.create(queue, if is_fifo { json!({ "FifoQueue": "true" }) } else { json!({}) }).await;
+        let bad = if is_fifo { 30 } else { 1 };
+        for number in 0..bad + 3 {
+            let body = if number < bad { "bad" } else { "good" };
+            let mut message = json!({ "MessageBody": body });
+            if is_fifo {
+                message["MessageGroupId"] = body.into();
+                message["MessageDeduplicationId"] = number.to_string().into();
+            }
+            bed.at(queue, "SendMessage", message).await.unwrap();
+        }
+
+        let mut deleted = 0;
+        for _ in 0..30 {
+            for message in bed.receive_with(queue, json!({ "MaxNumberOfMessages": most })).await {
+                let mut request = json!({ "ReceiptHandle": message["ReceiptHandle"] });
+                if message["Body"] == "good" {
+                    bed.at(queue, "DeleteMessage", request).await.unwrap();
+                    deleted += 1;
+                } else {
+                    request["VisibilityTimeout"] = 0.into();
+                    bed.at(queue, "ChangeMessageVisibility", request).await.unwrap();
+                }
+            }
+        }
+
+        assert_eq!((deleted, bed.counts(queue).await), (3, [bad, 0, 0]), "{queue}, {most} at a time");
+    }
+}

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{ConsumerDetails, details, fit, recover};
+use super::{ConsumerDetails, details_files, fit, recover};
 use crate::{
     Error, Result,
     disk::Disk,
@@ -48,7 +48,7 @@ impl Store {
         is_beyond: impl Fn(&[u8]) -> bool,
     ) -> Result<()> {
         let is_beyond = |disk: &dyn Disk, paths: &_| {
-            Ok(details::read(disk, paths)?
+            Ok(details_files::read(disk, paths)?
                 .into_iter()
                 .any(|copy| is_beyond(&copy.unwrap_or_default().content)))
         };

@@ -1,12 +1,10 @@
 //! Stores delivery counts, delivery times, key order and dead letters in `consumer.details-0` and `consumer.details-1`.
 //! The files are created only when there is something to store.
 //!
-//! One file is the anchor, which is known to be durable. The other is the window, which is overwritten. The anchor is
-//! never written to, so the newest durable details survive every crash.
+//! Writing all details takes time in proportion to their size. So once they are large, only their changes are written.
 
 use std::{
     fmt::Debug,
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -14,20 +12,18 @@ use std::{
     time::Duration,
 };
 
-use super::{Files, Step, TICK, TrackedPosition, topic::Change};
+use super::{
+    Effort, Files, Step, TICK, TrackedPosition,
+    details_files::{DetailsFiles, newest, read},
+    topic::Change,
+};
 use crate::{
-    Error, Result,
-    disk::{Disk, DiskExt, File, FileExt, FileKind},
-    format::DetailsRecord,
+    Result,
     identity::PartitionId,
-    store::{
-        Store, TopicSpec,
-        files::{kind, open_or_create, sync_dir},
-        layout::PartitionPaths,
-    },
+    store::{Store, TopicSpec, layout::PartitionPaths},
 };
 
-/// Larger details are written less often: at most this many bytes per second.
+/// Larger details are written whole less often: at most this many bytes per second.
 const BYTES_PER_SECOND: u64 = 1 << 20;
 /// Most bytes of large details per second for all partitions together. A bucket gets each write, ahead of later messages.
 const STORE_BYTES_PER_SECOND: u64 = 4 << 20;
@@ -58,6 +54,12 @@ pub trait ConsumerDetails: Debug + Send + Sync + 'static {
     /// Returns the current details, or nothing if there are none. Called by threads of the store, for several
     /// partitions at once. Must not do I/O.
     fn encode(&self) -> Vec<u8>;
+
+    /// Returns what has changed since the last call of either method. The store keeps it behind what they have returned,
+    /// and [`Store::consumer_details`] returns it all in one piece. With `None`, the store calls [`encode`](Self::encode).
+    fn encode_changes(&self) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 impl Store {
@@ -73,8 +75,9 @@ impl Store {
     }
 
     /// Notes that the details of a partition's consumers have changed. The store gets them from `details` at write
-    /// time. It writes them as promptly as a position ([`record_position`](Self::record_position)), but at most 1 MiB
-    /// per second, and 4 MiB per second for all partitions with more than 4 KiB.
+    /// time. It writes them as promptly as a position ([`record_position`](Self::record_position)). Of more than
+    /// 4 KiB it writes the [changes](ConsumerDetails::encode_changes), or else at most 1 MiB per second, and 4 MiB per
+    /// second for all partitions.
     /// They are exact on disk after [`close`](Self::close). A crash before that leaves earlier details.
     pub fn record_details(
         &self,
@@ -99,76 +102,7 @@ impl Store {
             return Ok(Vec::new());
         };
         let newest = newest(read(&**store.runtime.disk(), &paths)?);
-        Ok(newest.map(|(_, record)| record.content).unwrap_or_default())
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct DetailsFiles {
-    files: [(Box<dyn File>, PathBuf); 2],
-    /// The index of the file that is written. The other one is the anchor.
-    window: usize,
-    sequence: u64,
-    /// The record in the window, until it is synced.
-    unsynced: Option<DetailsRecord>,
-    /// True if its sync has failed. Its pages then look clean, so it must be written again.
-    has_failed: bool,
-}
-
-impl DetailsFiles {
-    /// Opens both files. Creates them only if there are details to write.
-    fn open(disk: &dyn Disk, paths: &PartitionPaths, content: &[u8]) -> Result<Option<Self>> {
-        let newest = newest(read(disk, paths)?);
-        if newest.is_none() && content.is_empty() {
-            return Ok(None);
-        }
-        let [first, second] = paths.consumer_details();
-        let files = [(open_or_create(disk, &first)?, first), (open_or_create(disk, &second)?, second)];
-        let (anchor, before) = newest.unwrap_or((1, DetailsRecord::default()));
-        let mut details =
-            Self { files, window: anchor, sequence: before.sequence, unsynced: None, has_failed: false };
-        // Make the newest details durable. If they were only in the page cache, they could not serve as the anchor.
-        details.put(&before)?;
-        details.sync()?;
-        sync_dir(disk, paths.dir())?;
-        Ok(Some(details))
-    }
-
-    /// Writes the details to the window, in the page cache. After an error they must be written again.
-    fn write(&mut self, content: Vec<u8>) -> Result<()> {
-        self.sequence = self.sequence.saturating_add(1);
-        let record = DetailsRecord { sequence: self.sequence, content };
-        self.put(&record)?;
-        self.unsynced = Some(record);
-        Ok(())
-    }
-
-    fn put(&self, record: &DetailsRecord) -> Result<()> {
-        let (file, path) = self.window();
-        file.write_all_at(&record.encode(), 0).map_err(|(_, error)| Error::io("write", path, error))
-    }
-
-    /// Makes the window durable. It becomes the anchor, and the old anchor the window.
-    pub(super) fn sync(&mut self) -> Result<()> {
-        if let Some(record) = self.unsynced.as_ref().filter(|_| self.has_failed) {
-            self.put(record)?;
-        }
-        let (file, path) = self.window();
-        let synced = file.sync_data().map_err(|error| Error::io("fsync", path, error));
-        self.has_failed = synced.is_err();
-        synced?;
-        (self.window, self.unsynced) = (1 - self.window, None);
-        Ok(())
-    }
-
-    /// Returns true if something was written since the last sync.
-    pub(super) fn is_unsynced(&self) -> bool {
-        self.unsynced.is_some()
-    }
-
-    fn window(&self) -> &(Box<dyn File>, PathBuf) {
-        let [first, second] = &self.files;
-        if self.window == 0 { first } else { second }
+        Ok(newest.map(|(_, stored)| stored.content).unwrap_or_default())
     }
 }
 
@@ -183,7 +117,24 @@ impl TrackedPosition {
     ) -> Result<bool> {
         let Some(details) = details else { return Ok(true) };
         let due = files.details_due.max(files.has_large_details.then_some(step.allowance.due));
-        if due.is_some_and(|due| !step.has_reached(due)) || (!step.may_sync() && files.details.is_none()) {
+        let is_due = due.is_none_or(|due| step.has_reached(due));
+        let interval = step.store.options.consumer_commit_interval;
+        let takes_changes = |open: &DetailsFiles| {
+            open.can_append() && !(open.has_many_changes() && is_due && step.may_sync())
+        };
+        if files.has_large_details
+            && step.effort != Effort::Everything
+            && files.details.as_ref().is_some_and(takes_changes)
+            && let Some(changes) = details.encode_changes()
+            && let Some(mut open) = files.details.take()
+        {
+            // After an error the files stay closed, so the details are written whole.
+            open.append(changes)?;
+            files.details = Some(open);
+            files.sync_due.get_or_insert(self.next_sync(step.now, interval));
+            return Ok(true);
+        }
+        if !is_due || (!step.may_sync() && files.details.is_none()) {
             return Ok(false);
         }
         let content = details.encode();
@@ -202,12 +153,11 @@ impl TrackedPosition {
             }
         };
         open.write(content)?;
-        if is_first {
-            // Positions can leave out settled offsets from now on, because the details have them.
+        // After the first write, positions can leave out settled offsets. After a large one, changes can follow.
+        if is_first || (len > SMALL && step.may_sync()) {
             open.sync()?;
         }
         files.details = Some(open);
-        let interval = step.store.options.consumer_commit_interval;
         files.sync_due.get_or_insert(self.next_sync(step.now, interval));
         files.details_due = Some(step.now.saturating_add(time_for(len, BYTES_PER_SECOND).max(TICK)));
         files.has_large_details = len > SMALL;
@@ -216,31 +166,4 @@ impl TrackedPosition {
         }
         Ok(true)
     }
-}
-
-pub(super) fn read(disk: &dyn Disk, paths: &PartitionPaths) -> Result<[Option<DetailsRecord>; 2]> {
-    let [first, second] = paths.consumer_details();
-    let read = |path: PathBuf| match kind(disk, &path)? {
-        None => Ok(None),
-        Some(FileKind::File) => {
-            let len = disk.metadata(&path).map_err(|error| Error::io("stat", &path, error))?.len;
-            let bytes = disk.read_small(&path, usize::try_from(len).unwrap_or(usize::MAX));
-            let record = DetailsRecord::decode(&bytes.map_err(|error| Error::io("read", &path, error))?);
-            if record.is_none() && len > 0 {
-                tracing::warn!(file = %path.display(), "no valid details in it; passed over");
-            }
-            Ok(record)
-        }
-        Some(_) => {
-            tracing::warn!(file = %path.display(), "not a regular file; passed over");
-            Ok(None)
-        }
-    };
-    Ok([read(first)?, read(second)?])
-}
-
-/// Returns the record with the higher sequence and the index of its file.
-fn newest([first, second]: [Option<DetailsRecord>; 2]) -> Option<(usize, DetailsRecord)> {
-    let found = [(0, first), (1, second)].into_iter().filter_map(|(index, record)| Some((index, record?)));
-    found.max_by_key(|(_, record)| record.sequence)
 }

@@ -8,6 +8,7 @@ mod ahead;
 mod committer;
 mod cut;
 mod details;
+mod details_files;
 mod positions;
 mod recover;
 mod topic;

@@ -4,11 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::{
-    ConsumerDetails,
-    ahead::AheadFile,
-    details::{Allowance, DetailsFiles},
-};
+use super::{ConsumerDetails, ahead::AheadFile, details::Allowance, details_files::DetailsFiles};
 use crate::{
     Result,
     format::{Offset, encode_consumer_offset},
@@ -77,7 +73,7 @@ pub(super) struct Memory {
 pub(super) struct Files {
     ahead: Option<AheadFile>,
     pub(super) details: Option<DetailsFiles>,
-    /// The earliest time to write details again.
+    /// The earliest time to write whole details again.
     pub(super) details_due: Option<Duration>,
     /// True if the last details counted against the [`Allowance`].
     pub(super) has_large_details: bool,
@@ -168,6 +164,9 @@ impl TrackedPosition {
         files.close_due.take_if(|due| step.has_reached(*due));
         // Write the details first: a position may omit settled offsets that the details contain.
         let detailed = self.write_details(&mut files, step, details.as_deref());
+        if details.is_some() && files.has_large_details && step.effort != Effort::Everything {
+            files.close_due = Some(now.saturating_add(STAY_OPEN));
+        }
         let written = self.write_ahead(&mut files, step, position.as_ref().filter(|_| dirty));
         let synced = files.sync(step);
         // A broken consumer.ahead must not stop consumer.offset from being written.
@@ -190,7 +189,7 @@ impl TrackedPosition {
                 }
                 let soon = now.saturating_add(TICK);
                 let rewrite = memory.dirty.then_some(soon);
-                let details = memory.details.is_some().then(|| files.details_due.unwrap_or(soon).max(soon));
+                let details = memory.details.is_some().then_some(soon);
                 let next = [rewrite, details, files.sync_due, files.level_due, files.close_due]
                     .into_iter()
                     .flatten()
@@ -285,8 +284,12 @@ impl TrackedPosition {
     }
 
     /// Closes the files after syncing them. A later sync through another descriptor might not report a write failure.
+    /// Very large details stay open.
     pub(super) fn release_files(&self) -> Result<()> {
         let mut files = self.files.lock();
+        if files.details.as_ref().is_some_and(DetailsFiles::is_slow_to_open) {
+            return Ok(());
+        }
         if let Err(error) = files.sync_written() {
             self.memory.lock().dirty = true;
             return Err(error);
@@ -317,7 +320,7 @@ impl Files {
     }
 
     fn sync_written(&mut self) -> Result<()> {
-        if let Some(details) = self.details.as_mut().filter(|details| details.is_unsynced()) {
+        if let Some(details) = &mut self.details {
             details.sync()?;
         }
         if let Some(ahead) = self.ahead.as_mut().filter(|ahead| ahead.is_unsynced()) {

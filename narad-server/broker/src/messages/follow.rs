@@ -6,7 +6,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use futures_util::{
     StreamExt,
-    future::{BoxFuture, select_all},
+    future::{BoxFuture, join_all, select_all},
     stream,
 };
 use narad_core::{
@@ -144,7 +144,19 @@ impl Messages {
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
         }
+        // The caller takes an answer without records for the end, and starts anew if its offset is beyond the end.
+        let at_end = all.iter_mut().filter(|one| bytes == 0 || one.is_beyond_end());
+        join_all(at_end.map(|one| self.confirm_found(one, now)).collect::<Vec<_>>()).await;
         all.into_iter().map(Followed::finish).collect()
+    }
+
+    /// Turns what was found into an error, unless the partition was still served here after `since`.
+    async fn confirm_found(&self, one: &mut Followed<'_>, since: Instant) {
+        if let Ok((entry, _)) = &one.found
+            && let Err(error) = self.shards.confirm_end_here(&entry.hosted, one.rest.partition, since).await
+        {
+            one.found = Err(error);
+        }
     }
 
     /// Notes the bounds of a partition, and returns the wait for later commits.
@@ -227,7 +239,9 @@ impl Messages {
         entry: &TopicEntry,
         partition: PartitionId,
     ) -> Result<Range<Offset>, BrokerError> {
-        Ok(self.watch(entry, partition, Offset::MAX).await?.0)
+        let begun = Instant::now();
+        let kept = self.watch(entry, partition, Offset::MAX).await?.0;
+        self.shards.confirm_end_here(&entry.hosted, partition, begun).await.map(|()| kept)
     }
 
     /// Finds a record of a partition by its create time.
@@ -237,6 +251,7 @@ impl Messages {
         partition: PartitionId,
         wanted: Created,
     ) -> Result<Option<CreatedAt>, BrokerError> {
+        let begun = Instant::now();
         let entry = self.topics.get(topic).await?;
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
         here.shard.arrived(&here.hosted).await;
@@ -244,7 +259,7 @@ impl Messages {
         drop(here.running);
         let found = here.shard.find_created(&here.hosted, partition, wanted).await;
         self.shards.partition_here(&entry.hosted, partition).await?;
-        found
+        self.shards.confirm_end_here(&entry.hosted, partition, begun).await.and(found)
     }
 }
 
@@ -263,6 +278,10 @@ impl Followed<'_> {
     fn has_more(&self) -> bool {
         self.due_at.is_none()
             && self.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range && run.next < run.high_watermark)
+    }
+
+    fn is_beyond_end(&self) -> bool {
+        self.found.as_ref().is_ok_and(|(_, run)| run.next > run.high_watermark)
     }
 
     /// Counts and traces the records, and prepares them for a client.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
-use tokio::sync::OwnedRwLockReadGuard;
+use tokio::{sync::OwnedRwLockReadGuard, time::Instant};
 
 use super::{
     Shards,
@@ -43,5 +43,17 @@ impl Shards {
             return Err(BrokerError::Moved(shard));
         }
         Ok(Here { shard: Arc::clone(at.shard()), hosted, running })
+    }
+
+    /// Like [`Shard::confirm_end`], at the shard of `partition` in this process.
+    pub(crate) async fn confirm_end_here(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        since: Instant,
+    ) -> Result<(), BrokerError> {
+        let number = hosted.topic.shard_of(partition);
+        let shard = self.served.borrow().get(&number).map(|served| Arc::clone(&served.shard));
+        shard.ok_or_else(|| self.not_owner(number))?.confirm_end(hosted, since).await
     }
 }

@@ -49,13 +49,17 @@ impl Shards {
         if self.is_direct(hosted) {
             return self.home.read_run(hosted, request).await;
         }
-        let (begun, wait) = (Instant::now(), request.wait);
+        let begun = Instant::now();
+        let mut wait = request.wait;
         let mut has_no_loss = true;
         loop {
             let run = tokio::select! {
-                run = self.call_for(hosted, request.partition, |topic| ReadMany { topic, request }) => run?,
-                () = self.home.consumes_stopped(), if !wait.is_zero() => {
-                    return Ok(SparseRun { records: Vec::new(), next: request.from, has_no_loss });
+                run = self.call_for(hosted, request.partition, move |topic| ReadMany { topic, request }) => run?,
+                () = self.home.consumes_stopped(), if !request.wait.is_zero() => {
+                    // Only the owner can say that there is no record.
+                    request.wait = Duration::ZERO;
+                    wait = Duration::ZERO;
+                    continue;
                 }
             };
             has_no_loss &= run.has_no_loss;
@@ -186,7 +190,13 @@ impl Call for FindTime {
 
     async fn run(self, at: &At) -> Result<OffsetAt, BrokerError> {
         at.check_proof()?;
-        at.shard().offset_at(&*at.topic(&self.topic).await?, self.partition, self.unix_ms).await
+        let begun = Instant::now();
+        let hosted = at.topic(&self.topic).await?;
+        let found = at.shard().offset_at(&hosted, self.partition, self.unix_ms).await?;
+        if found.committed_at_ms.is_none() {
+            at.shard().confirm_end(&hosted, begun).await?;
+        }
+        Ok(found)
     }
 }
 

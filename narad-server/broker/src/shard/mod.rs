@@ -24,6 +24,7 @@ mod others;
 mod parcel;
 mod pause;
 mod plugins;
+mod present_end;
 mod produce_logs;
 mod reads;
 mod repeats;

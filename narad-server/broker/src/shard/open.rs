@@ -222,6 +222,7 @@ impl Shard {
             runtime,
             store,
             bucket,
+            last_check: super::present_end::LastCheck::default(),
             meta,
             catalog,
             produce_logs,

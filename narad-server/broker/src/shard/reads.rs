@@ -78,10 +78,11 @@ impl Shard {
         offset: Offset,
     ) -> Result<Replayed, BrokerError> {
         hosted.check_partition(partition)?;
+        let begun = Instant::now();
         let _reading = reading(self, hosted).await;
         match with_log(self, hosted.spec()?, partition, |log| log.read_async(offset)).await {
             Ok(record) => Ok(Replayed::Record(record)),
-            Err(Error::NotYet { .. }) => Ok(Replayed::PastTheEnd),
+            Err(Error::NotYet { .. }) => self.confirm_end(hosted, begun).await.map(|()| Replayed::PastTheEnd),
             Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
             Err(Error::Removed { offset, next }) => Err(BrokerError::Removed { offset, next }),
             Err(source) if source.is_unreadable_record() => Err(BrokerError::Unreadable { offset, source }),
@@ -121,16 +122,19 @@ impl Shard {
             has_no_loss &= batch.unreadable.is_empty();
             let run = SparseRun { records: batch.records, next: batch.next, has_no_loss };
             let is_at_end = run.next == from;
-            if !run.records.is_empty() || (is_at_end && Instant::now() >= until) {
+            if !run.records.is_empty() {
                 return Ok(run);
             }
             from = run.next;
-            if is_at_end {
-                tokio::select! {
-                    () = news.changed() => {}
-                    () = sleep_until(until) => return Ok(run),
-                    () = self.queues.closed() => return Ok(run),
-                }
+            let goes_on = !is_at_end
+                || Instant::now() < until
+                    && tokio::select! {
+                        () = news.changed() => true,
+                        () = sleep_until(until) => false,
+                        () = self.queues.closed() => false,
+                    };
+            if !goes_on {
+                return self.confirm_end(hosted, now).await.map(|()| run);
             }
         }
     }

@@ -9,6 +9,7 @@ use narad_queue::{fanout::Fanout, leases::Queues};
 use super::{
     Common, Hosted, Metadata, Role,
     bucket::Bucket,
+    present_end::LastCheck,
     produce_logs::ProduceLogs,
     repeats::idempotency::Requests,
     reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
@@ -26,6 +27,7 @@ pub(crate) struct Shard {
     pub(super) runtime: Runtime,
     pub(super) store: Store,
     pub(super) bucket: Bucket,
+    pub(super) last_check: LastCheck,
     pub(super) meta: Metadata,
     pub(super) catalog: Arc<Catalog>,
     pub(super) produce_logs: ProduceLogs,

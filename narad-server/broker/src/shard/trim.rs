@@ -119,7 +119,9 @@ impl Shard {
         let spec = hosted.spec()?;
         let trim = |log: Log| async move {
             self.sum_up_before_trim(&log, before).await?;
-            log.trim_async(before).await.map(|_| log.oldest_offset())
+            let oldest = log.trim_async(before).await.map(|_| log.oldest_offset())?;
+            self.queues.trimmed(hosted.topic.id, partition, oldest);
+            Ok::<_, Error>(oldest)
         };
         let trimmed = with_open_log(|_| self.store.log_async(spec, partition), trim);
         let trimmed =

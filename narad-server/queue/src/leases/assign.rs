@@ -12,7 +12,6 @@ use narad_core::identity::PartitionId;
 
 use super::{
     Receipt,
-    partition::Caps,
     receipt::Grants,
     shared::Shared,
     topic::State,
@@ -28,6 +27,16 @@ const BATCHES_IN_TURN: usize = 10;
 /// How often the store hears of consumers. Otherwise it would close quiet logs, and the next consume would scan them.
 const KEEP_OPEN: Duration = Duration::from_secs(1);
 
+/// A consumer that is being served.
+#[derive(Clone, Copy)]
+struct Taker {
+    ticket: Ticket,
+    /// The most records that it wants.
+    max: usize,
+    /// True if there is nothing else for it, so that it also gets failing messages before their turn.
+    has_room_left: bool,
+}
+
 impl State {
     /// Serves consumers in order until no consumer at the head of a line can get a record.
     pub(super) fn assign(&mut self, shared: &Shared, now: Duration) {
@@ -37,10 +46,13 @@ impl State {
         }
         let mut heads: BinaryHeap<_> = self.waiters.heads(&self.active).into_iter().map(Reverse).collect();
         while let Some(Reverse(Head { ticket, partition, max })) = heads.pop() {
-            let grants = match partition {
-                Some(partition) => self.collect_pinned(partition, (ticket, max), shared, now),
-                None => self.collect_any((ticket, max), shared, now),
-            };
+            let taker = Taker { ticket, max, has_room_left: false };
+            let mut grants = self.collect(partition, taker, shared, now);
+            self.lacked_room &= !grants.is_empty();
+            if grants.len() < max && !self.lacked_room && !self.active.is_empty() {
+                let taker = Taker { ticket, max: max - grants.len(), has_room_left: true };
+                grants.extend(self.collect(partition, taker, shared, now));
+            }
             if !grants.is_empty() {
                 self.waiters.serve(partition, ticket, grants);
                 heads.extend(self.waiters.head(partition).map(Reverse));
@@ -51,18 +63,21 @@ impl State {
         }
     }
 
-    fn collect_pinned(
+    /// Takes records of the partition `pinned`, or of any partition if it is `None`.
+    fn collect(
         &mut self,
-        partition: PartitionId,
-        (ticket, max): (Ticket, usize),
+        pinned: Option<PartitionId>,
+        taker: Taker,
         shared: &Shared,
         now: Duration,
     ) -> Grants {
-        std::iter::from_fn(|| self.take(partition, ticket, shared, now)).take(max).collect()
+        let Some(partition) = pinned else { return self.collect_any(taker, shared, now) };
+        std::iter::from_fn(|| self.take(partition, taker, shared, now)).take(taker.max).collect()
     }
 
     /// Takes a run of records from each partition in turn, so that a busy partition does not starve the others.
-    fn collect_any(&mut self, (ticket, max): (Ticket, usize), shared: &Shared, now: Duration) -> Grants {
+    fn collect_any(&mut self, taker: Taker, shared: &Shared, now: Duration) -> Grants {
+        let max = taker.max;
         let after = |partition: PartitionId| PartitionId(partition.0.saturating_add(1));
         let runs = if self.active.len() > MANY_ACTIVE { 1 } else { RUNS };
         // On an ordered topic, consecutive records often have to wait for each other.
@@ -72,7 +87,7 @@ impl State {
         while let Some(partition) = if unasked > 0 { self.next_active(next) } else { again.pop_front() } {
             (unasked, next) = (unasked.saturating_sub(1), after(partition));
             let before = grants.len();
-            let records = std::iter::from_fn(|| self.take(partition, ticket, shared, now));
+            let records = std::iter::from_fn(|| self.take(partition, taker, shared, now));
             grants.extend(records.take(run.min(max - before)));
             if grants.len() == max {
                 break;
@@ -94,12 +109,11 @@ impl State {
     fn take(
         &mut self,
         partition: PartitionId,
-        ticket: Ticket,
+        Taker { ticket, has_room_left, .. }: Taker,
         shared: &Shared,
         now: Duration,
     ) -> Option<Receipt> {
-        let caps =
-            Caps { max_in_flight: self.topic.max_in_flight, max_acked_ahead: self.topic.max_acked_ahead };
+        let max_in_flight = self.topic.max_in_flight;
         let ordered = self.topic.ordered;
         if ordered && self.readers.get(&partition).is_some_and(|&reader| reader != ticket) {
             return None;
@@ -114,10 +128,16 @@ impl State {
         let nonce = rand::random();
         let taken = self.change(partition, &shared.store, |queue| {
             queue.pass_known(|| shared.clocks());
-            queue.take(now, end, caps, nonce)
+            if has_room_left {
+                queue.take_out_of_turn(now, end, max_in_flight, nonce)
+            } else {
+                queue.take(now, end, max_in_flight, nonce)
+            }
         });
         let Some(offset) = taken? else {
-            self.deactivate(partition, end);
+            if has_room_left || !self.queue(partition)?.has_turns() {
+                self.deactivate(partition, end);
+            }
             return None;
         };
         if ordered {

@@ -245,6 +245,9 @@ impl Shared {
         let now = self.now();
         let end_lease = |&Receipt { partition, offset, nonce }: &Receipt| {
             let deliveries = queue.with(|state| {
+                // A message that retention has deleted cannot be copied.
+                let oldest = state.cell(partition)?.log.as_ref()?.oldest_offset();
+                state.jump(partition, oldest, &self.store);
                 state.change(partition, &self.store, |queue| queue.reject(offset, nonce, now, reason))?.ok()
             })?;
             Some(Dead { partition, offset, deliveries, reason: Arc::clone(reason), key: None })

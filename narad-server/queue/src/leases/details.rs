@@ -17,8 +17,9 @@ use super::{
     Group, Queues,
     due::Due,
     group::QueueId,
-    partition::{Facts, SavedQueue},
+    partition::{Facts, SavedQueue, decode},
     shared::Shared,
+    topic::State,
 };
 
 /// The stored state of a partition's queues.
@@ -27,10 +28,12 @@ pub(super) struct PartitionDetails {
     topic: Incarnation,
     partition: PartitionId,
     shared: Weak<Shared>,
-    /// The state of each group, as it was read or last written.
+    /// The state of each group, as it was read or last written whole. Ask an open queue instead.
     saved: Mutex<BTreeMap<u64, SavedQueue>>,
-    /// The groups that have changed since.
+    /// The groups that have changed since their last write.
     changed: Mutex<BTreeSet<u64>>,
+    /// The groups whose written changes are not in `saved`.
+    behind: Mutex<BTreeSet<u64>>,
     /// What the groups know of the messages that they have parked. It is not stored.
     pub(super) facts: Arc<Facts>,
 }
@@ -62,16 +65,18 @@ impl PartitionDetails {
     /// Forgets a group that was deleted.
     pub(super) fn forget(&self, group: u64) {
         self.saved.lock().remove(&group);
+        self.change(group);
     }
 }
 
 impl ConsumerDetails for PartitionDetails {
     fn encode(&self) -> Vec<u8> {
-        let changed = std::mem::take(&mut *self.changed.lock());
+        let mut changed = std::mem::take(&mut *self.changed.lock());
+        changed.append(&mut self.behind.lock());
         let save = |shared: Arc<Shared>| {
             let save = |group| {
                 let queue = shared.find(QueueId { topic: self.topic, group })?;
-                Some((group, queue.save(self.partition, &shared)?))
+                Some((group, queue.with(|state| state.store_whole(self.partition, &shared))?))
             };
             changed.into_iter().filter_map(save).collect::<Vec<_>>()
         };
@@ -84,6 +89,51 @@ impl ConsumerDetails for PartitionDetails {
         }
         // This fails only for types that JSON cannot express.
         serde_json::to_vec(&*saved).unwrap_or_default()
+    }
+
+    fn encode_changes(&self) -> Option<Vec<u8>> {
+        // Only a whole state has the leases that outlast a stop.
+        let shared = self.shared.upgrade().filter(|shared| !shared.is_closed())?;
+        let changed = std::mem::take(&mut *self.changed.lock());
+        let save = |group| {
+            let Some(queue) = shared.find(QueueId { topic: self.topic, group }) else {
+                let is_deleted = !self.saved.lock().contains_key(&group);
+                return is_deleted.then_some((group, None));
+            };
+            Some((group, Some(queue.with(|state| state.store_changes(self.partition, &shared))?)))
+        };
+        let states: BTreeMap<u64, Option<SavedQueue>> = changed.into_iter().filter_map(save).collect();
+        let bytes = if states.is_empty() { Some(Vec::new()) } else { serde_json::to_vec(&states).ok() };
+        for (group, state) in states {
+            match state {
+                Some(change) if change.is_change() => _ = self.behind.lock().insert(group),
+                Some(whole) => _ = self.saved.lock().insert(group, whole),
+                None => {}
+            }
+        }
+        bytes
+    }
+}
+
+impl State {
+    /// Returns the state of a partition, or `None` if its position is enough.
+    pub(super) fn save(&self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
+        let queue = self.queue(partition)?;
+        let saved = queue.save(shared.is_closed(), shared.clocks())?;
+        Some(if shared.hands_over() { saved.with_leases_of(queue, shared.now()) } else { saved })
+    }
+
+    /// Like [`save`](Self::save), for a caller that stores the result.
+    fn store_whole(&mut self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
+        let saved = self.save(partition, shared)?;
+        self.cell(partition)?.queue.as_mut()?.note_stored(&saved);
+        Some(saved)
+    }
+
+    /// Like [`store_whole`](Self::store_whole), but of a large state it returns only what has changed.
+    fn store_changes(&mut self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
+        let changes = self.cell(partition)?.queue.as_mut()?.save_changes(shared.clocks());
+        changes.or_else(|| self.store_whole(partition, shared))
     }
 }
 
@@ -112,7 +162,7 @@ impl Queues {
             if cut(&mut details.saved.lock()) {
                 tracing::warn!(topic = &*spec.name, %partition, %end, "consumers knew of messages beyond the end of the log");
             }
-            let is_beyond = |stored: &[u8]| cut(&mut serde_json::from_slice(stored).unwrap_or_default());
+            let is_beyond = |stored: &[u8]| cut(&mut decode(stored).unwrap_or_default());
             store.cut_details(spec, partition, details, is_beyond)
         });
         details.and(store.cut_position(spec, partition, end))
@@ -131,8 +181,7 @@ impl Shared {
             return Ok(known);
         }
         let bytes = self.store.consumer_details(spec, partition)?;
-        let saved = if bytes.is_empty() { Ok(BTreeMap::new()) } else { serde_json::from_slice(&bytes) };
-        let saved = saved.unwrap_or_else(|error| {
+        let saved = decode(&bytes).unwrap_or_else(|error| {
             tracing::error!(
                 topic = &*spec.name, %partition, %error,
                 "the details of consumers cannot be read; messages will come again"
@@ -145,6 +194,7 @@ impl Shared {
             shared: Arc::downgrade(self),
             saved: Mutex::new(saved),
             changed: Mutex::default(),
+            behind: Mutex::default(),
             facts: Arc::default(),
         };
         // Another call may have read them meanwhile.

@@ -50,7 +50,7 @@ impl Queues {
         stats: &PartitionStats,
     ) -> Option<u64> {
         let open = self.shared.find(QueueId { topic, group: group.id });
-        let saved = match open.and_then(|queue| queue.save(partition, &self.shared)) {
+        let saved = match open.and_then(|queue| queue.with(|state| state.save(partition, &self.shared))) {
             Some(saved) => Some(saved),
             None => self.shared.known_details(topic, partition)?.of(group.id),
         };

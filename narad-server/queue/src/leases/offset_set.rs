@@ -94,6 +94,13 @@ impl OffsetSet {
         self.ranges.iter().map(|(&start, &end)| start..end)
     }
 
+    /// Returns the parts of the ranges that lie in `bounds`, which must not be empty.
+    pub(super) fn within(&self, bounds: Range<Offset>) -> impl Iterator<Item = Range<Offset>> {
+        let Range { start: from, end: to } = bounds;
+        let first = self.range_at(from).map_or(from, |range| range.start);
+        self.ranges.range(first..to).map(move |(&start, &end)| start.max(from)..end.min(to))
+    }
+
     /// Returns the offsets in ascending order.
     pub(super) fn iter(&self) -> impl Iterator<Item = Offset> {
         self.ranges

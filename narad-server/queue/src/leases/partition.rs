@@ -4,10 +4,12 @@
 //! offset from the frontier to the next new one is in exactly one state: settled, leased, returned, or waiting.
 //!
 //! Messages are delivered in offset order. One that has to wait is set aside, so that it does not block later ones.
+//! Any number of messages can be settled behind one that is not. They take no memory.
 
 mod aside;
 mod bits;
 mod by_offset;
+mod changes;
 mod facts;
 mod handed_over;
 mod leasing;
@@ -16,6 +18,7 @@ mod parking;
 mod saved;
 mod seek;
 mod skips;
+mod turns;
 mod unsettled;
 
 use std::{
@@ -25,25 +28,16 @@ use std::{
 
 use narad_core::{format::Offset, store::ConsumerPosition};
 
-pub(super) use self::{by_offset::Open, facts::Facts, saved::SavedQueue};
-use self::{parked::Parked, unsettled::Unsettled};
+pub(super) use self::{by_offset::Open, changes::decode, facts::Facts, saved::SavedQueue};
+use self::{parked::Parked, turns::Turns, unsettled::Unsettled};
 use super::offset_set::OffsetSet;
 
-/// The maximum number of settled offsets above the frontier that the store's file can hold.
-const MAX_ACKED_SAVED: usize = 4096;
+/// The most settled offsets above the frontier in a position. Beyond that, the details have them as runs.
+const MAX_ACKED_SAVED: usize = 2048;
 /// Once this many messages are set aside and tracked in full, further ones are parked if they were never delivered.
 const MOST_IN_FULL: usize = 1000;
 /// If more messages than this are set aside and cannot be parked, the partition gives out no new ones.
 const MAX_ASIDE: usize = 10_000_000;
-
-/// Limits on a partition's unsettled records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Caps {
-    /// Most leases at one time.
-    pub(super) max_in_flight: u32,
-    /// Most offsets acked out of order, above the frontier.
-    pub(super) max_acked_ahead: u32,
-}
 
 /// The lease expired, was settled, or never existed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,9 +76,6 @@ pub(super) struct PartitionQueue {
     next: Offset,
     /// The offsets above `base` that are settled or set aside.
     passed: OffsetSet,
-    /// Offsets in `passed` that do not count against `max_acked_ahead`: set aside, removed, or skipped as unreadable.
-    /// Otherwise one large damaged frame would stop the queue.
-    uncounted: OffsetSet,
     /// The acks above the frontier in the last [`position`](Self::position).
     acked_in_position: Vec<Offset>,
     leases: BTreeMap<Offset, Lease>,
@@ -98,6 +89,7 @@ pub(super) struct PartitionQueue {
     recalled: BTreeSet<Offset>,
     unsettled: Unsettled,
     parked: Parked,
+    turns: Turns,
     /// See [`MOST_IN_FULL`].
     most_in_full: usize,
     /// True if there is a dead-letter topic.
@@ -106,8 +98,6 @@ pub(super) struct PartitionQueue {
     max_deliveries: u32,
     /// True once the queue has delivery counts, delivery times, key order or dead letters to store.
     has_details: bool,
-    /// True if `uncounted` may have offsets that compaction has removed.
-    has_gaps: bool,
     /// True if the details have changed since [`take_change`](Self::take_change).
     has_changed: bool,
 }
@@ -118,7 +108,6 @@ impl PartitionQueue {
             base,
             next: base,
             passed: OffsetSet::default(),
-            uncounted: OffsetSet::default(),
             acked_in_position: Vec::new(),
             leases: BTreeMap::new(),
             expiries: BTreeSet::new(),
@@ -127,11 +116,11 @@ impl PartitionQueue {
             recalled: BTreeSet::new(),
             unsettled: Unsettled::default(),
             parked: Parked::default(),
+            turns: Turns::default(),
             most_in_full: MOST_IN_FULL,
             has_dead_letter: false,
             max_deliveries: 0,
             has_details: false,
-            has_gaps: false,
             has_changed: false,
         }
     }
@@ -155,7 +144,8 @@ impl PartitionQueue {
     pub(super) fn position(&mut self) -> ConsumerPosition {
         let frontier = self.frontier();
         if self.unsettled.aside() > 0 || !self.parked.is_empty() || self.has_many_acks() {
-            self.acked_in_position.retain(|&offset| Some(offset) > frontier);
+            let behind = self.acked_in_position.partition_point(|&offset| Some(offset) <= frontier);
+            self.acked_in_position.drain(..behind);
         } else {
             self.acked_in_position.clear();
             self.acked_in_position.extend(self.passed.iter().take(MAX_ACKED_SAVED));
@@ -188,16 +178,19 @@ impl PartitionQueue {
         !self.expiries.is_empty()
     }
 
-    /// Returns the number of offsets acked above the frontier.
+    /// Returns the number of offsets settled above the frontier.
     pub(super) fn acked_ahead(&self) -> u64 {
-        self.passed.len().saturating_sub(self.uncounted.len())
+        let passed = self.base.since(self.first_unsettled()).saturating_add(self.passed.len());
+        passed.saturating_sub((self.unsettled.aside() + self.parked.len()) as u64)
     }
 
-    /// Returns the message that holds everything else back, and how often it was delivered.
-    pub(super) fn blocked_by(&self, max_acked_ahead: u32) -> Option<(Offset, u32)> {
-        let deliveries = self.deliveries(self.base);
-        let is_blocked = deliveries > 0 && self.acked_ahead() >= u64::from(max_acked_ahead);
-        is_blocked.then_some((self.base, deliveries))
+    /// Returns the first unsettled message and how often it was delivered, if it has failed repeatedly while
+    /// `acked_ahead` later ones were settled. A message that waits for a retry or for the dead-letter topic is not stuck.
+    pub(super) fn stuck(&self, acked_ahead: u32) -> Option<(Offset, u32)> {
+        let first = self.first_unsettled();
+        let message = self.unsettled.get(first).filter(|message| !by_offset::is_held_back(message))?;
+        let is_stuck = message.deliveries > 1 && self.acked_ahead() >= u64::from(acked_ahead);
+        is_stuck.then_some((first, message.deliveries))
     }
 
     /// Returns true if the queue gives out no new messages, because too many wait that were delivered before.
@@ -211,6 +204,7 @@ impl PartitionQueue {
     }
 
     fn settle(&mut self, offset: Offset) {
+        self.unsettled.touch(offset);
         if !self.unsettled.is_empty() {
             self.recalled.remove(&offset);
             self.forget(offset);
@@ -236,7 +230,6 @@ impl PartitionQueue {
     fn advance(&mut self) {
         let base = self.passed.first_absent(self.base);
         self.passed.remove_below(base);
-        self.uncounted.remove_below(base);
         self.base = base;
         self.next = self.next.max(base);
     }

@@ -38,7 +38,7 @@ pub struct QueueStats {
     pub frontier: Option<Offset>,
     /// Leases in force.
     pub in_flight: usize,
-    /// Offsets acked above the frontier.
+    /// Offsets settled above the frontier.
     pub acked_ahead: u64,
     /// Messages that wait for a time, for an earlier one of their key, or for the dead-letter topic.
     pub waiting: usize,
@@ -48,10 +48,10 @@ pub struct QueueStats {
     pub lost: u64,
 }
 
-/// A message that blocks its partition, because too many later messages are already acked.
+/// The oldest unsettled message of a partition, which keeps failing while many later ones are acked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Blocked {
+pub struct Stuck {
     /// The topic's name.
     pub topic: Arc<str>,
     /// The group's name; empty for the default group.
@@ -215,6 +215,13 @@ impl Queues {
         self.shared.signals.ready(id, None);
     }
 
+    /// Makes all groups give up the messages of a partition below `oldest`, and ends their leases. Call it after a trim.
+    pub fn trimmed(&self, id: Incarnation, partition: PartitionId, oldest: Offset) {
+        for queue in self.shared.queues_of(id) {
+            queue.with(|state| state.jump(partition, oldest, &self.shared.store));
+        }
+    }
+
     /// Forgets a deleted topic. Its leases end, waiting consumers get an empty answer, and late requests find nothing.
     pub fn forget(&self, _topic: &str, id: Incarnation) {
         self.remove(QueueId { topic: id, group: 0 }, u64::MAX);
@@ -333,10 +340,10 @@ impl Queues {
         failed
     }
 
-    /// Returns the partitions that give out nothing new because one message is never acked.
-    pub fn blocked(&self) -> Vec<Blocked> {
+    /// Returns the messages that keep a frontier from moving, because they fail again and again.
+    pub fn stuck(&self) -> Vec<Stuck> {
         let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
-        queues.iter().flat_map(|queue| queue.blocked()).collect()
+        queues.iter().flat_map(|queue| queue.stuck()).collect()
     }
 
     /// Returns the consumers' position in each partition of a topic that was used since the start.

@@ -29,7 +29,9 @@ impl State {
     ) {
         self.undeliver(held, store, now);
         self.change(partition, store, |queue| {
-            gaps.iter().for_each(|gap| queue.skip_removed(gap.clone(), now))
+            for gap in gaps {
+                queue.skip(gap.clone(), now);
+            }
         });
         self.record(partition, store);
     }

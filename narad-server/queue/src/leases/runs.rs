@@ -19,7 +19,6 @@ use tokio::{
 use super::{
     Consume, Delivery, QueueError, QueueTopic, Queues, Receipt,
     consume::{PATIENCE, consume},
-    partition::Caps,
     shared::Shared,
     topic::TopicQueue,
 };
@@ -156,12 +155,9 @@ impl Gathering<'_> {
         let key = Some(&last.record.key).filter(|key| !key.is_empty()).map(|key| partitioner::hash(key))?;
         let (partition, nonce, store) = (last.partition, rand::random(), &self.shared.store);
         let offset = self.queue.with(|state| {
-            let caps = Caps {
-                max_in_flight: state.topic.max_in_flight,
-                max_acked_ahead: state.topic.max_acked_ahead,
-            };
+            let max_in_flight = state.topic.max_in_flight;
             state.change(partition, store, |queue| {
-                queue.take_follower((key, last.receipt.offset), caps, nonce)
+                queue.take_follower((key, last.receipt.offset), max_in_flight, nonce)
             })?
         })?;
         let receipt = Receipt { partition, offset, nonce };

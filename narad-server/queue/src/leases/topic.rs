@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 use super::{
-    Blocked, QueueStats, QueueTopic, Receipt, Settle,
+    QueueStats, QueueTopic, Receipt, Settle, Stuck,
     backlog::Delays,
     dead_letters::Dead,
     deadlines::Deadlines,
@@ -22,7 +22,7 @@ use super::{
     due::Due,
     group::QueueId,
     opening::Opening,
-    partition::{LeaseGone, PartitionQueue, SavedQueue},
+    partition::{LeaseGone, PartitionQueue},
     runs::Attempts,
     shared::Shared,
     waiters::{Ticket, Waiters},
@@ -57,6 +57,9 @@ pub(super) struct State {
     pub(super) turn: PartitionId,
     /// How many whole batches the current turn has given out.
     pub(super) batches_in_turn: usize,
+    /// True if records have come back undelivered since a consumer last found none. Failing messages then fill no batch
+    /// up before their turn: they would take the room of the others again, for example by their bytes.
+    pub(super) lacked_room: bool,
     /// The topic was deleted.
     pub(super) deleted: bool,
     /// When the pump will look at this queue: a lease ends, or a message is due.
@@ -120,6 +123,7 @@ impl TopicQueue {
             readers: BTreeMap::new(),
             turn: PartitionId(0),
             batches_in_turn: 0,
+            lacked_room: false,
             deleted: false,
             alarm: None,
             retry_at: Duration::ZERO,
@@ -180,6 +184,7 @@ impl TopicQueue {
     ) {
         let now = shared.now();
         self.with(|state| {
+            state.lacked_room |= matches!(how, Settle::Undelivered);
             for run in receipts.chunk_by(|one, next| one.partition == next.partition) {
                 let mut settled_in = None;
                 for &Receipt { partition, offset, nonce } in run {
@@ -204,25 +209,16 @@ impl TopicQueue {
         });
     }
 
-    /// Returns the state of a partition to store, or `None` if its position is enough.
-    pub(super) fn save(&self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
-        self.with(|state| {
-            let queue = state.queue(partition)?;
-            let saved = queue.save(shared.is_closed(), shared.clocks())?;
-            Some(if shared.hands_over() { saved.with_leases_of(queue, shared.now()) } else { saved })
-        })
-    }
-
-    /// Returns the partitions that one message blocks.
-    pub(super) fn blocked(&self) -> Vec<Blocked> {
+    /// Returns the messages that keep failing while later ones are settled.
+    pub(super) fn stuck(&self) -> Vec<Stuck> {
         self.with(|state| {
             let topic = &state.topic;
-            let blocked = |(cell, index): (&Cell, u32)| {
-                let (offset, deliveries) = cell.queue.as_ref()?.blocked_by(topic.max_acked_ahead)?;
+            let stuck = |(cell, index): (&Cell, u32)| {
+                let (offset, deliveries) = cell.queue.as_ref()?.stuck(topic.max_acked_ahead)?;
                 let (name, group) = (Arc::clone(&topic.spec.name), Arc::clone(&topic.group.name));
-                Some(Blocked { topic: name, group, partition: PartitionId(index), offset, deliveries })
+                Some(Stuck { topic: name, group, partition: PartitionId(index), offset, deliveries })
             };
-            state.cells.iter().zip(0u32..).filter_map(blocked).collect()
+            state.cells.iter().zip(0u32..).filter_map(stuck).collect()
         })
     }
 
@@ -365,6 +361,7 @@ impl State {
 
     /// Gives leased records back, unless their leases have ended.
     pub(super) fn undeliver(&mut self, grants: &[Receipt], store: &Store, now: Duration) {
+        self.lacked_room |= !grants.is_empty();
         for grant in grants {
             self.change(grant.partition, store, |queue| queue.undeliver(grant.offset, grant.nonce, now));
         }

@@ -346,6 +346,15 @@ impl Replica for BucketDisk {
         Box::pin(async { self.shared.prove_ownership().await.map_err(|_| replaced()) })
     }
 
+    fn check_ownership(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
+        Box::pin(async {
+            let log = &self.shared.log;
+            // A new owner creates its session before it changes anything else.
+            let successor = crate::store::read(&*log.store, &log.successor(), log.deadline()).await;
+            successor.map_err(io::Error::other)?.map_or(Ok(()), |_| Err(replaced()))
+        })
+    }
+
     fn keeps(&self, dir: &Path) -> bool {
         self.shared.name_below(dir).is_ok_and(|name| self.shared.is_kept_dir(&name))
     }

@@ -24,8 +24,8 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 /// The first version that has [`MAX_TIMESTAMP`].
 const KNOWS_MAX_TIMESTAMP: i16 = 7;
-/// How many partitions are asked together. Opening one can wait for an fsync.
-const AT_ONCE: usize = 8;
+/// How many partitions are asked together. Opening one can wait for an fsync, and they share the check of their bucket.
+const AT_ONCE: usize = 64;
 
 pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let mut seen = HashSet::new();

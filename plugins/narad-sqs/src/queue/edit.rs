@@ -20,7 +20,7 @@ use crate::{
 
 /// How many messages of a queue can be leased at a time.
 const MAX_LEASES: u64 = 120_000;
-/// How many messages can be deleted behind one that stays. This is the most that a topic allows.
+/// How many messages can be deleted behind one that keeps coming back before `/readyz` names it.
 const MAX_DELETED_AHEAD: u64 = 1_000_000;
 const KEY: &str = "KmsMasterKeyId";
 const MANAGED: &str = "SqsManagedSseEnabled";

@@ -7,7 +7,7 @@ use narad_core::{
     identity::PartitionId,
     store::{Ailment, OpenFailure},
 };
-use narad_queue::leases::Blocked;
+use narad_queue::leases::Stuck;
 
 use crate::{BrokerError, shard::Shard};
 
@@ -55,7 +55,7 @@ impl Shard {
         }
         degraded.extend(self.failed_passes());
         degraded.extend(self.queues.crowded().into_iter().map(crowded));
-        degraded.extend(self.queues.blocked().iter().map(blocked));
+        degraded.extend(self.queues.stuck().iter().map(stuck));
         Readiness::Ready { degraded }
     }
 }
@@ -128,12 +128,12 @@ fn crowded((topic, partition): (Arc<str>, PartitionId)) -> String {
     )
 }
 
-/// Describes a message that blocks its partition for consumers.
-fn blocked(by: &Blocked) -> String {
-    let Blocked { topic, group, partition, offset, deliveries, .. } = by;
+/// Describes a message that fails again and again.
+fn stuck(message: &Stuck) -> String {
+    let Stuck { topic, group, partition, offset, deliveries, .. } = message;
     let group = if group.is_empty() { String::new() } else { format!(" of group {group}") };
     format!(
-        "{topic}/{partition}: message {offset} was delivered {deliveries} times and not acked, and consumers{group} get no \
-         others: ack it, or set a dead-letter topic"
+        "{topic}/{partition}: message {offset} was delivered {deliveries} times and not acked, while consumers{group} have \
+         gone on: ack it, or set a dead-letter topic"
     )
 }

@@ -36,7 +36,7 @@ impl PartitionQueue {
             let due = match message.wait {
                 Wait::Until(due) if message.deliveries > 0 => Some(due),
                 Wait::DeadLetter(_) => None,
-                Wait::Until(_) | Wait::Nothing | Wait::ForKey => return None,
+                Wait::Until(_) | Wait::Nothing | Wait::ForKey | Wait::Turn(_) => return None,
             };
             holds(offset, due).then_some((offset, due))
         })
@@ -45,8 +45,9 @@ impl PartitionQueue {
     /// Makes the messages that are due at `now` available.
     pub(in crate::leases) fn recall(&mut self, now: Now) {
         while let Some(offset) = self.unsettled.first_due(now) {
-            self.unsettled.change(offset, |message| message.wait = Wait::Nothing);
-            self.recalled.insert(offset);
+            let wait = self.turns.next(self.deliveries(offset)).map_or(Wait::Nothing, Wait::Turn);
+            self.recalled.extend((wait == Wait::Nothing).then_some(offset));
+            self.unsettled.change(offset, |message| message.wait = wait);
         }
         self.recall_parked(now);
     }
@@ -167,7 +168,7 @@ impl PartitionQueue {
         let idle = self.unsettled.iter().filter(|(offset, _)| !self.leases.contains_key(offset));
         let concerned = idle.filter(|(_, message)| match message.wait {
             Wait::DeadLetter(_) => !has_dead_letter,
-            Wait::Nothing | Wait::Until(_) | Wait::ForKey => {
+            Wait::Nothing | Wait::Until(_) | Wait::ForKey | Wait::Turn(_) => {
                 has_dead_letter && most > 0 && message.deliveries >= most
             }
         });
@@ -219,6 +220,9 @@ impl PartitionQueue {
         if let Some(at) = not_before {
             return self.set_aside(offset, deliveries, Wait::Until(at));
         }
+        if let Some(turn) = self.turns.next(deliveries) {
+            return self.set_aside(offset, deliveries, Wait::Turn(turn));
+        }
         self.unsettled.change(offset, |message| message.deliveries = deliveries);
         self.details_changed();
         self.offer(offset);
@@ -241,10 +245,9 @@ impl PartitionQueue {
     /// Lets the queue go on behind a record that is set aside.
     pub(super) fn pass(&mut self, offset: Offset) {
         self.details_changed();
+        self.unsettled.touch(offset);
         if offset >= self.base {
-            let range = offset..offset.saturating_add(1);
-            self.uncounted.insert(range.clone());
-            self.passed.insert(range);
+            self.passed.insert(offset..offset.saturating_add(1));
             self.advance();
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use narad_core::format::Offset;
 
 use super::{
-    Caps, LeaseGone, PartitionQueue,
+    LeaseGone, PartitionQueue,
     parking::at,
     unsettled::{Message, Wait},
 };
@@ -86,6 +86,7 @@ impl PartitionQueue {
         if let Some(&lease) = self.leases.get(&offset) {
             return self.renew_for(offset, lease.nonce, now, length);
         }
+        self.begin_turn(offset);
         if !self.recalled.contains(&offset)
             && !self.returned.contains(&offset)
             && !self.parked.unread.contains(offset.get())
@@ -116,10 +117,10 @@ impl PartitionQueue {
     pub(in crate::leases) fn take_follower(
         &mut self,
         (key, last): (u64, Offset),
-        caps: Caps,
+        max_in_flight: u32,
         nonce: u64,
     ) -> Option<Offset> {
-        if self.leases.len() >= caps.max_in_flight as usize || !self.leases.contains_key(&last) {
+        if self.leases.len() >= max_in_flight as usize || !self.leases.contains_key(&last) {
             return None;
         }
         let (from, in_full) = (last.saturating_add(1), self.unsettled.next_of_key(key, last));
@@ -132,6 +133,7 @@ impl PartitionQueue {
         };
         if self.unsettled.get(offset).is_some_and(|message| message.is_aside) {
             self.end_wait_for_key(offset);
+            self.begin_turn(offset);
         }
         (self.recalled.contains(&offset) || self.returned.contains(&offset)).then(|| {
             self.start_reading(offset, nonce, Duration::ZERO);
@@ -164,10 +166,10 @@ impl PartitionQueue {
     }
 }
 
-fn is_held_back(message: &Message) -> bool {
+pub(super) fn is_held_back(message: &Message) -> bool {
     match message.wait {
         Wait::Until(_) => message.deliveries > 0,
         Wait::DeadLetter(_) => true,
-        Wait::Nothing | Wait::ForKey => false,
+        Wait::Nothing | Wait::ForKey | Wait::Turn(_) => false,
     }
 }

@@ -82,17 +82,17 @@ impl PartitionQueue {
 mod tests {
     use narad_core::store::ConsumerPosition;
 
-    use super::{super::Caps, *};
+    use super::*;
     use crate::leases::due::Now;
 
-    const CAPS: Caps = Caps { max_in_flight: 100, max_acked_ahead: 100 };
+    const IN_FLIGHT: u32 = 100;
 
     #[test]
     fn leases_go_on_for_the_time_that_they_had_left() {
         let (at, seconds) = (|offset: u32| Offset::from(offset), Duration::from_secs);
         let mut queue = PartitionQueue::from_start(Offset::ZERO);
         for nonce in 0..4 {
-            let offset = queue.take(seconds(100), at(5), CAPS, nonce).unwrap();
+            let offset = queue.take(seconds(100), at(5), IN_FLIGHT, nonce).unwrap();
             queue.deliver(offset, nonce, seconds(100), seconds(30)).unwrap();
         }
         queue.undeliver(at(0), 0, seconds(100)).unwrap();
@@ -104,10 +104,10 @@ mod tests {
         next.resume_leases(&saved, seconds(0));
 
         next.undeliver(at(1), 1, seconds(0)).unwrap();
-        let free: Vec<_> = std::iter::from_fn(|| next.take(seconds(19), at(5), CAPS, 9)).collect();
+        let free: Vec<_> = std::iter::from_fn(|| next.take(seconds(19), at(5), IN_FLIGHT, 9)).collect();
         assert_eq!(free, [at(0), at(4)]);
         assert_eq!(next.ack(at(1), 1, seconds(19)), Ok(()));
-        assert_eq!(next.take(seconds(20), at(5), CAPS, 9), Some(at(3)));
+        assert_eq!(next.take(seconds(20), at(5), IN_FLIGHT, 9), Some(at(3)));
         assert_eq!(next.deliver(at(3), 9, seconds(20), seconds(30)), Ok(2));
         assert!(!next.save(false, Now::at(0)).unwrap().has_leases());
     }

@@ -5,26 +5,27 @@ use std::{collections::btree_map::Entry, time::Duration};
 use narad_core::format::Offset;
 
 use super::{
-    Caps, Lease, LeaseGone, PartitionQueue,
+    Lease, LeaseGone, PartitionQueue,
     aside::{EXPIRED, RETURNED},
 };
 use crate::leases::due::Due;
 
 impl PartitionQueue {
-    /// Leases the next available record below `end`. Returned records come before new ones, each in offset order. The
-    /// lease has no expiry until [`begin`](Self::begin).
+    /// Leases the next available record below `end`. Returned records come before new ones, each in offset order, except
+    /// those that [wait for their turn](super::turns). The lease has no expiry until [`begin`](Self::begin).
     pub(in crate::leases) fn take(
         &mut self,
         now: Duration,
         end: Offset,
-        caps: Caps,
+        max_in_flight: u32,
         nonce: u64,
     ) -> Option<Offset> {
         self.expire(now);
-        if self.leases.len() >= caps.max_in_flight as usize {
+        if self.leases.len() >= max_in_flight as usize {
             return None;
         }
-        let in_order = self.next_in_order(end, caps);
+        self.begin_due_turn();
+        let in_order = self.next_in_order(end);
         let offset = [self.recalled.first().copied(), self.first_unread(Offset::ZERO), in_order]
             .into_iter()
             .flatten()
@@ -44,6 +45,7 @@ impl PartitionQueue {
         length: Duration,
     ) -> Option<Offset> {
         self.expire(now);
+        while self.begin_next_turn() {}
         let returned = [&self.returned, &self.recalled].map(|offsets| offsets.range(from..).next().copied());
         let fresh = Some(self.passed.first_absent(self.next)).filter(|fresh| *fresh < end && *fresh >= from);
         let offset = returned.into_iter().chain([fresh, self.first_unread(from)]).flatten().min()?;
@@ -69,11 +71,10 @@ impl PartitionQueue {
         self.leases.insert(offset, Lease { nonce, expires: None, deliveries, length, is_repeated: false });
     }
 
-    fn next_in_order(&self, end: Offset, caps: Caps) -> Option<Offset> {
+    fn next_in_order(&self, end: Offset) -> Option<Offset> {
         let (returned, fresh) = (self.returned.first().copied(), self.passed.first_absent(self.next));
         let offset = returned.unwrap_or(fresh);
-        let has_room = self.acked_ahead() < u64::from(caps.max_acked_ahead) || offset == self.base;
-        let has_room = has_room && (returned.is_some() || !self.is_crowded());
+        let has_room = returned.is_some() || !self.is_crowded();
         (offset < end && has_room).then_some(offset)
     }
 
@@ -98,6 +99,7 @@ impl PartitionQueue {
         let deliveries = lease.deliveries;
         // A first delivery is not worth a write to disk.
         self.has_changed |= deliveries > 1;
+        self.turns.note_delivery(deliveries);
         Ok(deliveries)
     }
 
@@ -124,6 +126,7 @@ impl PartitionQueue {
             self.expiries.remove(&(before, offset));
         }
         self.expiries.insert((expires, offset));
+        self.unsettled.touch(offset);
         Ok(lease)
     }
 
@@ -169,6 +172,7 @@ impl PartitionQueue {
             before => self.put_back(offset, before, RETURNED, None),
         }
         // The saved count may include this lease.
+        self.unsettled.touch(offset);
         self.has_changed |= self.unsettled.get(offset).is_some();
         Ok(())
     }

@@ -62,6 +62,13 @@ impl Parked {
         self.sets().into_iter().filter(|set| !set.is_empty()).filter_map(|set| set.onwards(from).next()).min()
     }
 
+    /// Returns the messages of a range, in no order.
+    pub(super) fn within(&self, Range { start, end }: Range<u64>) -> impl Iterator<Item = u64> {
+        self.sets()
+            .into_iter()
+            .flat_map(move |set| set.onwards(start).take_while(move |&offset| offset < end))
+    }
+
     /// Returns all messages.
     pub(super) fn all(&self) -> Bits {
         let mut all = Bits::default();

@@ -134,7 +134,10 @@ impl PartitionQueue {
     /// Settles the parked messages of a range. Returns how many there were.
     pub(super) fn drop_parked(&mut self, range: Range<Offset>) -> u64 {
         let (count, keys) = self.parked.remove_all(range.start.get()..range.end.get());
-        self.has_changed |= count > 0;
+        if count > 0 {
+            self.has_changed = true;
+            self.unsettled.touch_all(range.clone());
+        }
         keys.into_iter().for_each(|key| self.free_key(key, range.end));
         count
     }

@@ -21,28 +21,28 @@ pub(in crate::leases) struct SavedQueue {
     pub(in crate::leases) base: u64,
     /// Runs of offsets from `base` on that are settled or in `aside`: the first offset, and the one after the last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    settled: Vec<(u64, u64)>,
-    /// The parts of these runs that are no acks, if compaction has removed some of them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    uncounted: Vec<(u64, u64)>,
+    pub(super) settled: Vec<(u64, u64)>,
     /// Unsettled messages that do not hold back those behind them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    aside: Vec<Part>,
+    pub(super) aside: Vec<Part>,
     /// How often messages were delivered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    deliveries: Vec<(u64, u32)>,
+    pub(super) deliveries: Vec<(u64, u32)>,
     /// The time that messages wait for, in Unix milliseconds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    until: Vec<(u64, i64)>,
+    pub(super) until: Vec<(u64, i64)>,
     /// The hashes of keys, on an ordered topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    keys: Vec<(u64, u64)>,
+    pub(super) keys: Vec<(u64, u64)>,
     /// Messages for the dead-letter topic, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    dead: Vec<(u64, Arc<str>)>,
+    pub(super) dead: Vec<(u64, Arc<str>)>,
     /// The leases that go on after a hand-over.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) leases: Vec<SavedLease>,
+    /// If present, this is a [change](super::changes) of an earlier state: the lists are only about these runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) changed: Option<Vec<(u64, u64)>>,
 }
 
 impl SavedQueue {
@@ -55,10 +55,8 @@ impl SavedQueue {
     pub(in crate::leases) fn cut(&mut self, end: Offset) -> bool {
         let (end, before) = (end.get(), self.clone());
         self.base = self.base.min(end);
-        for runs in [&mut self.settled, &mut self.uncounted] {
-            runs.retain(|run| run.0 < end);
-            runs.iter_mut().for_each(|run| run.1 = run.1.min(end));
-        }
+        self.settled.retain(|run| run.0 < end);
+        self.settled.iter_mut().for_each(|run| run.1 = run.1.min(end));
         let cut = |part: &Part| match part.runs(end) {
             runs if runs == part.runs(u64::MAX) => vec![part.clone()],
             runs => runs.into_iter().map(|run| Part::Run(run.start, run.end)).collect(),
@@ -111,27 +109,9 @@ impl PartitionQueue {
         }
         let mut saved = SavedQueue::from_start(self.base);
         saved.settled = self.passed.ranges().map(|range| (range.start.get(), range.end.get())).collect();
-        if self.has_gaps {
-            saved.uncounted =
-                self.uncounted.ranges().map(|range| (range.start.get(), range.end.get())).collect();
-        }
-        let leased = |offset| self.leases.get(&offset).filter(|lease| lease.expires.is_some());
         let mut aside = self.parked.all();
         for (offset, message) in self.unsettled.iter() {
-            let at = offset.get();
-            if message.is_aside {
-                aside.insert(at);
-            }
-            let deliveries = leased(offset).map_or(message.deliveries, |lease| lease.deliveries);
-            if deliveries > 0 {
-                saved.deliveries.push((at, deliveries));
-            }
-            saved.keys.extend(message.key.map(|key| (at, key)));
-            match &message.wait {
-                Wait::Until(time) => saved.until.push((at, time.unix_ms(now))),
-                Wait::DeadLetter(reason) => saved.dead.push((at, Arc::clone(reason))),
-                Wait::Nothing | Wait::ForKey => {}
-            }
+            self.save_message(offset, message, now, &mut saved, &mut aside);
         }
         saved.aside = aside.parts();
         if with_leases {
@@ -141,6 +121,32 @@ impl PartitionQueue {
             saved.deliveries.sort_unstable();
         }
         Some(saved)
+    }
+
+    /// Adds what is known of a message to the lists of `saved`, and to `aside`.
+    pub(super) fn save_message(
+        &self,
+        offset: Offset,
+        message: &Message,
+        now: Now,
+        saved: &mut SavedQueue,
+        aside: &mut Bits,
+    ) {
+        let at = offset.get();
+        if message.is_aside {
+            aside.insert(at);
+        }
+        let lease = self.leases.get(&offset).filter(|lease| lease.expires.is_some());
+        let deliveries = lease.map_or(message.deliveries, |lease| lease.deliveries);
+        if deliveries > 0 {
+            saved.deliveries.push((at, deliveries));
+        }
+        saved.keys.extend(message.key.map(|key| (at, key)));
+        match &message.wait {
+            Wait::Until(time) => saved.until.push((at, time.unix_ms(now))),
+            Wait::DeadLetter(reason) => saved.dead.push((at, Arc::clone(reason))),
+            Wait::Nothing | Wait::ForKey | Wait::Turn(_) => {}
+        }
     }
 
     /// Restores the queue from `saved` and `position`, for a log that holds the offsets from `oldest` to below `end`. A
@@ -156,15 +162,9 @@ impl PartitionQueue {
         for &(start, to) in saved.settled.iter().filter(|(start, to)| start < to) {
             queue.passed.insert(offset(start)..offset(to));
         }
-        for &(start, to) in &saved.uncounted {
-            queue.uncounted.insert(offset(start)..offset(to));
-        }
-        queue.has_gaps = !saved.uncounted.is_empty();
         let mut aside = Bits::default();
         for run in saved.aside.iter().flat_map(|part| part.runs(end.get())) {
-            let ahead = offset(run.start).max(queue.base)..offset(run.end);
-            queue.uncounted.insert(ahead.clone());
-            queue.passed.insert(ahead);
+            queue.passed.insert(offset(run.start).max(queue.base)..offset(run.end));
             aside.insert_all(run);
         }
         // Those of which nothing more was saved are read again.
@@ -207,7 +207,6 @@ impl PartitionQueue {
         queue.base = queue.base.min(end);
         queue.next = queue.base;
         queue.passed.remove_from(end);
-        queue.uncounted.remove_from(end);
         queue.jump_to(stored.min(end));
         for &offset in position.acked.iter().filter(|&&offset| offset < end) {
             queue.parked.unread.remove(offset.get());
@@ -222,7 +221,6 @@ impl PartitionQueue {
         queue.has_changed =
             saved.base > end.get() || saved.settled.last().is_some_and(|run| run.1 > end.get());
         queue.has_details = queue.has_changed
-            || queue.has_gaps
             || !queue.unsettled.is_empty()
             || !queue.parked.is_empty()
             || queue.has_many_acks();

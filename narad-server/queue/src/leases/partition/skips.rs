@@ -28,7 +28,6 @@ impl PartitionQueue {
         if oldest > self.base {
             let (passed, before) = (oldest.since(self.base), self.passed.len());
             self.passed.remove_below(oldest);
-            self.uncounted.remove_below(oldest);
             lost += passed.saturating_sub(before.saturating_sub(self.passed.len()));
             self.base = oldest;
             self.advance();
@@ -36,7 +35,7 @@ impl PartitionQueue {
         lost
     }
 
-    /// Settles every offset of an unreadable range, except leased ones: their holders find the damage themselves.
+    /// Settles every offset of a removed or unreadable range, except leased ones: their holders find the damage themselves.
     /// Returns the number of skipped offsets.
     pub(in crate::leases) fn skip(&mut self, range: Range<Offset>, now: Duration) -> u64 {
         self.expire(now);
@@ -57,16 +56,9 @@ impl PartitionQueue {
         }
         let skipped = self.passed.len().saturating_sub(before).saturating_add(aside);
         self.advance();
-        skipped
-    }
-
-    /// Like [`skip`](Self::skip), for offsets that compaction has removed.
-    pub(in crate::leases) fn skip_removed(&mut self, range: Range<Offset>, now: Duration) {
-        self.skip(range, now);
-        // In the position alone, they would count as acked out of order after a restart.
-        self.has_gaps = self.uncounted.len() > 0;
-        self.has_details |= self.has_gaps;
+        self.has_details |= self.has_many_acks();
         self.has_changed |= self.has_details;
+        skipped
     }
 
     /// Marks the unsettled offsets of a range as settled and skipped. Acked offsets stay acked.
@@ -78,7 +70,7 @@ impl PartitionQueue {
             if start >= end {
                 break;
             }
-            self.uncounted.insert(start..end);
+            self.unsettled.touch_all(start..end);
             self.passed.insert(start..end);
             from = end;
         }

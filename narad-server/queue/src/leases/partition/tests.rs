@@ -2,7 +2,7 @@ use super::*;
 use crate::leases::due::Due;
 
 const NOW: Duration = Duration::from_secs(100);
-const CAPS: Caps = Caps { max_in_flight: 1024, max_acked_ahead: 1024 };
+const IN_FLIGHT: u32 = 1024;
 
 fn at(offset: u32) -> Offset {
     offset.into()
@@ -29,7 +29,7 @@ fn position(frontier: Option<u32>, acked: &[u32]) -> ConsumerPosition {
 /// Takes a record and delivers it, with its offset as nonce and a lease of 30 s.
 fn lease(queue: &mut PartitionQueue, now: Duration) -> Option<Offset> {
     let nonce = queue.returned.first().copied().unwrap_or(queue.passed.first_absent(queue.next)).get();
-    let offset = queue.take(now, at(10), CAPS, nonce)?;
+    let offset = queue.take(now, at(10), IN_FLIGHT, nonce)?;
     queue.begin(offset, nonce, now + secs(30)).unwrap();
     Some(offset)
 }
@@ -113,7 +113,7 @@ fn every_verb_refuses_a_lease_that_is_over_or_another_nonce() {
         assert_eq!(verb(&mut queue, at(1), 0, NOW), Err(LeaseGone), "never leased");
         let end = NOW + secs(30);
         assert_eq!(verb(&mut queue, at(0), 0, end), Err(LeaseGone), "the end of the lease is not part of it");
-        let offset = queue.take(end, at(10), CAPS, 77).unwrap();
+        let offset = queue.take(end, at(10), IN_FLIGHT, 77).unwrap();
         queue.begin(offset, 77, end + secs(30)).unwrap();
         assert_eq!(verb(&mut queue, at(0), 0, end), Err(LeaseGone), "leased to another consumer");
         assert_eq!(queue.in_flight(NOW), 1, "the new lease is undisturbed");
@@ -144,53 +144,83 @@ fn an_extension_beyond_the_end_of_time_is_no_panic() {
 #[test]
 fn a_lease_has_no_end_while_its_record_is_read() {
     let mut queue = fresh();
-    queue.take(NOW, at(10), CAPS, 5).unwrap();
+    queue.take(NOW, at(10), IN_FLIGHT, 5).unwrap();
     assert_eq!(queue.next_expiry(), None);
-    assert_eq!(queue.take(NOW + secs(1 << 30), at(1), CAPS, 6), None);
+    assert_eq!(queue.take(NOW + secs(1 << 30), at(1), IN_FLIGHT, 6), None);
     queue.undeliver(at(0), 5, NOW).unwrap();
-    assert_eq!(queue.take(NOW, at(1), CAPS, 6), Some(at(0)));
+    assert_eq!(queue.take(NOW, at(1), IN_FLIGHT, 6), Some(at(0)));
 }
 
 #[test]
 fn at_max_in_flight_nothing_is_given_out_until_a_lease_ends() {
-    let caps = Caps { max_in_flight: 2, ..CAPS };
+    let max_in_flight = 2;
     let mut queue = fresh();
-    assert_eq!(queue.take(NOW, at(10), caps, 0), Some(at(0)));
-    assert_eq!(queue.take(NOW, at(10), caps, 1), Some(at(1)));
-    assert_eq!(queue.take(NOW, at(10), caps, 2), None);
+    assert_eq!(queue.take(NOW, at(10), max_in_flight, 0), Some(at(0)));
+    assert_eq!(queue.take(NOW, at(10), max_in_flight, 1), Some(at(1)));
+    assert_eq!(queue.take(NOW, at(10), max_in_flight, 2), None);
     queue.ack(at(1), 1, NOW).unwrap();
-    assert_eq!(queue.take(NOW, at(10), caps, 2), Some(at(2)));
+    assert_eq!(queue.take(NOW, at(10), max_in_flight, 2), Some(at(2)));
     queue.undeliver(at(0), 0, NOW).unwrap();
-    assert_eq!(queue.take(NOW, at(10), caps, 3), Some(at(0)));
+    assert_eq!(queue.take(NOW, at(10), max_in_flight, 3), Some(at(0)));
+}
+
+/// Leases one message of very many, as a consumer does that takes one at a time.
+fn lease_one(queue: &mut PartitionQueue) -> Offset {
+    let offset = queue.take_out_of_turn(NOW, at(100_000), 1, 7).unwrap();
+    queue.deliver(offset, 7, NOW, secs(30)).unwrap();
+    offset
 }
 
 #[test]
-fn at_max_acked_ahead_only_the_record_that_holds_the_frontier_back() {
-    let caps = Caps { max_acked_ahead: 2, ..CAPS };
-    let mut queue = fresh();
-    for n in 0..5 {
-        queue.take(NOW, at(10), caps, n).unwrap();
+fn any_number_of_acks_behind_a_leased_message_is_one_run() {
+    let mut queue = PartitionQueue::from_start(at(0));
+    let end = at(20_000);
+    queue.take(NOW, end, IN_FLIGHT, 0).unwrap();
+
+    while let Some(offset) = queue.take(NOW, end, IN_FLIGHT, 1) {
+        queue.ack(offset, 1, NOW).unwrap();
     }
-    for n in 1..5 {
-        queue.ack(at(n), u64::from(n), NOW).unwrap();
-    }
-    assert_eq!(queue.acked_ahead(), 4, "no ack is refused for the cap");
-    assert_eq!(queue.take(NOW, at(10), caps, 9), None, "the record is out, and nothing else may go");
-    queue.undeliver(at(0), 0, NOW).unwrap();
-    assert_eq!(queue.take(NOW, at(10), caps, 9), Some(at(0)));
-    queue.ack(at(0), 9, NOW).unwrap();
-    assert_eq!(queue.take(NOW, at(10), caps, 10), Some(at(5)), "the frontier is past them all");
+
+    assert_eq!((queue.frontier(), queue.acked_ahead()), (None, 19_999));
+    let saved = queue.save(false, crate::leases::due::Now::at(0)).unwrap();
+    assert_eq!(saved, SavedQueue { settled: vec![(1, 20_000)], ..SavedQueue::default() });
 }
 
 #[test]
-fn at_max_acked_ahead_a_new_record_that_holds_the_frontier_back_may_go() {
-    let caps = Caps { max_acked_ahead: 1, ..CAPS };
-    let (mut queue, _) = recover(&position(Some(2), &[4, 5]), at(0), at(10));
-    assert_eq!(queue.take(NOW, at(10), caps, 1), Some(at(3)));
-    assert_eq!(queue.take(NOW, at(10), caps, 2), None);
-    queue.ack(at(3), 1, NOW).unwrap();
-    assert_eq!(queue.frontier(), Some(at(5)));
-    assert_eq!(queue.take(NOW, at(10), caps, 2), Some(at(6)));
+fn failing_messages_let_more_and_more_others_go_first_and_keep_coming() {
+    for with_pause in [false, true] {
+        let mut queue = PartitionQueue::from_start(at(0));
+        let mut failures = [0, 0];
+
+        for _ in 0..10_000 {
+            queue.recall(crate::leases::due::Now::at(1));
+            let offset = lease_one(&mut queue);
+            match failures.get_mut(usize::try_from(offset.get()).unwrap()) {
+                Some(count) => {
+                    *count += 1;
+                    queue.release(offset, 7, NOW, with_pause.then_some(Due::Steady(1))).unwrap();
+                }
+                None => queue.ack(offset, 7, NOW).unwrap(),
+            }
+        }
+
+        assert!(failures.iter().all(|count| (20..30).contains(count)), "{failures:?}");
+        assert_eq!(queue.frontier(), None);
+    }
+}
+
+#[test]
+fn failing_messages_take_turns_when_there_are_no_others() {
+    let mut queue = PartitionQueue::from_start(at(99_998));
+    let mut fail = || {
+        let offset = lease_one(&mut queue);
+        queue.release(offset, 7, NOW, None).unwrap();
+        offset
+    };
+
+    let late: Vec<_> = std::iter::repeat_with(&mut fail).take(100).collect();
+
+    assert!(late[50..].windows(2).all(|pair| pair[0] != pair[1]), "{late:?}");
 }
 
 #[test]
@@ -200,23 +230,10 @@ fn a_skipped_range_is_settled_but_for_what_is_leased() {
     queue.ack(at(1), 1, NOW).unwrap();
     queue.undeliver(at(2), 2, NOW).unwrap();
     assert_eq!(queue.skip(at(0)..at(5), NOW), 3, "2, 3 and 4");
-    assert_eq!(
-        (queue.frontier(), queue.acked_ahead()),
-        (None, 1),
-        "0 is leased; 1 was acked, the rest was not"
-    );
+    assert_eq!((queue.frontier(), queue.acked_ahead()), (None, 4), "0 is leased");
     assert_eq!(lease(&mut queue, NOW), Some(at(5)));
     queue.ack(at(0), 0, NOW).unwrap();
     assert_eq!((queue.frontier(), queue.acked_ahead()), (Some(at(4)), 0));
-}
-
-#[test]
-fn skipped_records_do_not_count_against_the_cap_on_acks() {
-    let caps = Caps { max_acked_ahead: 2, ..CAPS };
-    let mut queue = fresh();
-    queue.take(NOW, at(10), caps, 0).unwrap();
-    queue.skip(at(1)..at(8), NOW);
-    assert_eq!(queue.take(NOW, at(10), caps, 1), Some(at(8)));
 }
 
 #[test]
@@ -336,15 +353,12 @@ mod model {
             self.count(|state| matches!(state, State::Leased { .. }))
         }
 
-        fn take(&mut self, caps: Caps) -> Option<u32> {
+        fn take(&mut self, max_in_flight: u32) -> Option<u32> {
             self.expire();
             let returned = self.states.iter().find(|(_, state)| **state == State::Returned);
             let new = self.states.iter().find(|(_, state)| **state == State::New);
             let offset = *returned.or(new)?.0;
-            let acked = self.count(|state| *state == State::Acked);
-            let allowed = self.in_flight() < caps.max_in_flight as usize
-                && (acked < caps.max_acked_ahead as usize || offset == self.base());
-            allowed.then_some(offset)
+            (self.in_flight() < max_in_flight as usize).then_some(offset)
         }
 
         /// Returns the nth lease in force, or an invalid one if there is none.
@@ -367,13 +381,12 @@ mod model {
 
         #[test]
         fn every_history_agrees_with_the_rules(
-            steps in steps(), max_in_flight in 1u32..6, max_acked_ahead in 1u32..5,
+            steps in steps(), max_in_flight in 1u32..6,
         ) {
-            let caps = Caps { max_in_flight, max_acked_ahead };
             let mut model = Model::default();
             let mut queue = recover(&ConsumerPosition::default(), at(0), at(0)).0;
             for step in steps {
-                run(&step, &mut model, &mut queue, caps)?;
+                run(&step, &mut model, &mut queue, max_in_flight)?;
                 check(&mut model, &mut queue)?;
             }
         }
@@ -383,14 +396,14 @@ mod model {
         step: &Step,
         model: &mut Model,
         queue: &mut PartitionQueue,
-        caps: Caps,
+        max_in_flight: u32,
     ) -> Result<(), TestCaseError> {
         let now = secs(model.now);
         match *step {
             Step::Take => {
                 model.nonce += 1;
-                let (expected, nonce) = (model.take(caps), model.nonce);
-                prop_assert_eq!(queue.take(now, at(model.end()), caps, nonce), expected.map(at));
+                let (expected, nonce) = (model.take(max_in_flight), model.nonce);
+                prop_assert_eq!(queue.take(now, at(model.end()), max_in_flight, nonce), expected.map(at));
                 if let Some(offset) = expected {
                     model.states.insert(offset, State::Leased { nonce, until: None });
                 }
@@ -467,8 +480,8 @@ mod model {
             .filter(|(_, state)| matches!(state, State::Acked | State::Skipped))
             .map(|(&offset, _)| at(offset))
             .collect();
+        prop_assert_eq!(queue.acked_ahead(), settled.len() as u64);
         prop_assert_eq!(queue.position().acked, settled);
-        prop_assert_eq!(queue.acked_ahead() as usize, model.count(|state| *state == State::Acked));
         model.expire();
         let leased = |state: &State| matches!(state, State::Leased { .. });
         prop_assert_eq!(queue.in_flight(secs(model.now)), model.count(leased));

@@ -10,7 +10,11 @@ use std::{
 
 use narad_core::format::Offset;
 
-use crate::leases::due::{Due, Now};
+use super::turns::Turn;
+use crate::leases::{
+    due::{Due, Now},
+    offset_set::OffsetSet,
+};
 
 /// What a message waits for before it can be leased.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,6 +28,15 @@ pub(super) enum Wait {
     ForKey,
     /// Its copy in the dead-letter topic, for this reason. It is not leased again.
     DeadLetter(Arc<str>),
+    /// Other messages, because it keeps failing. It may be leased if there are none.
+    Turn(Turn),
+}
+
+impl Wait {
+    /// Returns true if an idle consumer cannot get the message.
+    fn is_waiting(&self) -> bool {
+        !matches!(self, Self::Nothing | Self::Turn(_))
+    }
 }
 
 /// An unsettled message.
@@ -48,8 +61,12 @@ pub(super) struct Unsettled {
     dead: BTreeSet<Offset>,
     /// The messages of each key. Only the first one can be leased, or a run that begins with it.
     keys: HashMap<u64, BTreeSet<Offset>>,
+    /// Those that wait for their turn, the next one first.
+    turns: BTreeSet<(Turn, Offset)>,
     aside: usize,
     waiting: usize,
+    /// The offsets whose state may differ from the stored one. `None` while the queue is stored whole.
+    pub(super) touched: Option<OffsetSet>,
 }
 
 impl Unsettled {
@@ -83,6 +100,22 @@ impl Unsettled {
         self.waiting
     }
 
+    /// Returns the message whose turn is next.
+    pub(super) fn first_turn(&self) -> Option<(Turn, Offset)> {
+        self.turns.first().copied()
+    }
+
+    /// Notes that the state of a message may have changed.
+    pub(super) fn touch(&mut self, offset: Offset) {
+        self.touch_all(offset..offset.saturating_add(1));
+    }
+
+    pub(super) fn touch_all(&mut self, range: Range<Offset>) {
+        if let Some(touched) = &mut self.touched {
+            touched.insert(range);
+        }
+    }
+
     /// Changes the state of a message. Removes its entry if there is nothing left to track.
     pub(super) fn change(&mut self, offset: Offset, change: impl FnOnce(&mut Message)) {
         let mut message = self.messages.remove(&offset).unwrap_or_default();
@@ -92,10 +125,11 @@ impl Unsettled {
             return;
         }
         self.aside += usize::from(message.is_aside);
-        self.waiting += usize::from(message.wait != Wait::Nothing);
+        self.waiting += usize::from(message.wait.is_waiting());
         match &message.wait {
             Wait::Until(at) => drop(self.due.insert((*at, offset))),
             Wait::DeadLetter(_) => drop(self.dead.insert(offset)),
+            Wait::Turn(turn) => drop(self.turns.insert((*turn, offset))),
             Wait::Nothing | Wait::ForKey => {}
         }
         self.messages.insert(offset, message);
@@ -176,11 +210,13 @@ impl Unsettled {
     }
 
     fn leave_indexes(&mut self, offset: Offset, message: &Message) {
+        self.touch(offset);
         self.aside -= usize::from(message.is_aside);
-        self.waiting -= usize::from(message.wait != Wait::Nothing);
+        self.waiting -= usize::from(message.wait.is_waiting());
         match &message.wait {
             Wait::Until(at) => drop(self.due.remove(&(*at, offset))),
             Wait::DeadLetter(_) => drop(self.dead.remove(&offset)),
+            Wait::Turn(turn) => drop(self.turns.remove(&(*turn, offset))),
             Wait::Nothing | Wait::ForKey => {}
         }
     }

@@ -54,6 +54,20 @@ async fn ka_62_without_a_dead_letter_topic_a_reject_is_an_ack_and_deliveries_hav
 }
 
 #[tokio::test]
+async fn ka_62_a_record_that_is_always_released_holds_up_no_other_and_stays() {
+    let bed = Bed::start().await;
+    let mut reader = holding(&bed, json!({ "max_acked_ahead_per_partition": 3 }), &["bad"]).await;
+
+    for round in 1..=10 {
+        assert_eq!(reader.ack(&[(0, 0, &[RELEASE])]).await, 0);
+        append(&bed, "t", 0, &["good"]).await;
+
+        assert_eq!(reader.poll().await, [format!("bad#{}", round + 1), "good#1".to_owned()]);
+        assert_eq!(reader.ack(&[(round, round, &[ACCEPT])]).await, 0);
+    }
+}
+
+#[tokio::test]
 async fn ka_62_a_reject_keeps_the_record_if_the_dead_letter_topic_was_deleted() {
     let bed = Bed::start().await;
     bed.create_topic("dead", 1).await;

@@ -7,11 +7,11 @@ use narad_core::store::ConsumerPosition;
 use proptest::prelude::*;
 
 use super::{
-    super::{Caps, Facts},
+    super::{Facts, decode},
     *,
 };
 
-const CAPS: Caps = Caps { max_in_flight: 100, max_acked_ahead: 3 };
+const IN_FLIGHT: u32 = 100;
 const LEASE: u64 = 10;
 
 #[derive(Debug, Clone, Copy)]
@@ -161,7 +161,9 @@ impl Model {
         let now = Now::at(self.unix_ms());
         self.queue.recall(now);
         self.queue.pass_known(|| now);
-        let Some(offset) = self.queue.take(self.clock(), at(self.end), CAPS, 7) else { return Ok(None) };
+        let Some(offset) = self.queue.take_out_of_turn(self.clock(), at(self.end), IN_FLIGHT, 7) else {
+            return Ok(None);
+        };
         let number = u32::try_from(offset.get()).unwrap();
         let known = self.unsettled.get(&number).copied();
         let known = known.ok_or_else(|| TestCaseError::fail(format!("{number} was settled")))?;
@@ -256,6 +258,7 @@ impl Model {
             }
         }
         let first = self.unsettled.first_key_value().map_or(self.end, |(&first, _)| first);
+        prop_assert_eq!(self.queue.acked_ahead(), u64::from(self.end - first) - self.unsettled.len() as u64);
         prop_assert_eq!(self.queue.frontier(), first.checked_sub(1).map(at), "after {:?}", step);
         Ok(())
     }
@@ -312,7 +315,7 @@ impl Model {
 fn a_rejected_message_comes_again_if_the_dead_letter_topic_is_gone() {
     for is_restored in [false, true] {
         let mut queue = PartitionQueue::from_start(at(0));
-        queue.take(Duration::ZERO, at(1), CAPS, 7).unwrap();
+        queue.take(Duration::ZERO, at(1), IN_FLIGHT, 7).unwrap();
         queue.reject(at(0), 7, Duration::ZERO, &"why".into()).unwrap();
 
         if is_restored {
@@ -323,7 +326,7 @@ fn a_rejected_message_comes_again_if_the_dead_letter_topic_is_gone() {
             queue.not_moved(at(0));
         }
 
-        assert_eq!(queue.take(Duration::ZERO, at(1), CAPS, 8), Some(at(0)), "restored: {is_restored}");
+        assert_eq!(queue.take(Duration::ZERO, at(1), IN_FLIGHT, 8), Some(at(0)), "restored: {is_restored}");
     }
 }
 
@@ -340,6 +343,36 @@ proptest! {
         let mut model = Model::new(most, ordered, most_in_full, &Arc::default());
         for step in steps {
             model.run(step)?;
+        }
+
+        model.finish()?;
+    }
+
+    #[test]
+    fn stored_changes_add_up_to_the_whole_state(
+        steps in steps(),
+        most in 0u32..4,
+        ordered: bool,
+        most_in_full in prop_oneof![0..4_usize, Just(1000)],
+        failures in 0u32..7,
+        period in 1..4_usize,
+    ) {
+        let mut model = Model::new(most, ordered, most_in_full, &Arc::default());
+        let mut stored = Vec::new();
+        let failing = (0..failures).flat_map(|_| [Step::Consume, Step::GiveBack(0, None)]);
+        for (index, step) in [Step::Grow(1)].into_iter().chain(failing).chain(steps).enumerate() {
+            model.run(step)?;
+            if index % period > 0 {
+                continue;
+            }
+            let now = Now::at(model.unix_ms());
+            model.queue.always_save();
+            let whole = model.queue.save(false, now).unwrap();
+            let next = model.queue.save_changes(now).unwrap_or_else(|| whole.clone());
+            model.queue.unsettled.touched.get_or_insert_default();
+            stored.extend(serde_json::to_vec(&BTreeMap::from([(0, next)])).unwrap());
+
+            prop_assert_eq!(decode(&stored).unwrap().remove(&0), Some(whole), "after {:?}", step);
         }
 
         model.finish()?;

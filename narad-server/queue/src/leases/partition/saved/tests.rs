@@ -2,10 +2,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use proptest::{collection::vec, prelude::*};
 
-use super::{super::Caps, *};
+use super::*;
 
 const NOW: Duration = Duration::from_secs(1);
-const CAPS: Caps = Caps { max_in_flight: 1000, max_acked_ahead: 1000 };
+const IN_FLIGHT: u32 = 1000;
 /// Generated offsets are near the log's range, and occasionally extreme.
 const END: u64 = 40;
 
@@ -18,23 +18,22 @@ fn saved() -> impl Strategy<Value = SavedQueue> {
     let reason = vec((offset(), Just(Arc::from("why"))), 0..3);
     (
         offset(),
-        (runs(), runs()),
+        runs(),
         runs(),
         vec((offset(), 0..5u32), 0..4),
         vec((offset(), 0..9i64), 0..4),
         vec((offset(), 0..2u64), 0..6),
         reason,
     )
-        .prop_map(|(base, (settled, uncounted), aside, deliveries, until, keys, dead)| SavedQueue {
+        .prop_map(|(base, settled, aside, deliveries, until, keys, dead)| SavedQueue {
             base,
             settled,
-            uncounted,
             aside: aside.into_iter().map(|(start, end)| Part::Run(start, end)).collect(),
             deliveries,
             until,
             keys,
             dead,
-            leases: Vec::new(),
+            ..SavedQueue::default()
         })
 }
 
@@ -46,26 +45,42 @@ fn restored(saved: SavedQueue) -> PartitionQueue {
 #[test]
 fn a_follower_that_is_not_aside_is_leased_once() {
     let mut queue = restored(SavedQueue { keys: vec![(0, 7), (1, 7)], ..SavedQueue::default() });
-    let first = queue.take(NOW, 2u32.into(), CAPS, 0).unwrap();
+    let first = queue.take(NOW, 2u32.into(), IN_FLIGHT, 0).unwrap();
 
     queue.ack(first, 0, NOW).unwrap();
 
-    assert_eq!([1, 2].map(|nonce| queue.take(NOW, 2u32.into(), CAPS, nonce)), [Some(1u32.into()), None]);
+    assert_eq!([1, 2].map(|nonce| queue.take(NOW, 2u32.into(), IN_FLIGHT, nonce)), [Some(1u32.into()), None]);
 }
 
 #[test]
-fn cp_42_a_gap_of_any_length_is_one_step_and_no_ack_after_a_restart() {
+fn cp_42_a_gap_of_any_length_is_one_step_also_after_a_restart() {
     let behind = Offset::new(5_000_000_000).unwrap();
     let end = behind.saturating_add(1);
     let mut queue = PartitionQueue::from_start(Offset::ZERO);
-    queue.take(NOW, end, CAPS, 0).unwrap();
+    queue.take(NOW, end, IN_FLIGHT, 0).unwrap();
 
-    queue.skip_removed(1u32.into()..behind, NOW);
+    queue.skip(1u32.into()..behind, NOW);
     let saved = queue.save(false, Now::at(0)).unwrap();
     let (mut again, _) = PartitionQueue::restore(&saved, &queue.position(), Offset::ZERO, end);
 
-    assert_eq!(again.acked_ahead(), 0);
-    assert_eq!([1, 2].map(|nonce| again.take(NOW, end, CAPS, nonce)), [Some(Offset::ZERO), Some(behind)]);
+    assert_eq!(
+        [1, 2].map(|nonce| again.take(NOW, end, IN_FLIGHT, nonce)),
+        [Some(Offset::ZERO), Some(behind)]
+    );
+}
+
+#[test]
+fn stored_details_of_a_release_are_read_and_later_records_change_replace_or_delete_a_group() {
+    let stored = concat!(
+        r#"{"0":{"base":1,"settled":[[2,9]],"uncounted":[[2,5]]},"1":{"base":4},"2":{"base":5},"3":{"base":6}}"#,
+        r#"{"0":{"base":1,"settled":[[9,11]],"changed":[[9,11]]},"1":{"base":2},"2":null}"#,
+    );
+
+    let groups = super::super::decode(stored.as_bytes()).unwrap();
+
+    let first = SavedQueue { base: 1, settled: vec![(2, 11)], ..SavedQueue::default() };
+    let from = |base| SavedQueue { base, ..SavedQueue::default() };
+    assert_eq!(groups, BTreeMap::from([(0, first), (1, from(2)), (3, from(6))]));
 }
 
 #[test]
@@ -84,7 +99,7 @@ fn an_old_receipt_renews_a_message_that_was_parked() {
 
     queue.renew_offset(Offset::ZERO, 7, NOW, NOW).unwrap();
 
-    assert_eq!(queue.take(NOW, 2u32.into(), CAPS, 0), Some(1u32.into()));
+    assert_eq!(queue.take(NOW, 2u32.into(), IN_FLIGHT, 0), Some(1u32.into()));
 }
 
 proptest! {
@@ -105,12 +120,12 @@ proptest! {
             while let Some((offset, ..)) = queue.take_dead() {
                 queue.moved(offset);
             }
-            let Some(offset) = queue.take(NOW, end, CAPS, nonce) else { continue };
+            let Some(offset) = queue.take(NOW, end, IN_FLIGHT, nonce) else { continue };
             prop_assert!((at(oldest)..end).contains(&offset), "{offset}");
             prop_assert!(taken.insert(offset), "{offset} twice");
             queue.ack(offset, nonce, NOW).unwrap();
         }
-        prop_assert!(queue.take(NOW, end, CAPS, 0).is_none(), "everything was taken");
+        prop_assert!(queue.take(NOW, end, IN_FLIGHT, 0).is_none(), "everything was taken");
         prop_assert_eq!(queue.frontier().map(Offset::get), Some(END - 1));
     }
 }
