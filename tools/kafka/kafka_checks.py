@@ -13,12 +13,13 @@ from typing import Any
 from kafka_broker import running
 from kafka_clients import installed
 from kafka_kills import kills
+from kafka_members import restarts, upgrades
 from kafka_python_suite import suite
 from kafka_shares import acknowledgements, shares
 from kafka_streams import exchange, logins, protocols, rebalances, transactions
 
 # The slowest come first.
-ALL: list[Callable[..., Any]] = [kills, exchange, suite, rebalances, logins, shares, acknowledgements, protocols, transactions]
+ALL: list[Callable[..., Any]] = [kills, upgrades, exchange, suite, rebalances, restarts, logins, shares, acknowledgements, protocols, transactions]
 CHECKS = {check.__name__: check for check in ALL}
 
 

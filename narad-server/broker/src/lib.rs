@@ -83,7 +83,7 @@ pub use self::{
     routing::{GroupPartition, OffsetGroup},
     session::{
         Appender, Appending, Consumed, Consumer, Coordinator, FailedPartitions, OwnerWatch, Producer,
-        Received, Session,
+        Received, RosterWatch, Session,
     },
     shard::{
         Appended, Attendance, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey, Once, PartitionReport,

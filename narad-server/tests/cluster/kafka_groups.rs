@@ -1,4 +1,4 @@
-//! Kafka's consumer groups in a cluster: one node coordinates each, and its offsets follow its shard.
+//! Kafka's consumer groups in a cluster: one node coordinates each, and its offsets and members follow its shard.
 #![cfg(feature = "kafka")]
 
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -6,12 +6,13 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use kafka_protocol::{
     ResponseError::{self, *},
     messages::{
-        DescribeGroupsRequest, FindCoordinatorRequest, GroupId, JoinGroupRequest, JoinGroupResponse,
-        OffsetCommitRequest, OffsetFetchRequest, RequestHeader, ResponseHeader, TopicName,
+        DescribeGroupsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
+        JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, OffsetFetchRequest, RequestHeader,
+        ResponseHeader, SyncGroupRequest, TopicName,
         join_group_request::JoinGroupRequestProtocol,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     },
-    protocol::{Decodable, Encodable, HeaderVersion, Request},
+    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use narad_server::broker::{
     cluster::Order,
@@ -90,12 +91,33 @@ impl Kafka {
         self.call(node, 3, request).await
     }
 
+    /// Makes the only member of generation 1, and returns its id.
+    async fn lead(&self, node: &str) -> StrBytes {
+        let member = self.join(node).await.member_id;
+        let sync = SyncGroupRequest::default().with_group_id(self.group.clone()).with_generation_id(1);
+        assert_eq!(self.call(node, 3, sync.with_member_id(member.clone())).await.error_code, 0);
+        member
+    }
+
+    async fn heartbeat(&self, node: &str, member: &StrBytes) -> Option<ResponseError> {
+        let beat = HeartbeatRequest::default().with_group_id(self.group.clone()).with_generation_id(1);
+        ResponseError::try_from_code(self.call(node, 3, beat.with_member_id(member.clone())).await.error_code)
+    }
+
     async fn commit(&self, node: &str, offset: i64) -> Option<ResponseError> {
+        self.commit_as(node, offset, &StrBytes::default()).await
+    }
+
+    /// Commits as a member of generation 1. An empty id is no member.
+    async fn commit_as(&self, node: &str, offset: i64, member: &StrBytes) -> Option<ResponseError> {
         let partitions = vec![OffsetCommitRequestPartition::default().with_committed_offset(offset)];
         let topic =
             OffsetCommitRequestTopic::default().with_name(TopicName("t".into())).with_partitions(partitions);
-        let request =
-            OffsetCommitRequest::default().with_group_id(self.group.clone()).with_topics(vec![topic]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.group.clone())
+            .with_topics(vec![topic])
+            .with_member_id(member.clone())
+            .with_generation_id_or_member_epoch(if member.is_empty() { -1 } else { 1 });
         ResponseError::try_from_code(self.call(node, 7, request).await.topics[0].partitions[0].error_code)
     }
 
@@ -108,7 +130,7 @@ impl Kafka {
 }
 
 #[test]
-fn ka_82_after_a_hand_over_members_join_again_and_find_their_offsets() {
+fn ka_82_members_and_offsets_follow_a_hand_over() {
     simulate(async {
         let cluster = start(calm()).await;
         let kafka = Kafka::on(&cluster).await;
@@ -118,7 +140,7 @@ fn ka_82_after_a_hand_over_members_join_again_and_find_their_offsets() {
         kafka.until_named("c", "b").await;
         assert_eq!(kafka.commit("c", 1).await, Some(NotCoordinator));
         assert_eq!(kafka.commit("b", 5).await, None);
-        assert_eq!(kafka.join("b").await.error_code, 0);
+        let member = kafka.lead("b").await;
 
         // The second member waits for the first one, which never joins again.
         let hand_over = async {
@@ -131,30 +153,37 @@ fn ka_82_after_a_hand_over_members_join_again_and_find_their_offsets() {
         };
         let (waited, ()) = tokio::join!(kafka.join("b"), hand_over);
 
-        let error = ResponseError::try_from_code(waited.error_code);
-        assert!(matches!(error, Some(NotCoordinator | CoordinatorNotAvailable)), "{error:?}");
+        assert_eq!(ResponseError::try_from_code(waited.error_code), Some(NotCoordinator));
         kafka.until_named("b", "c").await;
         assert_eq!(kafka.committed("c").await, 5);
-        assert_eq!(kafka.join("c").await.members.len(), 1);
+        assert_eq!(kafka.heartbeat("c", &member).await, None);
+        let leave =
+            LeaveGroupRequest::default().with_group_id(kafka.group.clone()).with_member_id(member.clone());
+        assert_eq!(kafka.call("c", 2, leave).await.error_code, 0);
         admin.order(place("b")).await.unwrap();
         assert_eq!(kafka.committed("b").await, 5);
-        assert_eq!(kafka.join("b").await.members.len(), 1, "the members of the first tenure are gone");
+        assert_eq!(kafka.heartbeat("b", &member).await, Some(UnknownMemberId), "it has left meanwhile");
     });
 }
 
 #[test]
-fn ka_80_a_commit_survives_its_machine_and_a_replaced_coordinator_acknowledges_none() {
+fn ka_80_a_commit_and_a_member_survive_their_machine_and_a_replaced_coordinator_acknowledges_none() {
     simulate(async {
         let cluster = start_with_long_proofs().await;
         let kafka = Kafka::on(&cluster).await;
         assert_eq!(kafka.commit("b", 5).await, None);
+        let member = kafka.lead("b").await;
 
         cluster.nodes["b"].to_etcd.set_cut(true);
         cluster.etcd.expire("b");
         kafka.until_named("a", "a").await;
 
         assert_eq!(kafka.committed("a").await, 5);
-        assert!(matches!(kafka.commit("b", 6).await, Some(CoordinatorNotAvailable | NotCoordinator)));
+        assert_eq!(kafka.heartbeat("a", &member).await, None);
+        assert!(matches!(
+            kafka.commit_as("b", 6, &member).await,
+            Some(CoordinatorNotAvailable | NotCoordinator)
+        ));
         assert_eq!(kafka.committed("a").await, 5);
     });
 }

@@ -12,7 +12,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use kafka_protocol::protocol::StrBytes;
 use narad_broker::{
-    Broker, Session,
+    Broker, Identity, Session,
     front_end::{Held, Memory, NoMemory, Stop},
 };
 use parking_lot::Mutex;
@@ -93,6 +93,11 @@ impl Shared {
         }
     }
 
+    /// Returns the access of `caller` to the budget of members.
+    pub(crate) fn payer_of(&self, caller: Identity) -> Payer {
+        Payer::new(self.member_memory.clone(), caller)
+    }
+
     /// Ties the tasks to the result. They may hold this state, so dropping the state cannot end them.
     pub(crate) fn own_tasks(&self) -> Tasks<'_> {
         Tasks(self)
@@ -146,7 +151,7 @@ impl Connection {
 impl Context {
     /// Returns the caller's access to the budget of members.
     pub(crate) fn payer(&self) -> Payer {
-        Payer::new(self.shared.member_memory.clone(), self.session.identity())
+        self.shared.payer_of(self.session.identity())
     }
 
     /// Counts `bytes` against the memory budget of requests, until the result is dropped.

@@ -12,7 +12,7 @@ use narad_http::Tls;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{connection, context::Shared};
+use crate::{connection, context::Shared, groups::restore_groups};
 
 const TLS_EXPIRY: Metric = Metric {
     name: "narad_kafka_tls_certificate_expiry_timestamp_seconds",
@@ -138,6 +138,7 @@ impl Kafka {
             }
             let shared = Arc::new(Shared::new(broker, stop.clone(), self.settings));
             let _tasks = shared.own_tasks();
+            shared.spawn(restore_groups(Arc::clone(&shared)));
             let serve = |stream, peer| connection::serve(Arc::clone(&shared), stream, peer, self.tls.clone());
             listener.serve(&stop, serve).await;
         })

@@ -21,6 +21,7 @@ mod records;
 mod rehearsal;
 mod reports;
 mod requests;
+mod roster;
 mod seek;
 mod table;
 mod tokens;
@@ -39,5 +40,6 @@ pub use self::{
     producer::Producer,
     queues::{Received, ack_dead_letter},
     records::{Appender, Appending},
+    roster::RosterWatch,
     seek::{purge_topic, seek},
 };

@@ -56,6 +56,15 @@ impl Scope {
         Self(format!("{}/{}/{}", topic.name, topic.id, topic.adoption))
     }
 
+    /// The scope of the entry `key` in a name's roster. It has no topic.
+    pub(crate) fn of_member(key: &str) -> Self {
+        Self(format!("#{:032x}", super::repeats::key::digest([key.as_bytes()])))
+    }
+
+    pub(crate) fn is_of_member(&self) -> bool {
+        self.0.starts_with('#')
+    }
+
     /// Returns the name of the topic. It may have been deleted.
     pub(crate) fn topic(&self) -> Option<&str> {
         Some(self.0.split_once('/')?.0)

@@ -1,11 +1,12 @@
 //! Finds the coordinator of a group (KA-82), and checks the caller's grants for it (KA-71).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use kafka_protocol::ResponseError;
 use narad_broker::{Action, BrokerError, Coordinator, ErrorKind, TableRefusal};
+use tokio::time::timeout;
 
-use super::{live::Groups, member::Client};
+use super::{live::Groups, member::Client, restore::restore};
 use crate::{
     context::Context,
     fault::{Fault, Result},
@@ -14,6 +15,8 @@ use crate::{
 /// Stands before the id of a group in the name that the broker coordinates.
 pub(crate) const PREFIX: &str = "kafka.";
 const MAX_ID_BYTES: usize = 255;
+/// How long a request waits until the members are stored.
+const STORE_WAIT: Duration = Duration::from_secs(10);
 
 /// One request's access to a group that this node coordinates.
 pub(super) struct Access<'a> {
@@ -43,7 +46,36 @@ impl<'a> Access<'a> {
     /// Opens a group for a member that brings topics. Call [`check`](Self::check) before any change.
     pub(super) async fn unchecked(context: &'a Context, id: &'a str) -> Result<Self> {
         let coordinator = context.session.coordinate(&name_of(id)?).await.map_err(group_fault)?;
+        restore(&context.shared, id, &coordinator).await?;
         Ok(Self { context, id, coordinator })
+    }
+
+    /// Waits until the next coordinator would know all that has happened to the members so far. Call it before an answer
+    /// that gives a member partitions, or says that it is gone.
+    pub(super) async fn store_members(&self) -> Result<()> {
+        let stored = timeout(STORE_WAIT, self.groups().store(self.id)).await;
+        // A group whose shard has left looks empty.
+        if self.coordinator.has_left() {
+            return Err(Fault::new(ResponseError::NotCoordinator, "the group has left this node"));
+        }
+        let cause = match stored {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("it takes longer than {STORE_WAIT:?}"),
+        };
+        tracing::warn!(group = self.id, cause, "the members of a Kafka group cannot be stored");
+        Err(Fault::new(
+            ResponseError::CoordinatorNotAvailable,
+            "the members cannot be stored; the log says why",
+        ))
+    }
+
+    /// Passes on the outcome of a member's request. A refusal waits until its reason is stored.
+    pub(super) async fn confirm<T>(&self, outcome: Result<T, ResponseError>) -> Result<T, ResponseError> {
+        if outcome.is_err() {
+            self.store_members().await?;
+        }
+        outcome
     }
 
     pub(super) fn groups(&self) -> &'a Groups {
@@ -57,8 +89,14 @@ impl<'a> Access<'a> {
 
     pub(super) fn client(&self) -> Client {
         let host = self.context.connection.peer.ip().to_canonical().to_string();
-        let user = self.context.session.caller().name().cloned();
-        Client { id: self.context.client_id.to_string(), host, user, payer: self.context.payer() }
+        let caller = self.context.session.caller();
+        Client {
+            id: self.context.client_id.to_string(),
+            host,
+            user: caller.name().cloned(),
+            caller: Some(caller.clone()),
+            payer: self.context.payer(),
+        }
     }
 
     /// Checks the grants for all topics of the group, and for those that a member brings as its `own`.

@@ -1,29 +1,46 @@
-//! Keeps the groups that have members, and runs their timers. Nothing of a group stays here after its last member.
+//! Keeps the groups that have members, stores these, and runs their timers. Nothing of a group stays here once the
+//! end of its last member is durable.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
-use futures_util::FutureExt;
-use narad_broker::{Attendance, Coordinator, OwnerWatch, Session};
+use futures_util::future::BoxFuture;
+use narad_broker::{Attendance, BrokerError, Coordinator};
 use parking_lot::Mutex;
 use tokio::{
-    sync::Notify,
+    sync::{Notify, OwnedMutexGuard},
     time::{Instant, sleep_until},
 };
 
 use super::{
     access::{Access, group_fault},
-    member_ids::MemberIds,
+    catalog::Catalog,
     protocol::Group,
+    roster::Roster,
 };
-use crate::{context::Shared, fault::Result};
+use crate::{
+    budget::{Charge, FULL_REASON},
+    context::Shared,
+    fault::{Fault, Result},
+};
+
+/// What a group takes without its members, in bytes: its id, its timer, and the first nodes of its maps.
+pub(super) const GROUP_BYTES: usize = 4096;
+/// The pause before the timer writes again what could not be stored.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// The groups of this node that have members.
 #[derive(Default)]
 pub(crate) struct Groups {
     live: Mutex<BTreeMap<String, Arc<Live>>>,
-    /// A watch of the broker's metadata, and how often it has reported a change.
-    metadata: Mutex<Option<(OwnerWatch, u64)>>,
-    pub(super) member_ids: MemberIds,
+    pub(super) catalog: Catalog,
+    /// Held while a group is restored.
+    pub(super) restoring: tokio::sync::Mutex<()>,
+    /// The size of all rosters.
+    stored_bytes: Arc<AtomicUsize>,
 }
 
 struct Live {
@@ -31,15 +48,21 @@ struct Live {
     coordinator: Coordinator,
     /// `None` once the group has ended. A later group of this name is another `Live`.
     open: Mutex<Option<Open>>,
-    /// Tells the timer that the group has ended, or must be looked at earlier.
+    /// Tells the timer that the group has ended, must be stored, or must be looked at earlier.
     changed: Notify,
+    /// Held during a write of the roster. Changes that come meanwhile share the next one.
+    writing: tokio::sync::Mutex<()>,
+    /// Held while the topics of the members are looked up.
+    renewing: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct Open {
     group: Group,
+    roster: Roster,
     /// When the timer looks at the group next.
     timer_at: Instant,
     _attendance: Attendance,
+    _charge: Charge,
 }
 
 impl Groups {
@@ -71,7 +94,12 @@ impl Groups {
         loop {
             let (live, is_new) = match self.find(access.id) {
                 Some(live) => (live, false),
-                None => self.begin(access).await?,
+                None => {
+                    let paid = access.context.payer().pay(GROUP_BYTES, None);
+                    let charge = paid.map_err(|error| Fault::new(error, FULL_REASON))?;
+                    let nothing = BTreeMap::new();
+                    self.begin(access.id, &access.coordinator, (Group::default(), &nothing), charge).await?
+                }
             };
             let outcome = self.change(&live, change);
             if is_new {
@@ -85,12 +113,37 @@ impl Groups {
         }
     }
 
-    /// Returns true if an earlier coordinator had this member, and nobody has joined since. It may still commit, as before
-    /// any rebalance. A client that is told it is a stranger drops its progress, and Quix Streams then ends.
-    pub(super) fn is_left_over(&self, id: &str, member_id: &str) -> bool {
-        self.member_ids.is_inherited(member_id)
-            && !self.read(id, Group::has_members)
-            && !self.member_ids.has_ended(id)
+    /// Adds a group that was made from a stored roster.
+    pub(super) async fn adopt(
+        &self,
+        shared: &Arc<Shared>,
+        id: &str,
+        coordinator: &Coordinator,
+        restored: (Group, &BTreeMap<String, String>),
+        charge: Charge,
+    ) -> Result<()> {
+        if let (live, true) = self.begin(id, coordinator, restored, charge).await? {
+            shared.spawn(run_timer(Arc::clone(shared), live));
+        }
+        Ok(())
+    }
+
+    /// Waits until all earlier changes of a group are durable. Dropping the future leaves them to the timer.
+    pub(super) async fn store(&self, id: &str) -> Result<(), BrokerError> {
+        match self.find(id).filter(|live| !live.is_stored()) {
+            Some(live) => self.write(&live).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until no other request looks up the topics of a group's members.
+    pub(super) async fn turn_to_renew(&self, id: &str) -> Option<OwnedMutexGuard<()>> {
+        let renewing = Arc::clone(&self.find(id)?.renewing);
+        Some(renewing.lock_owned().await)
+    }
+
+    pub(super) fn is_live(&self, id: &str) -> bool {
+        self.find(id).is_some()
     }
 
     /// Returns the ids of the groups that have members.
@@ -98,17 +151,7 @@ impl Groups {
         self.live.lock().keys().cloned().collect()
     }
 
-    /// Returns a number that changes when topics or grants may have changed.
-    pub(super) fn metadata_version(&self, session: &Session) -> u64 {
-        let mut metadata = self.metadata.lock();
-        let (watch, version) = metadata.get_or_insert_with(|| (session.watch_owners(), 1));
-        if watch.changed().now_or_never().is_some() {
-            *version = version.wrapping_add(1);
-        }
-        *version
-    }
-
-    /// Returns a group, unless its shard has left this node meanwhile. Its members have joined elsewhere then.
+    /// Returns a group, unless its shard has left this node meanwhile. The next owner has its members then.
     fn find(&self, id: &str) -> Option<Arc<Live>> {
         let live = self.live.lock().get(id).cloned()?;
         if live.coordinator.has_left() {
@@ -118,35 +161,43 @@ impl Groups {
         Some(live)
     }
 
-    /// Adds an empty group, unless another request was faster. Returns the group, with true if it is new.
-    async fn begin(&self, access: &Access<'_>) -> Result<(Arc<Live>, bool)> {
+    /// Adds a group with what is stored of it, unless another request was faster. Returns it, with true if it is new.
+    async fn begin(
+        &self,
+        id: &str,
+        coordinator: &Coordinator,
+        (group, stored): (Group, &BTreeMap<String, String>),
+        charge: Charge,
+    ) -> Result<(Arc<Live>, bool)> {
         let live = Arc::new(Live {
-            id: access.id.to_owned(),
-            coordinator: access.coordinator.clone(),
+            id: id.to_owned(),
+            coordinator: coordinator.clone(),
             open: Mutex::new(None),
             changed: Notify::new(),
+            writing: tokio::sync::Mutex::default(),
+            renewing: Arc::default(),
         });
         let weak = Arc::downgrade(&live);
         let members = move || Some(weak.upgrade()?.open.lock().as_ref()?.group.members());
         let attendance =
-            access.coordinator.attend(move || members().unwrap_or_default()).await.map_err(group_fault)?;
+            coordinator.attend(move || members().unwrap_or_default()).await.map_err(group_fault)?;
+        let roster = Roster::new(stored, &self.stored_bytes);
         *live.open.lock() =
-            Some(Open { group: Group::default(), timer_at: Instant::now(), _attendance: attendance });
+            Some(Open { group, roster, timer_at: Instant::now(), _attendance: attendance, _charge: charge });
         let listed = Arc::clone(self.live.lock().entry(live.id.clone()).or_insert_with(|| Arc::clone(&live)));
         let is_new = Arc::ptr_eq(&listed, &live);
         Ok((listed, is_new))
     }
 
     /// Runs `change`, and ends the group if nothing is left of it. Gives `change` back if the group has ended before.
-    fn change<T, F: FnOnce(&mut Group, Instant) -> T>(&self, live: &Arc<Live>, change: F) -> Result<T, F> {
+    fn change<T, F: FnOnce(&mut Group, Instant) -> T>(&self, live: &Live, change: F) -> Result<T, F> {
         let mut guard = live.open.lock();
         let Some(open) = guard.as_mut() else { return Err(change) };
-        let had_members = open.group.has_members();
-        let outcome = change(&mut open.group, Instant::now());
-        if had_members && !open.group.has_members() {
-            self.member_ids.note_end(&live.id);
-        }
+        let now = Instant::now();
+        let outcome = change(&mut open.group, now);
+        open.group.settle(now);
         match open.group.deadline() {
+            _ if !open.roster.is_current(&open.group) => live.changed.notify_one(),
             Some(deadline) if deadline < open.timer_at => live.changed.notify_one(),
             Some(_) => {}
             None => self.end_locked(live, &mut guard),
@@ -154,11 +205,29 @@ impl Groups {
         Ok(outcome)
     }
 
-    fn end(&self, live: &Arc<Live>) {
+    /// Brings the roster up to date. In a box, because each group's timer would have room for it.
+    fn write<'a>(&'a self, live: &'a Live) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            let _turn = live.writing.lock().await;
+            let changes = match &mut *live.open.lock() {
+                Some(open) if !open.roster.is_current(&open.group) => open.roster.changes(&mut open.group),
+                _ => return Ok(()),
+            };
+            live.coordinator.update_roster(changes).await?;
+            if let Some(open) = &mut *live.open.lock() {
+                open.roster.written();
+            }
+            // This ends a group whose last member is gone now.
+            _ = self.change(live, |_, _| ());
+            Ok(())
+        })
+    }
+
+    fn end(&self, live: &Live) {
         self.end_locked(live, &mut live.open.lock());
     }
 
-    fn end_locked(&self, live: &Arc<Live>, open: &mut Option<Open>) {
+    fn end_locked(&self, live: &Live, open: &mut Option<Open>) {
         if open.take().is_some() {
             self.live.lock().remove(&live.id);
             live.changed.notify_one();
@@ -166,20 +235,27 @@ impl Groups {
     }
 
     /// Removes the members whose time is over. Returns when to do that next, or `None` if the group has ended.
-    fn expire(&self, live: &Arc<Live>) -> Option<Instant> {
+    fn expire(&self, live: &Live) -> Option<Instant> {
         self.change(live, Group::expire).ok()?;
         let mut open = live.open.lock();
         let open = open.as_mut()?;
-        open.timer_at = open.group.deadline()?;
+        open.timer_at = open.group.deadline().unwrap_or_else(|| Instant::now() + RETRY);
         Some(open.timer_at)
+    }
+}
+
+impl Live {
+    fn is_stored(&self) -> bool {
+        self.open.lock().as_ref().is_none_or(|open| open.roster.is_current(&open.group))
     }
 }
 
 async fn run_timer(shared: Arc<Shared>, live: Arc<Live>) {
     while let Some(deadline) = shared.groups.expire(&live) {
+        let has_failed = !live.is_stored() && shared.groups.write(&live).await.is_err();
         tokio::select! {
-            () = sleep_until(deadline) => {}
-            () = live.changed.notified() => {}
+            () = sleep_until(if has_failed { Instant::now() + RETRY } else { deadline }) => {}
+            () = live.changed.notified(), if !has_failed => {}
             () = live.coordinator.left() => shared.groups.end(&live),
         }
     }

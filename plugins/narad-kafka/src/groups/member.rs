@@ -1,10 +1,14 @@
 //! What the members of all kinds of groups have in common.
 
-use std::sync::Arc;
+use std::{net::Ipv4Addr, sync::Arc};
 
 use kafka_protocol::protocol::StrBytes;
+use narad_broker::{Identity, security::Caller};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use crate::budget::Payer;
+use super::record::MAX_RECORD_BYTES;
+use crate::budget::{MEMBER_BYTES, Payer};
 
 /// The most members of a group (KA-56).
 pub(super) const MAX_MEMBERS: usize = 1000;
@@ -15,7 +19,7 @@ pub(super) const MAX_MEMBER_BYTES: usize = 1 << 20;
 pub(super) const MAX_NAME_BYTES: usize = 1024;
 
 /// The program behind a member.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Client {
     /// What it calls itself.
     pub(super) id: String,
@@ -23,7 +27,11 @@ pub(super) struct Client {
     pub(super) host: String,
     /// `None` while security is off.
     pub(super) user: Option<Arc<str>>,
+    /// Its grants at its last request. `None` for a restored member.
+    #[serde(skip)]
+    pub(super) caller: Option<Caller>,
     /// Pays for what the coordinator keeps of its requests.
+    #[serde(skip)]
     pub(super) payer: Payer,
 }
 
@@ -31,6 +39,12 @@ impl Client {
     /// Returns its address as Kafka's tools show it.
     pub(super) fn shown_host(&self) -> StrBytes {
         format!("/{}", self.host).into()
+    }
+
+    /// Returns the user or the address that its requests count against.
+    pub(super) fn identity(&self) -> Identity {
+        let address = || Identity::Address(self.host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
+        self.user.clone().map_or_else(address, Identity::User)
     }
 }
 
@@ -53,4 +67,16 @@ impl<'a> Sender<'a> {
 /// Returns the generation or epoch after `epoch`. It is never below 1, because those numbers have other meanings.
 pub(super) fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
+}
+
+/// Returns an id that was never given before, also not by an earlier process.
+pub(super) fn new_id(prefix: &str) -> String {
+    let prefix: String = prefix.chars().take(200).collect();
+    format!("{prefix}-{}", Uuid::from_u128(rand::random()))
+}
+
+/// Returns the memory of a stored member whose texts and lists have `bytes`. The broker keeps its record in memory too.
+pub(super) fn footprint(bytes: usize) -> usize {
+    // The first nodes of its sets take as much as the member itself, and so does the table of its record.
+    3 * MEMBER_BYTES + bytes + MAX_RECORD_BYTES.min(2 * bytes)
 }

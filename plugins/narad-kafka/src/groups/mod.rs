@@ -1,25 +1,33 @@
-//! The coordinator of classic groups, groups of KIP-848 and share groups. Members are only in memory; the broker keeps
-//! the offsets.
+//! The coordinator of classic groups, groups of KIP-848 and share groups. The broker keeps the offsets, and a roster with
+//! the members of the first two kinds.
 //!
 //! | module | what it does |
 //! | --- | --- |
 //! | `requests` | the handlers |
 //! | `access` | finds the coordinator of a group, and checks the caller's grants |
-//! | `live` | keeps the groups that have members, and runs their timers |
+//! | `restore` | brings back the groups of an earlier coordinator |
+//! | `live` | keeps the groups that have members, stores these, and runs their timers |
+//! | `roster`, `record` | what is stored of a group, and of a member |
+//! | `catalog`, `pattern` | find the topics of a subscription; match a regular expression within limits |
 //! | `protocol` | a group of any of the three kinds |
 //! | `classic`, `consumer`, `share` | the members of each kind, as state machines without I/O |
-//! | `member_ids` | makes the ids of members, and knows those of an earlier coordinator |
-//! | `embedded` | reads the topics in the opaque bytes of classic consumers |
+//! | `embedded` | reads and writes the opaque bytes of classic consumers |
 
 mod access;
+mod catalog;
 mod classic;
 mod consumer;
 mod embedded;
+#[cfg(test)]
+mod history;
 mod live;
 mod member;
-mod member_ids;
+mod pattern;
 mod protocol;
+mod record;
 mod requests;
+mod restore;
+mod roster;
 mod share;
 
 pub(crate) use self::{
@@ -36,4 +44,5 @@ pub(crate) use self::{
         find::find_coordinator,
         share::share_group_heartbeat,
     },
+    restore::restore_groups,
 };

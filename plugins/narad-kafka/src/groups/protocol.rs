@@ -1,6 +1,7 @@
-//! A group of any kind. Only a group without members changes its kind (KA-60, KA-93).
+//! A group of any kind. A group of consumers is one of KIP-848 while a member speaks that protocol, and otherwise classic
+//! (KA-93). Only a group without members becomes a share group, or stops being one (KA-60).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 use kafka_protocol::ResponseError;
 use narad_broker::{GroupMember, PartitionId, security::Caller};
@@ -9,7 +10,8 @@ use tokio::time::Instant;
 use super::{
     classic::{self, Phase},
     consumer, embedded,
-    member::{Client, Sender},
+    member::{Client, MAX_MEMBERS, Sender},
+    record::{Record, Records},
     share,
 };
 
@@ -27,20 +29,86 @@ impl Default for Group {
 }
 
 impl Group {
-    /// Returns the classic group. An empty group becomes one.
-    pub(super) fn classic(&mut self) -> Option<&mut classic::Group> {
-        if !self.has_members() && !matches!(self, Self::Classic(_)) {
-            *self = Self::default();
+    /// Makes a group of stored members.
+    pub(super) fn restored(now: Instant, records: Vec<Record>) -> Self {
+        if records.iter().all(|record| record.protocol_type.is_some()) {
+            Self::Classic(classic::Group::restored(now, records))
+        } else {
+            Self::Consumer(consumer::Group::restored(now, records))
         }
-        if let Self::Classic(group) = self { Some(group) } else { None }
     }
 
-    /// Returns the group of KIP-848. An empty group becomes one.
-    pub(super) fn consumer(&mut self) -> Option<&mut consumer::Group> {
-        if !self.has_members() {
-            *self = Self::Consumer(consumer::Group::default());
-        }
+    pub(super) fn as_consumer(&self) -> Option<&consumer::Group> {
         if let Self::Consumer(group) = self { Some(group) } else { None }
+    }
+
+    /// Takes a heartbeat of KIP-848. One that joins a classic group of consumers changes the group's protocol.
+    pub(super) fn heartbeat(
+        &mut self,
+        now: Instant,
+        beat: consumer::Heartbeat<'_>,
+    ) -> Result<consumer::Reply, ResponseError> {
+        let has_consumers = self.protocol_type() == embedded::CONSUMER;
+        if let Self::Classic(group) = self {
+            if beat.sender.epoch != 0 {
+                return Err(ResponseError::UnknownMemberId);
+            }
+            if !has_consumers || group.members.values().any(|one| embedded::has_user_data(&one.assignment)) {
+                return Err(ResponseError::GroupIdNotFound);
+            }
+            if !group.members.is_empty() {
+                // A member that is refused must not cause a rebalance with each attempt.
+                let replaces = beat.sender.instance_id.is_some_and(|id| group.id_of_instance(id).is_some());
+                if group.members.len() >= MAX_MEMBERS && !replaces {
+                    return Err(ResponseError::GroupMaxSizeReached);
+                }
+                consumer::Group::default().heartbeat(now, beat.clone())?;
+            }
+            group.end_waits(now);
+            let members = self.take_members();
+            *self = Self::Consumer(consumer::Group::restored(now, members));
+        }
+        match self {
+            Self::Consumer(group) => group.heartbeat(now, beat),
+            _ => Err(ResponseError::GroupIdNotFound),
+        }
+    }
+
+    /// Makes it a classic group again if it has lost the last member of another kind. Call it after each change.
+    pub(super) fn settle(&mut self, now: Instant) {
+        let keeps_kind = match self {
+            Self::Classic(_) => true,
+            Self::Consumer(group) => group.has_own_members(),
+            Self::Share(group) => !group.members.is_empty(),
+        };
+        if !keeps_kind {
+            let members = self.take_members();
+            *self = Self::restored(now, members);
+        }
+    }
+
+    /// Leaves an empty group, so that the members do not count twice against the budget.
+    fn take_members(&mut self) -> Vec<Record> {
+        mem::take(self).take_records(true).into_iter().filter_map(|(_, record)| record).collect()
+    }
+
+    /// Returns the number of members to store, unless one has changed since [`take_records`](Self::take_records).
+    /// Those of a share group own no partition, and are not stored.
+    pub(super) fn unchanged_members(&self) -> Option<usize> {
+        match self {
+            Self::Classic(group) => group.unchanged_members(),
+            Self::Consumer(group) => group.unchanged_members(),
+            Self::Share(_) => Some(0),
+        }
+    }
+
+    /// Returns the records of the members that have changed, or of `all`.
+    pub(super) fn take_records(&mut self, all: bool) -> Records {
+        match self {
+            Self::Classic(group) => group.take_records(all),
+            Self::Consumer(group) => group.take_records(all),
+            Self::Share(_) => Vec::new(),
+        }
     }
 
     /// Returns the share group. An empty group becomes one.
@@ -86,7 +154,7 @@ impl Group {
         match self {
             _ if sender.epoch < 0 && !self.has_members() => Ok(()),
             Self::Classic(group) => group.check_commit(now, sender),
-            Self::Consumer(group) => group.check_commit(sender, partitions),
+            Self::Consumer(group) => group.check_commit(now, sender, partitions),
             Self::Share(_) => Err(ResponseError::GroupIdNotFound),
         }
     }
@@ -94,10 +162,12 @@ impl Group {
     /// Returns the topics that members have asked for.
     pub(super) fn topics(&self) -> BTreeSet<&String> {
         match self {
-            Self::Classic(group) => group.members.values().flat_map(|one| &one.topics).collect(),
-            Self::Consumer(group) => {
-                group.members.values().flat_map(|one| one.subscription.topic_names()).collect()
+            Self::Classic(group) => {
+                let mut seen = BTreeSet::new();
+                let sets = group.members.values().filter(|one| seen.insert(Arc::as_ptr(&one.topics)));
+                sets.flat_map(|one| one.topics.iter()).collect()
             }
+            Self::Consumer(group) => group.subscriptions().flat_map(|one| one.topic_names()).collect(),
             Self::Share(group) => group.members.values().flat_map(|one| &one.profile.topics).collect(),
         }
     }

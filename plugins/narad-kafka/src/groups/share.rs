@@ -30,7 +30,7 @@ pub(super) type Assignment = BTreeMap<Arc<str>, (Uuid, u32)>;
 pub(super) struct Group {
     /// Grows when a member comes or goes, and when an assignment changes.
     pub(super) epoch: i32,
-    pub(super) members: BTreeMap<String, Member>,
+    pub(super) members: BTreeMap<String, Box<Member>>,
 }
 
 #[derive(Debug)]
@@ -56,8 +56,8 @@ impl Profile {
     /// Returns about how many bytes the member `id` takes.
     fn size(&self, id: &str) -> usize {
         let texts = [id, &self.client.id, &self.client.host].into_iter().chain(self.rack.as_deref());
-        // The assignment names the topics again.
-        MEMBER_BYTES + size_of_texts(texts) + 2 * size_of_texts(&self.topics)
+        // The assignment names the topics again, and the first nodes of both take as much as the member itself.
+        2 * MEMBER_BYTES + size_of_texts(texts) + 2 * size_of_texts(&self.topics)
     }
 }
 
@@ -90,7 +90,7 @@ impl Group {
         }
         let epoch = member.epoch;
         member.charge.add(self.members.remove(id).map(|former| former.charge).unwrap_or_default());
-        self.members.insert(id.to_owned(), member);
+        self.members.insert(id.to_owned(), Box::new(member));
         Ok(epoch)
     }
 

@@ -214,8 +214,8 @@ async fn ka_56_metadata_and_assignments_count_until_their_member_goes() {
     let sync = SyncGroupRequest::default().with_group_id(id("b")).with_generation_id(1);
     let sync = sync.with_member_id(small).with_assignments(vec![part]);
 
-    assert_eq!(error(client.call(3, large("c")).await.error_code), Some(CoordinatorNotAvailable));
-    assert_eq!(error(client.call(3, sync.clone()).await.error_code), Some(CoordinatorNotAvailable));
+    assert_eq!(error(client.call(3, large("c")).await.error_code), Some(NotCoordinator));
+    assert_eq!(error(client.call(3, sync.clone()).await.error_code), Some(NotCoordinator));
     let again = client.call(3, large("a").with_member_id(text(&first))).await;
     assert_eq!(error(again.error_code), None, "a member does not pay twice");
 

@@ -26,7 +26,8 @@ pub(in crate::groups) struct Group {
     pub(in crate::groups) protocol_type: String,
     /// The protocol of this generation.
     pub(in crate::groups) protocol: String,
-    pub(in crate::groups) members: BTreeMap<String, Member>,
+    /// In boxes, because a map has room for eleven values from the first one on.
+    pub(in crate::groups) members: BTreeMap<String, Box<Member>>,
     pub(super) generation: i32,
     pub(super) leader: String,
     /// The ids that were given out and have not joined yet, each with the time at which it ends.
@@ -36,7 +37,7 @@ pub(in crate::groups) struct Group {
 impl Group {
     /// Returns when [`expire`](Self::expire) has something to do. `None` means that nothing is left of the group.
     pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
-        let members = self.members.values().filter_map(Member::deadline);
+        let members = self.members.values().filter_map(|member| member.deadline());
         let joining = if let Phase::Joining(until) = self.phase { Some(until) } else { None };
         members.chain(self.offered.values().map(|(until, _)| *until)).chain(joining).min()
     }
@@ -51,9 +52,9 @@ impl Group {
         }
         if matches!(self.phase, Phase::Joining(until) if until <= now) {
             // A static member keeps its place for its whole session, as long as another member can lead.
-            let has_leader = self.members.values().any(Member::has_joined);
-            self.members
-                .retain(|_, member| member.has_joined() || (has_leader && member.instance_id.is_some()));
+            let has_leader = self.members.values().any(|member| member.has_joined());
+            let keeps_place = |member: &Member| member.instance_id.is_some() && !member.protocols.is_empty();
+            self.members.retain(|_, member| member.has_joined() || (has_leader && keeps_place(member)));
             self.begin_generation(now);
         }
     }
@@ -112,7 +113,7 @@ impl Group {
                 }
             }
         }
-        if self.members.values().all(Member::has_joined) {
+        if self.members.values().all(|member| member.has_joined()) {
             self.begin_generation(now);
         }
     }
@@ -121,7 +122,7 @@ impl Group {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
 
-    pub(super) fn id_of_instance(&self, instance_id: &str) -> Option<&str> {
+    pub(in crate::groups) fn id_of_instance(&self, instance_id: &str) -> Option<&str> {
         let mut members = self.members.iter();
         members.find(|(_, member)| member.instance_id.as_deref() == Some(instance_id)).map(|(id, _)| &**id)
     }
@@ -137,13 +138,12 @@ impl Group {
         {
             return Err(ResponseError::FencedInstanceId);
         }
-        self.members.get_mut(member_id).ok_or(ResponseError::UnknownMemberId)
+        self.members.get_mut(member_id).map(Box::as_mut).ok_or(ResponseError::UnknownMemberId)
     }
 
     /// Returns the member that has sent a request, if it knows this generation.
     pub(super) fn current(&mut self, sender: Sender<'_>) -> Result<&mut Member, ResponseError> {
-        let generation = self.generation;
         let member = self.known(sender.member_id, sender.instance_id)?;
-        if sender.epoch == generation { Ok(member) } else { Err(ResponseError::IllegalGeneration) }
+        if sender.epoch == member.generation { Ok(member) } else { Err(ResponseError::IllegalGeneration) }
     }
 }

@@ -11,11 +11,11 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     Answer, Group, Member, Phase, Protocol,
-    member::{Waiting, ready},
+    member::{Waiting, offers, ready, size_of_member},
 };
 use crate::{
-    budget::{Charge, MEMBER_BYTES, size_of_texts},
-    groups::member::{Client, MAX_MEMBERS, next_epoch},
+    budget::{Charge, MEMBER_BYTES},
+    groups::member::{Client, MAX_MEMBERS, footprint, next_epoch},
 };
 
 /// A request to join.
@@ -23,8 +23,6 @@ use crate::{
 pub(in crate::groups) struct Join {
     /// Empty for a new member, and for a static one that has started again.
     pub(in crate::groups) member_id: String,
-    /// True if an earlier coordinator has made `member_id`.
-    pub(in crate::groups) is_inherited: bool,
     /// The id that it gets if it has none.
     pub(in crate::groups) new_id: String,
     pub(in crate::groups) instance_id: Option<String>,
@@ -42,11 +40,8 @@ impl Join {
     /// Returns about how many bytes the group keeps of it.
     fn size(&self) -> usize {
         let id = if self.member_id.is_empty() { &self.new_id } else { &self.member_id };
-        let texts = [id, &self.client.id, &self.client.host, &self.protocol_type];
-        let names = self.protocols.iter().map(|protocol| &protocol.name);
-        let texts = texts.into_iter().chain(&self.instance_id).chain(names).chain(&self.topics);
-        let metadata: usize = self.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
-        MEMBER_BYTES + size_of_texts(texts) + metadata
+        let texts = [id, &self.protocol_type].into_iter().chain(&self.instance_id).chain(&self.topics);
+        size_of_member(texts, &self.client, &self.protocols)
     }
 }
 
@@ -94,10 +89,11 @@ impl Group {
         }
         let size = join.size();
         let known = former_id.as_ref().and_then(|id| self.members.get(id));
-        let bytes = size + known.map_or(0, |known| known.assignment.len());
+        let bytes = footprint(size + known.map_or(0, |known| known.assignment.len()));
         let mut charge = join.client.payer.pay(bytes, known.map(|known| &known.charge))?;
         let is_restart = former_id.is_some() && join.member_id.is_empty();
         let id = if join.member_id.is_empty() { join.new_id } else { join.member_id };
+        let topics = self.shared(join.topics);
         let mut former = former_id.as_ref().and_then(|id| self.members.remove(id));
         if let Some(former) = &mut former {
             let error =
@@ -108,14 +104,17 @@ impl Group {
         let member = Member {
             instance_id: join.instance_id.or_else(|| former.as_ref()?.instance_id.clone()),
             client: join.client,
-            topics: join.topics,
+            topics,
             assignment: former.as_ref().map(|former| former.assignment.clone()).unwrap_or_default(),
             protocols: join.protocols,
+            generation: former.as_ref().map_or(self.generation, |former| former.generation),
             session_timeout: join.session_timeout,
             rebalance_timeout: join.rebalance_timeout,
             heard_at: now,
             sync_by: former.as_ref().and_then(|former| former.sync_by),
             waiting: Waiting::No,
+            was_assigned: former.as_ref().is_some_and(|former| former.was_assigned),
+            is_stored: false,
             size,
             charge,
         };
@@ -127,7 +126,7 @@ impl Group {
         }
         self.offered.remove(&id);
         self.protocol_type = join.protocol_type;
-        self.members.insert(id.clone(), member);
+        self.members.insert(id.clone(), Box::new(member));
         let keeps_generation = match self.phase {
             Phase::Joining(_) => false,
             // The leader would assign to the predecessor's id.
@@ -159,10 +158,6 @@ impl Group {
         if join.member_id.is_empty() {
             return Ok(instance_id.and_then(|id| self.id_of_instance(id)).map(str::to_owned));
         }
-        // With a new id, a worker of Connect takes itself for one that has left, and stops its tasks for five minutes.
-        if join.is_inherited && self.members.is_empty() {
-            return Ok(None);
-        }
         if instance_id.is_none() && self.offered.contains_key(&join.member_id) {
             return Ok(None);
         }
@@ -173,7 +168,7 @@ impl Group {
     fn check_protocols(&self, join: &Join, former_id: Option<&str>) -> Result<(), ResponseError> {
         let others = || self.members.iter().filter(|(id, _)| Some(id.as_str()) != former_id);
         let is_shared =
-            |protocol: &Protocol| others().all(|(_, other)| other.metadata(&protocol.name).is_some());
+            |protocol: &Protocol| others().all(|(_, other)| offers(&other.protocols, &protocol.name));
         let has_type = self.members.is_empty() || join.protocol_type == self.protocol_type;
         if has_type && !join.protocol_type.is_empty() && join.protocols.iter().any(is_shared) {
             return Ok(());
@@ -192,7 +187,7 @@ impl Group {
     }
 
     /// Returns the protocol that most members prefer, among those that all offer.
-    fn vote(&self) -> String {
+    pub(super) fn vote(&self) -> String {
         let any = self.members.values().take(1).flat_map(|member| &member.protocols);
         let shared =
             any.filter(|one| self.members.values().all(|member| member.metadata(&one.name).is_some()));
@@ -210,7 +205,7 @@ impl Group {
         self.generation = next_epoch(self.generation);
         self.phase = if self.members.is_empty() { Phase::Stable } else { Phase::Syncing };
         self.protocol = self.vote();
-        if !self.members.get(&self.leader).is_some_and(Member::has_joined) {
+        if !self.members.get(&self.leader).is_some_and(|leader| leader.has_joined()) {
             let first = self.members.iter().find(|(_, member)| member.has_joined());
             self.leader = first.map(|(id, _)| id.clone()).unwrap_or_default();
         }
@@ -218,6 +213,8 @@ impl Group {
         let answers: Vec<_> = self.members.keys().map(|id| self.joined(id)).collect();
         for (member, joined) in self.members.values_mut().zip(answers) {
             member.assignment = Bytes::new();
+            member.generation = self.generation;
+            member.is_stored = false;
             member.sync_by = Some(sync_by);
             if let Waiting::Join(answer) = member.end_wait(now) {
                 _ = answer.send(Ok(joined));
@@ -226,9 +223,9 @@ impl Group {
     }
 
     fn joined(&self, member_id: &str) -> Joined {
-        let for_leader = |(id, member): (&String, &Member)| {
+        let for_leader = |id: &str, member: &Member| {
             let metadata = member.metadata(&self.protocol).cloned().unwrap_or_default();
-            (id.clone(), member.instance_id.clone(), metadata)
+            (id.to_owned(), member.instance_id.clone(), metadata)
         };
         Joined {
             member_id: member_id.to_owned(),
@@ -236,7 +233,7 @@ impl Group {
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             members: if member_id == self.leader {
-                self.members.iter().map(for_leader).collect()
+                self.members.iter().map(|(id, member)| for_leader(id, member)).collect()
             } else {
                 Vec::new()
             },

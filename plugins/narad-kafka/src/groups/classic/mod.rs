@@ -8,6 +8,7 @@ mod group;
 mod history;
 mod join;
 mod member;
+mod stored;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,6 @@ mod tests;
 pub(super) use self::{
     group::{Group, Phase},
     join::{Join, JoinRefusal, Joined},
-    member::{Answer, Member, Protocol},
+    member::{Answer, Member, Protocol, offers, ready, size_of_protocols},
     sync::Synced,
 };

@@ -10,7 +10,10 @@ use super::{
     Answer, Group, Phase,
     member::{Waiting, ready},
 };
-use crate::{budget::Payer, groups::member::Sender};
+use crate::{
+    budget::Payer,
+    groups::member::{Sender, footprint},
+};
 
 /// What a member gets at the end of a rebalance.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,13 +65,17 @@ impl Group {
     /// Gives each member its part and ends the rebalance. Changes nothing unless the leader can pay for all parts.
     fn assign(&mut self, parts: &BTreeMap<&str, &[u8]>, leader: &Payer) -> Result<(), ResponseError> {
         let part_of = |id: &str| parts.get(id).copied().unwrap_or_default();
-        let charges =
-            self.members.iter().map(|(id, one)| leader.pay(one.size + part_of(id).len(), Some(&one.charge)));
+        let charges = self
+            .members
+            .iter()
+            .map(|(id, one)| leader.pay(footprint(one.size + part_of(id).len()), Some(&one.charge)));
         let charges: Vec<_> = charges.collect::<Result<_, _>>()?;
         for ((id, member), charge) in self.members.iter_mut().zip(charges) {
             member.charge.add(charge);
             // A copy, so that the member does not keep the whole request in memory.
             member.assignment = Bytes::copy_from_slice(part_of(id));
+            member.was_assigned = true;
+            member.is_stored = false;
         }
         self.phase = Phase::Stable;
         Ok(())

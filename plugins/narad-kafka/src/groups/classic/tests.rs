@@ -18,7 +18,6 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(super) fn first(id: &str) -> Join {
     Join {
         member_id: String::new(),
-        is_inherited: false,
         new_id: id.to_owned(),
         instance_id: None,
         client: Client::default(),

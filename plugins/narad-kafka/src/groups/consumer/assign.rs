@@ -5,11 +5,16 @@ use std::{
     collections::{BTreeMap, BTreeSet, BinaryHeap},
 };
 
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Partitions, Topics};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A move chooses among so many topics, so that its cost does not grow with the topics.
+const CHOICES: usize = 64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(in crate::groups) enum Assignor {
     /// Evens out the members' numbers of partitions, and moves as few as it can.
     Uniform,
@@ -26,9 +31,16 @@ pub(super) struct Wish<'a> {
 
 /// A topic, with the places of its subscribers among the wishes.
 #[derive(Default)]
-struct Wanted {
+struct Wanted<'a> {
     partitions: i32,
-    subscribers: Vec<usize>,
+    /// One slice for each list of topics that has it. Members that share a list cost as much as one.
+    subscribers: Vec<&'a [usize]>,
+}
+
+impl Wanted<'_> {
+    fn count(&self) -> usize {
+        self.subscribers.iter().map(|some| some.len()).sum()
+    }
 }
 
 impl Assignor {
@@ -45,13 +57,18 @@ impl Assignor {
 
     /// Returns a target for each wish. Each partition of a wanted topic is in exactly one.
     pub(super) fn assign(self, wishes: &[Wish<'_>]) -> Vec<Partitions> {
-        let mut topics = BTreeMap::<Uuid, Wanted>::new();
+        let mut lists = BTreeMap::new();
         for (member, wish) in wishes.iter().enumerate() {
-            for (id, topic) in wish.topics {
+            let address = std::ptr::from_ref(wish.topics).addr();
+            lists.entry(address).or_insert_with(|| (wish.topics, Vec::new())).1.push(member);
+        }
+        let mut topics = BTreeMap::<Uuid, Wanted<'_>>::new();
+        for (list, members) in lists.values() {
+            for (id, topic) in *list {
                 let wanted = topics.entry(*id).or_default();
-                // Members hear of new partitions one after the other.
+                // A member that has just joined may know more partitions than the others.
                 wanted.partitions = wanted.partitions.max(topic.partitions);
-                wanted.subscribers.push(member);
+                wanted.subscribers.push(members);
             }
         }
         let mut targets = Targets(wishes.iter().map(|_| Target::default()).collect());
@@ -71,6 +88,8 @@ struct Target {
     /// The partitions of each topic. Those that the member had before come first, and move last.
     topics: BTreeMap<Uuid, Vec<i32>>,
     load: usize,
+    /// The topic of which it last gave a partition away.
+    last_moved: Uuid,
 }
 
 impl Target {
@@ -93,18 +112,20 @@ impl Targets {
         }
     }
 
-    fn fill_ranges(&mut self, topics: &BTreeMap<Uuid, Wanted>) {
+    fn fill_ranges(&mut self, topics: &BTreeMap<Uuid, Wanted<'_>>) {
         for (&id, wanted) in topics {
             let mut partitions = 0..wanted.partitions;
-            for (place, &member) in wanted.subscribers.iter().enumerate() {
-                let count = partitions.len().div_ceil(wanted.subscribers.len() - place);
+            let mut subscribers = wanted.subscribers.concat();
+            subscribers.sort_unstable();
+            for (place, &member) in subscribers.iter().enumerate().take(partitions.len()) {
+                let count = partitions.len().div_ceil(subscribers.len() - place);
                 partitions.by_ref().take(count).for_each(|partition| self.give(member, id, partition));
             }
         }
     }
 
     /// Leaves each member what it had, and gives each other partition to the subscriber that has least.
-    fn keep_and_fill(&mut self, wishes: &[Wish<'_>], topics: &BTreeMap<Uuid, Wanted>) {
+    fn keep_and_fill(&mut self, wishes: &[Wish<'_>], topics: &BTreeMap<Uuid, Wanted<'_>>) {
         let mut kept = Partitions::new();
         for (member, wish) in wishes.iter().enumerate() {
             for &(id, partition) in wish.former {
@@ -116,11 +137,19 @@ impl Targets {
         }
         // Topics with few subscribers leave least choice, so they come first.
         let mut topics: Vec<_> = topics.iter().collect();
-        topics.sort_by_key(|(_, wanted)| wanted.subscribers.len());
+        topics.sort_by_cached_key(|(_, wanted)| wanted.count());
+        let mut by_load = BinaryHeap::new();
+        let mut in_heap: Option<&Wanted<'_>> = None;
         for (&id, wanted) in topics {
-            let mut by_load: BinaryHeap<_> =
-                wanted.subscribers.iter().map(|&member| Reverse((self.load(member), member))).collect();
             for partition in (0..wanted.partitions).filter(|&one| !kept.contains(&(id, one))) {
+                // The first member of each slice tells the slices apart.
+                let firsts = || wanted.subscribers.iter().map(|some| some.first());
+                if !in_heap.is_some_and(|last| firsts().eq(last.subscribers.iter().map(|some| some.first())))
+                {
+                    let members = wanted.subscribers.iter().copied().flatten();
+                    by_load = members.map(|&member| Reverse((self.load(member), member))).collect();
+                    in_heap = Some(wanted);
+                }
                 let Some(Reverse((load, member))) = by_load.pop() else { break };
                 self.give(member, id, partition);
                 by_load.push(Reverse((load + 1, member)));
@@ -140,7 +169,11 @@ impl Targets {
             let Some((to, topic)) = found else { continue };
             let Some(donor) = self.0.get_mut(from) else { continue };
             let Some(partition) = donor.topics.get_mut(&topic).and_then(Vec::pop) else { continue };
+            if donor.topics.get(&topic).is_some_and(Vec::is_empty) {
+                donor.topics.remove(&topic);
+            }
             donor.load -= 1;
+            donor.last_moved = topic;
             by_load.remove(&(self.load(to), to));
             self.give(to, topic, partition);
             by_load.extend([(self.load(from), from), (self.load(to), to)]);
@@ -152,9 +185,9 @@ impl Targets {
     /// Returns the topic that `to` wants and of which `from` has most more. So each topic is spread too.
     fn topic_to_move(&self, from: usize, to: usize, wish: &Wish<'_>) -> Option<Uuid> {
         let theirs = &self.0.get(to)?.topics;
-        let offered = self.0.get(from)?.topics.iter();
-        let wanted =
-            offered.filter(|(id, partitions)| !partitions.is_empty() && wish.topics.contains_key(id));
+        let donor = self.0.get(from)?;
+        let offered = donor.topics.range(donor.last_moved..).chain(donor.topics.range(..donor.last_moved));
+        let wanted = offered.filter(|(id, _)| wish.topics.contains_key(id)).take(CHOICES);
         let lead =
             |(id, own): &(&Uuid, &Vec<i32>)| own.len().saturating_sub(theirs.get(id).map_or(0, Vec::len));
         wanted.max_by_key(lead).map(|(id, _)| *id)

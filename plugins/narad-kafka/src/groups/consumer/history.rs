@@ -54,7 +54,10 @@ impl Client {
             self.owned.retain(|one| self.told.contains(one));
         }
         let heartbeat = Heartbeat {
-            subscription: Some(Subscription { topics: self.topics(counts), ..Subscription::default() }),
+            subscription: Some(Subscription {
+                topics: self.topics(counts).into(),
+                ..Subscription::default()
+            }),
             assignor: self.assignor,
             owned: (self.reported.as_ref() != Some(&self.owned)).then(|| self.owned.clone()),
             ..beat(self.sender(self.epoch))

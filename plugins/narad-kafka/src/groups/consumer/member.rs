@@ -8,10 +8,13 @@ use std::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::Assignor;
+use super::{Assignor, Heartbeat, Subscription};
 use crate::{
     budget::{Charge, size_of_texts},
-    groups::member::Client,
+    groups::{
+        classic::{Protocol, size_of_protocols},
+        member::Client,
+    },
 };
 
 /// A member is removed after this long without a heartbeat.
@@ -24,34 +27,23 @@ type Partition = (Uuid, i32);
 pub(in crate::groups) type Partitions = BTreeSet<Partition>;
 /// The partitions that members may be reading, each with the epoch in which its member got it.
 pub(super) type Held = BTreeMap<Partition, i32>;
-pub(in crate::groups) type Topics = BTreeMap<Uuid, Topic>;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::groups) struct Topic {
-    pub(in crate::groups) name: String,
-    pub(in crate::groups) partitions: i32,
+/// What only a member of the classic protocol has.
+#[derive(Debug)]
+pub(super) struct Classic {
+    pub(super) protocols: Vec<Protocol>,
+    /// It is removed unless it joins, or syncs, by these times.
+    pub(super) join_by: Option<Instant>,
+    pub(super) sync_by: Option<Instant>,
 }
 
-/// What a member has asked for, and which topics that meant.
-#[derive(Debug, Clone, Default)]
-pub(in crate::groups) struct Subscription {
-    pub(in crate::groups) names: BTreeSet<String>,
-    /// Empty if there is none.
-    pub(in crate::groups) regex: String,
-    pub(in crate::groups) topics: Topics,
-    /// The version of the broker's metadata that `topics` come from.
-    pub(in crate::groups) version: u64,
-}
-
-impl Subscription {
-    /// Returns about how many bytes it takes.
-    pub(super) fn size(&self) -> usize {
-        self.regex.len() + size_of_texts(self.topic_names())
+impl Classic {
+    pub(super) fn new(protocols: Vec<Protocol>) -> Self {
+        Self { protocols, join_by: None, sync_by: None }
     }
 
-    /// Returns the topics that are named, and those that the regular expression matches. Some may come twice.
-    pub(in crate::groups) fn topic_names(&self) -> impl Iterator<Item = &String> {
-        self.names.iter().chain(self.topics.values().map(|topic| &topic.name))
+    pub(super) fn size(&self) -> usize {
+        size_of_protocols(&self.protocols)
     }
 }
 
@@ -83,7 +75,15 @@ pub(in crate::groups) struct Member {
     pub(super) sent_epoch: i32,
     /// True once it has reported that it has `assigned`. Until then each answer repeats that.
     pub(super) has_confirmed: bool,
+    /// True if it has its target and nothing else.
+    pub(super) is_settled: bool,
+    /// True while it may be reading partitions that the group knows nothing of. It must join again.
+    pub(super) is_unknown: bool,
+    /// False if it has changed since its record was taken.
+    pub(super) is_stored: bool,
+    pub(super) classic: Option<Classic>,
     pub(super) assignor: Option<Assignor>,
+    pub(super) session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
     pub(super) heard_at: Instant,
     /// Covers all but its partitions, which the group's charge covers.
@@ -104,7 +104,12 @@ impl Member {
             revoke_by: None,
             sent_epoch: 0,
             has_confirmed: false,
+            is_settled: false,
+            is_unknown: false,
+            is_stored: false,
+            classic: None,
             assignor: None,
+            session_timeout: SESSION,
             rebalance_timeout: Duration::ZERO,
             heard_at: now,
             charge: Charge::default(),
@@ -115,15 +120,57 @@ impl Member {
         self.epoch == AWAY
     }
 
-    /// Returns true if it has its target and nothing else.
-    pub(super) fn is_settled(&self) -> bool {
-        self.revoked.is_empty() && self.assigned == self.target
+    pub(in crate::groups) fn is_classic(&self) -> bool {
+        self.classic.is_some()
+    }
+
+    /// Returns about how many bytes its texts and lists take, without its subscription and its partitions.
+    pub(super) fn size(&self, id: &str) -> usize {
+        let texts =
+            [&self.client.id, &self.client.host].into_iter().chain(&self.instance_id).chain(&self.rack_id);
+        id.len() + size_of_texts(texts) + self.classic.as_ref().map_or(0, Classic::size)
+    }
+
+    /// Takes what a heartbeat says about it.
+    pub(super) fn update(&mut self, now: Instant, beat: Heartbeat<'_>) {
+        self.is_stored &= beat.client.user == self.client.user
+            && beat.subscription.as_ref().is_none_or(|new| new.interest == self.subscription.interest)
+            && beat.rack_id.is_none_or(|new| Some(new) == self.rack_id.as_deref())
+            && beat.rebalance_timeout.is_none_or(|new| new == self.rebalance_timeout)
+            && beat.assignor.is_none_or(|new| Some(new) == self.assignor);
+        self.heard_at = now;
+        self.sent_epoch = beat.sender.epoch;
+        self.client = beat.client;
+        self.rack_id = beat.rack_id.map(str::to_owned).or(self.rack_id.take());
+        self.rebalance_timeout = beat.rebalance_timeout.unwrap_or(self.rebalance_timeout);
+        self.assignor = beat.assignor.or(self.assignor);
+        if let Some(subscription) = beat.subscription {
+            self.subscription = subscription;
+        }
+    }
+
+    /// Call it after a change of its target or its partitions.
+    pub(super) fn compare_with_target(&mut self) {
+        self.is_settled = !self.is_unknown && self.revoked.is_empty() && self.assigned == self.target;
     }
 
     /// Returns when it is removed.
     pub(super) fn deadline(&self) -> Instant {
-        let session_end = self.heard_at + SESSION;
-        self.revoke_by.map_or(session_end, |by| by.min(session_end))
+        let of_classic = self.classic.iter().flat_map(|classic| [classic.join_by, classic.sync_by]).flatten();
+        of_classic.chain(self.revoke_by).fold(self.heard_at + self.session_timeout, Instant::min)
+    }
+
+    /// Takes an unknown member's word for what it reads. No other member has got a partition since it became unknown.
+    pub(super) fn claim(&mut self, owned: &Partitions, held: &mut Held) {
+        for &one in owned {
+            if let Entry::Vacant(free) = held.entry(one) {
+                free.insert(self.epoch);
+                self.assigned.insert(one);
+            }
+        }
+        self.target.clone_from(&self.assigned);
+        self.is_unknown = false;
+        self.compare_with_target();
     }
 
     /// Returns true if it may be reading `partition`.
@@ -135,7 +182,7 @@ impl Member {
     pub(super) fn may_send(&self, epoch: i32, owned: Option<&Partitions>) -> bool {
         let is_repeat =
             epoch == self.sent_epoch && owned.is_none_or(|owned| owned.iter().all(|one| self.holds(one)));
-        !self.is_away() && (epoch == self.epoch || is_repeat)
+        !self.is_away() && !self.is_unknown && (epoch == self.epoch || is_repeat)
     }
 
     /// Takes from it what is not in its target. `owned` is what it reports to have, and `held` what all members hold.
@@ -152,11 +199,13 @@ impl Member {
                 self.assigned.retain(|one| self.target.contains(one));
                 self.revoke_by = Some(now + self.rebalance_timeout);
                 self.has_confirmed = false;
+                self.is_stored = false;
             }
             if !has_let_go(&self.revoked) {
                 return false;
             }
             self.revoke_by = None;
+            self.is_stored = false;
             for one in std::mem::take(&mut self.revoked) {
                 held.remove(&one);
             }
@@ -171,6 +220,7 @@ impl Member {
                 free.insert(self.epoch);
                 self.assigned.insert(one);
                 self.has_confirmed = false;
+                self.is_stored = false;
             }
         }
     }

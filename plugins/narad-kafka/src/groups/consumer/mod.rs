@@ -8,11 +8,15 @@ mod group;
 #[cfg(test)]
 mod history;
 mod member;
+mod mixed;
+mod stored;
+mod subscription;
 #[cfg(test)]
 mod tests;
 
 pub(super) use self::{
     assign::Assignor,
     group::{Group, Heartbeat, Reply},
-    member::{Member, Partitions, Subscription, Topic, Topics, by_topic},
+    member::{Member, Partitions, by_topic},
+    subscription::{Answers, Interest, Question, Subscription, Topic, Topics},
 };

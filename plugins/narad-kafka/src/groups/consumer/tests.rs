@@ -38,7 +38,7 @@ pub(super) fn beat(sender: Sender<'_>) -> Heartbeat<'_> {
 
 /// Joins for topic 0, which has two partitions.
 fn join<'a>(id: &'a str, instance_id: Option<&'a str>) -> Heartbeat<'a> {
-    let subscription = Subscription { topics: topics([(0, 2)]), ..Subscription::default() };
+    let subscription = Subscription { topics: topics([(0, 2)]).into(), ..Subscription::default() };
     Heartbeat { subscription: Some(subscription), ..beat(Sender::new(id, instance_id, 0)) }
 }
 
@@ -126,7 +126,7 @@ fn ka_93_a_group_has_at_most_1000_members() {
     let now = Instant::now();
     let mut group = Group::default();
     for number in 1..MAX_MEMBERS {
-        group.members.insert(number.to_string(), super::Member::new(now, None));
+        group.members.insert(number.to_string(), Box::new(super::Member::new(now, None)));
     }
 
     assert!(group.heartbeat(now, join("last", None)).is_ok());

@@ -1,6 +1,10 @@
 //! JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -11,15 +15,17 @@ use kafka_protocol::{
         join_group_response::JoinGroupResponseMember, leave_group_response::MemberResponse,
     },
 };
-use tokio::time::Instant;
 
+use super::subscription;
 use crate::{
     context::Context,
     groups::{
         access::{Access, code_of},
-        classic::{Answer, Group, Join, JoinRefusal, Joined, Protocol, Synced},
+        classic::{Answer, Join, JoinRefusal, Joined, Protocol, Synced, ready},
+        consumer::{Interest, Partitions, Subscription},
         embedded,
-        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender},
+        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender, new_id},
+        protocol::Group,
     },
     ids::text,
 };
@@ -39,7 +45,7 @@ pub(crate) async fn join_group(context: &Context, request: JoinGroupRequest) -> 
         Err(JoinRefusal::IdRequired(id)) => {
             return refusal(ResponseError::MemberIdRequired).with_member_id(id.into());
         }
-        Err(JoinRefusal::Error(error)) => return refusal(error).with_member_id(request.member_id),
+        Err(JoinRefusal::Error(error)) => return refusal(retriable(error)).with_member_id(request.member_id),
     };
     let members = joined.members.into_iter().map(|(id, instance_id, metadata)| {
         JoinGroupResponseMember::default()
@@ -64,10 +70,47 @@ async fn join(context: &Context, request: &JoinGroupRequest) -> Result<Joined, J
     let id = BTreeSet::from([access.id.to_owned()]);
     let own = if join.protocol_type == embedded::CONSUMER { &join.topics } else { &id };
     access.check(Some(own)).await.map_err(ResponseError::from)?;
-    let joined = access.groups().admit(&access, |group, now| Some(group.classic()?.join(now, join)));
-    let answer =
-        joined.await.map_err(ResponseError::from)?.ok_or(ResponseError::InconsistentGroupProtocol)?;
-    wait(context, answer).await
+    let mut in_mixed = None;
+    if access.groups().read(access.id, |group| group.as_consumer().is_some()) {
+        in_mixed = Some(look_up(&access, &join).await?);
+    }
+    let joined = access.groups().admit(&access, |group, now| match (group, in_mixed) {
+        (Group::Classic(group), _) => group.join(now, join),
+        (Group::Consumer(group), Some((subscription, owned))) => {
+            ready(group.join(now, join, subscription, owned))
+        }
+        // The group has just changed its protocol.
+        (Group::Consumer(_), None) => ready(Err(ResponseError::RebalanceInProgress.into())),
+        (Group::Share(_), _) => ready(Err(ResponseError::InconsistentGroupProtocol.into())),
+    });
+    // The answer gives no partition, so only the SyncGroup after it waits until the members are stored.
+    wait(context, joined.await.map_err(ResponseError::from)?).await
+}
+
+/// Returns what a group of KIP-848 must know of a classic member: its topics, and the partitions that it still reads.
+async fn look_up(access: &Access<'_>, join: &Join) -> Result<(Subscription, Partitions), ResponseError> {
+    let subscription =
+        subscription::to(access, Interest { names: join.topics.clone(), regex: String::new() }).await?;
+    let metadata = join.protocols.iter().map(|protocol| &protocol.metadata);
+    let mut by_name = BTreeMap::<&str, BTreeSet<i32>>::new();
+    for (topic, partitions) in metadata.flat_map(|metadata| embedded::owned_partitions(metadata)) {
+        by_name.entry(topic).or_default().extend(partitions.into_iter().map(u32::cast_signed));
+    }
+    // It may still read a topic that it no longer subscribes to.
+    let names = by_name.keys().map(|&name| name.to_owned()).collect();
+    let read = subscription::to(access, Interest { names, regex: String::new() }).await?;
+    let mut owned = Partitions::new();
+    for (&id, topic) in read.topics.iter() {
+        let partitions = by_name.get(topic.name.as_str()).into_iter().flatten();
+        owned.extend(partitions.filter(|one| (0..topic.partitions).contains(*one)).map(|&one| (id, one)));
+    }
+    Ok((subscription, owned))
+}
+
+/// Returns the error for JoinGroup and SyncGroup. There, sarama gives `COORDINATOR_NOT_AVAILABLE` to its program, and
+/// Java `COORDINATOR_LOAD_IN_PROGRESS`. All clients try again after `NOT_COORDINATOR`.
+fn retriable(error: ResponseError) -> ResponseError {
+    if error == ResponseError::CoordinatorNotAvailable { ResponseError::NotCoordinator } else { error }
 }
 
 /// Checks the limits, and copies what the member keeps.
@@ -76,7 +119,8 @@ fn join_of(access: &Access<'_>, request: &JoinGroupRequest) -> Result<Join, Resp
         return Err(ResponseError::InvalidSessionTimeout);
     }
     let names = request.protocols.iter().map(|protocol| &protocol.name);
-    let mut names = names.chain(&request.group_instance_id).chain([&request.protocol_type]);
+    let mut names =
+        names.chain(&request.group_instance_id).chain([&request.protocol_type, &request.member_id]);
     let bytes: usize = request.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
     if request.protocols.len() > MAX_PROTOCOLS
         || bytes > MAX_MEMBER_BYTES
@@ -98,8 +142,7 @@ fn join_of(access: &Access<'_>, request: &JoinGroupRequest) -> Result<Join, Resp
     let name = request.group_instance_id.as_ref().unwrap_or(&access.context.client_id);
     Ok(Join {
         member_id: request.member_id.to_string(),
-        is_inherited: access.groups().member_ids.is_inherited(&request.member_id),
-        new_id: access.groups().member_ids.make(name),
+        new_id: new_id(name),
         instance_id: request.group_instance_id.as_deref().map(str::to_owned),
         client: access.client(),
         session_timeout,
@@ -119,7 +162,7 @@ pub(crate) async fn sync_group(context: &Context, request: SyncGroupRequest) -> 
             .with_protocol_type(Some(synced.protocol_type.into()))
             .with_protocol_name(Some(synced.protocol.into()))
             .with_assignment(synced.assignment),
-        Err(error) => SyncGroupResponse::default().with_error_code(error.code()),
+        Err(error) => SyncGroupResponse::default().with_error_code(retriable(error).code()),
     }
 }
 
@@ -131,50 +174,62 @@ async fn sync(context: &Context, request: &SyncGroupRequest) -> Result<Synced, R
     let sender = Sender::new(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
     let expected = (request.protocol_type.as_deref(), request.protocol_name.as_deref());
     let assignments = request.assignments.iter().map(|one| (&*one.member_id, &*one.assignment));
-    let answer = as_member(&access, |group, now| Ok(group.sync(now, sender, expected, assignments)))?;
-    wait(context, answer).await
+    let answer = access.groups().update(access.id, |group, now| match group {
+        Group::Classic(group) => group.sync(now, sender, expected, assignments),
+        Group::Consumer(group) => ready(group.sync(now, sender, expected)),
+        Group::Share(_) => ready(Err(ResponseError::UnknownMemberId)),
+    });
+    let synced = wait(context, answer).await;
+    access.store_members().await?;
+    synced
 }
 
 pub(crate) async fn heartbeat(context: &Context, request: HeartbeatRequest) -> HeartbeatResponse {
     let sender = Sender::new(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
-    let access = Access::open(context, &request.group_id).await.map_err(ResponseError::from);
-    let outcome = access.and_then(|access| {
-        if access.groups().is_left_over(access.id, sender.member_id) {
-            return Err(ResponseError::RebalanceInProgress);
+    let beat = async {
+        let access = Access::open(context, &request.group_id).await?;
+        let outcome = access.groups().update(access.id, |group, now| match group {
+            Group::Classic(group) => group.heartbeat(now, sender),
+            Group::Consumer(group) => group.classic_heartbeat(now, sender),
+            Group::Share(_) => Err(ResponseError::UnknownMemberId),
+        });
+        // A rebalance does not wait for the disk before it has an assignment.
+        if outcome == Err(ResponseError::RebalanceInProgress) {
+            outcome
+        } else {
+            access.confirm(outcome).await
         }
-        as_member(&access, |group, now| group.heartbeat(now, sender))
-    });
-    HeartbeatResponse::default().with_error_code(code_of(&outcome))
+    };
+    HeartbeatResponse::default().with_error_code(code_of(&beat.await))
 }
 
 pub(crate) async fn leave_group(context: &Context, request: LeaveGroupRequest) -> LeaveGroupResponse {
-    let access = match Access::open(context, &request.group_id).await {
-        Ok(access) => access,
-        Err(fault) => return LeaveGroupResponse::default().with_error_code(fault.code()),
-    };
+    leave(context, request)
+        .await
+        .unwrap_or_else(|error| LeaveGroupResponse::default().with_error_code(error.code()))
+}
+
+async fn leave(context: &Context, request: LeaveGroupRequest) -> Result<LeaveGroupResponse, ResponseError> {
+    let access = Access::open(context, &request.group_id).await?;
     let leave = |member_id: &str, instance_id: Option<&str>| {
-        code_of(&as_member(&access, |group, now| group.leave(now, member_id, instance_id)))
+        code_of(&access.groups().update(access.id, |group, now| match group {
+            Group::Classic(group) => group.leave(now, member_id, instance_id),
+            Group::Consumer(group) => group.classic_leave(member_id, instance_id),
+            Group::Share(_) => Err(ResponseError::UnknownMemberId),
+        }))
     };
-    if context.version < 3 {
-        return LeaveGroupResponse::default().with_error_code(leave(&request.member_id, None));
-    }
     let members = request.members.into_iter().map(|member| {
         MemberResponse::default()
             .with_error_code(leave(&member.member_id, member.group_instance_id.as_deref()))
             .with_member_id(member.member_id)
             .with_group_instance_id(member.group_instance_id)
     });
-    LeaveGroupResponse::default().with_members(members.collect())
-}
-
-/// Runs the request of a member. A group of another kind does not know that member.
-fn as_member<T>(
-    access: &Access<'_>,
-    request: impl FnOnce(&mut Group, Instant) -> Result<T, ResponseError>,
-) -> Result<T, ResponseError> {
-    access
-        .groups()
-        .update(access.id, |group, now| request(group.classic().ok_or(ResponseError::UnknownMemberId)?, now))
+    let answer = match context.version {
+        ..3 => LeaveGroupResponse::default().with_error_code(leave(&request.member_id, None)),
+        3.. => LeaveGroupResponse::default().with_members(members.collect()),
+    };
+    access.store_members().await?;
+    Ok(answer)
 }
 
 /// Waits for the other members. If the shard leaves or the shutdown begins, the client must look for its coordinator.

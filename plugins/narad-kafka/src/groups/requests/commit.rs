@@ -63,9 +63,6 @@ async fn open_to_commit<'a>(
     request: &'a OffsetCommitRequest,
 ) -> Result<Access<'a>, ResponseError> {
     let access = Access::open(context, &request.group_id).await?;
-    if access.groups().is_left_over(access.id, &request.member_id) {
-        return Ok(access);
-    }
     let sender = Sender::new(
         &request.member_id,
         request.group_instance_id.as_deref(),
@@ -75,7 +72,8 @@ async fn open_to_commit<'a>(
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.as_str(), one.partition_index)));
-    access.groups().update(access.id, |group, now| group.check_commit(now, sender, partitions))?;
+    let checked = access.groups().update(access.id, |group, now| group.check_commit(now, sender, partitions));
+    access.confirm(checked).await?;
     Ok(access)
 }
 

@@ -9,7 +9,6 @@ use kafka_protocol::{
         consumer_group_heartbeat_response::{Assignment, TopicPartitions},
     },
 };
-use tokio::time::Instant;
 
 use super::subscription;
 use crate::{
@@ -19,8 +18,7 @@ use crate::{
     groups::{
         access::Access,
         consumer::{Assignor, Heartbeat, Reply, by_topic},
-        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender},
-        protocol::Group,
+        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender, new_id},
     },
 };
 
@@ -30,8 +28,7 @@ pub(crate) async fn consumer_group_heartbeat(
 ) -> ConsumerGroupHeartbeatResponse {
     // From version 1 on, the client makes its id.
     let needs_id = context.version == 0 && request.member_epoch == 0 && request.member_id.is_empty();
-    let ids = &context.shared.groups.member_ids;
-    let member_id = if needs_id { ids.make(&context.client_id) } else { request.member_id.to_string() };
+    let member_id = if needs_id { new_id(&context.client_id) } else { request.member_id.to_string() };
     let answer = ConsumerGroupHeartbeatResponse::default();
     let reply = match heartbeat(context, &member_id, &request).await {
         Ok(reply) => reply,
@@ -60,12 +57,12 @@ async fn heartbeat(
         return Err(Fault::new(ResponseError::InvalidRequest, mistake));
     }
     let assignor = request.server_assignor.as_deref().map(assignor_named).transpose()?;
-    let mut subscription = None;
-    if request.member_epoch >= 0 {
-        subscription = subscription::renewed(&access, member_id, request).await?;
-    }
+    let subscription = subscription::changed(&access, member_id, request).await?;
     let topics = subscription.as_ref().map(|new| new.topic_names().cloned().collect());
     access.check(topics.as_ref()).await?;
+    if request.member_epoch > 0 && subscription.is_none() {
+        subscription::renew(&access, member_id).await?;
+    }
     let owned = request.topic_partitions.as_ref().map(|topics| {
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|&one| (topic.topic_id, one))).collect()
     });
@@ -78,17 +75,12 @@ async fn heartbeat(
         assignor,
         owned,
     };
-    let run = |group: &mut Group, now: Instant| match group.consumer() {
-        Some(group) => group.heartbeat(now, beat).map_err(|error| Fault::new(error, reason_of(error))),
-        None => Err(Fault::new(
-            ResponseError::GroupIdNotFound,
-            "the group has classic members, or is a share group",
-        )),
+    let outcome = match request.member_epoch {
+        0 => access.groups().admit(&access, |group, now| group.heartbeat(now, beat)).await?,
+        _ => access.groups().update(access.id, |group, now| group.heartbeat(now, beat)),
     };
-    if request.member_epoch == 0 {
-        return access.groups().admit(&access, run).await?;
-    }
-    access.groups().update(access.id, run)
+    access.store_members().await?;
+    outcome.map_err(|error| Fault::new(error, reason_of(error)))
 }
 
 fn assignor_named(name: &str) -> Result<Assignor> {
@@ -131,6 +123,9 @@ fn reason_of(error: ResponseError) -> &'static str {
         ResponseError::FencedInstanceId => "another member has taken this instance id",
         ResponseError::UnreleasedInstanceId => "a member with this instance id is still in the group",
         ResponseError::GroupMaxSizeReached => "a group has at most 1000 members",
+        ResponseError::GroupIdNotFound => {
+            "this is a share group, or its classic members are no consumers or have an assignor with data of its own"
+        }
         FULL => FULL_REASON,
         _ => "the heartbeat is refused",
     }

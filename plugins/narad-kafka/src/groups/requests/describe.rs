@@ -26,7 +26,8 @@ use crate::{
 
 /// The bits of Kafka's operations read, delete and describe. A caller that may do one may do all.
 const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
-/// The `member_type` of KIP-848.
+/// The `member_type` of each protocol.
+const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
 /// Returns each id once, so that a small request cannot cause a huge answer.
@@ -110,7 +111,7 @@ async fn describe_consumers(context: &Context, id: &str) -> Result<of_consumers:
             let reason = format!("group {id} has no members of the protocol consumer");
             return Err(Fault::new(ResponseError::GroupIdNotFound, reason));
         };
-        let topics = consumers.members.values().flat_map(|member| &member.subscription.topics);
+        let topics = consumers.subscriptions().flat_map(|one| one.topics.iter());
         let names = topics.map(|(id, topic)| (*id, &*topic.name)).collect();
         Ok(of_consumers::DescribedGroup::default()
             .with_group_state(text(group.state()))
@@ -136,7 +137,7 @@ fn consumer_member(
         });
         of_consumers::Assignment::default().with_topic_partitions(topics.collect())
     };
-    let subscription = &member.subscription;
+    let interest = &member.subscription.interest;
     of_consumers::Member::default()
         .with_member_id(text(id))
         .with_instance_id(member.instance_id.as_deref().map(text))
@@ -144,9 +145,9 @@ fn consumer_member(
         .with_member_epoch(member.epoch)
         .with_client_id(text(&member.client.id))
         .with_client_host(member.client.shown_host())
-        .with_subscribed_topic_names(subscription.names.iter().map(|name| topic_name(name)).collect())
-        .with_subscribed_topic_regex(Some(text(&subscription.regex)).filter(|regex| !regex.is_empty()))
+        .with_subscribed_topic_names(interest.names.iter().map(|name| topic_name(name)).collect())
+        .with_subscribed_topic_regex(Some(text(&interest.regex)).filter(|regex| !regex.is_empty()))
         .with_assignment(assignment(&member.assigned))
         .with_target_assignment(assignment(&member.target))
-        .with_member_type(CONSUMER_MEMBER)
+        .with_member_type(if member.is_classic() { CLASSIC_MEMBER } else { CONSUMER_MEMBER })
 }

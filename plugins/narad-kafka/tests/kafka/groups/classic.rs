@@ -3,7 +3,7 @@
 use kafka_protocol::{
     ResponseError::*,
     messages::{
-        DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+        DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, LeaveGroupRequest,
         ListGroupsRequest, SyncGroupRequest, leave_group_request::MemberIdentity,
         sync_group_request::SyncGroupRequestAssignment,
     },
@@ -153,60 +153,6 @@ async fn ka_52_each_request_of_a_replaced_static_member_is_fenced() {
         client.commit(commit.with_member_id(old).with_generation_id_or_member_epoch(1)).await[0],
     ];
     assert_eq!(refusals, [Some(FencedInstanceId); 4]);
-}
-
-#[tokio::test]
-async fn ka_55_a_shutdown_ends_a_wait_and_members_join_again_with_new_ids() {
-    let bed = Bed::start().await;
-    let mut leader = bed.client().await;
-    let mut waiting = bed.client().await;
-    let before = leader.lead(join("g", "t"), "t").await;
-    waiting.send(3, join("g", "t")).await;
-    until(async || leader.heartbeat("g", &before, 1).await == Some(RebalanceInProgress)).await;
-
-    let bed = bed.restart().await;
-
-    assert_eq!(error(waiting.receive::<JoinGroupRequest>().await.unwrap().error_code), Some(NotCoordinator));
-    let mut leader = bed.client().await;
-    assert_ne!(leader.lead(join("g", "t"), "t").await, before);
-    let again = leader.call(3, join("g", "t").with_member_id(text(&before))).await;
-    assert_eq!(error(again.error_code), Some(UnknownMemberId));
-}
-
-#[tokio::test]
-async fn ka_55_the_first_member_that_joins_again_keeps_its_id() {
-    let bed = Bed::start().await;
-    let before = bed.client().await.lead(join("g", "t"), "t").await;
-
-    let bed = bed.restart().await;
-
-    let again = bed.client().await.call(9, join("g", "t").with_member_id(text(&before))).await;
-    assert_eq!((error(again.error_code), &*again.member_id), (None, &*before));
-}
-
-#[tokio::test]
-async fn ka_55_a_member_from_before_a_restart_commits_until_the_group_has_members_again() {
-    let bed = Bed::start().await;
-    bed.create_topic("t", 1).await;
-    let before = bed.client().await.lead(join("g", "t"), "t").await;
-    let up_to = |offset| {
-        commit("g", &[("t", 0, offset)]).with_member_id(text(&before)).with_generation_id_or_member_epoch(1)
-    };
-
-    let bed = bed.restart().await;
-
-    let mut client = bed.client().await;
-    assert_eq!(client.heartbeat("g", &before, 1).await, Some(RebalanceInProgress));
-    assert_eq!(client.heartbeat("g", "stranger", 1).await, Some(UnknownMemberId));
-    let of_a_client = text("123e4567-e89b-42d3-a456-426614174000");
-    assert_eq!(client.commit(up_to(4).with_member_id(of_a_client)).await, [Some(UnknownMemberId)]);
-    assert_eq!(client.commit(up_to(5)).await, [None]);
-    let successor = client.lead(join("g", "t"), "t").await;
-    assert_eq!(client.heartbeat("g", &before, 1).await, Some(UnknownMemberId));
-    assert_eq!(client.commit(up_to(6)).await, [Some(UnknownMemberId)]);
-    assert_eq!(client.leave("g", &successor).await, None);
-    assert_eq!(client.commit(up_to(7)).await, [Some(UnknownMemberId)]);
-    assert_eq!(client.committed("g", "t").await, Ok(5));
 }
 
 #[tokio::test]

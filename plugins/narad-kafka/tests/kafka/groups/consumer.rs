@@ -50,6 +50,7 @@ async fn ka_90_a_wrong_heartbeat_names_its_mistake_and_leaves_nothing() {
         (good().with_server_assignor(Some(text("sticky"))), UnsupportedAssignor),
         (good().with_subscribed_topic_regex(Some(text("a)(b"))), InvalidRegularExpression),
         (good().with_subscribed_topic_regex(Some(text("(a{999}){999}"))), InvalidRegularExpression),
+        (good().with_subscribed_topic_regex(Some(text(&r"(?i)\pL".repeat(2000)))), InvalidRegularExpression),
         (good().with_subscribed_topic_names(None), InvalidRequest),
         (good().with_rebalance_timeout_ms(-1), InvalidRequest),
         (good().with_member_id(text("")), InvalidRequest),
@@ -125,7 +126,7 @@ async fn ka_92_a_static_member_leaves_its_partitions_to_its_successor() {
 }
 
 #[tokio::test]
-async fn ka_93_only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets() {
+async fn ka_93_a_group_has_the_same_offsets_in_both_protocols() {
     let bed = Bed::start().await;
     bed.create_topic("t", 2).await;
     let mut client = bed.client().await;
@@ -133,7 +134,6 @@ async fn ka_93_only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets
     let describe = || ConsumerGroupDescribeRequest::default().with_group_ids(vec![id("g")]);
     let classic = client.lead(join("g", "t"), "t").await;
 
-    assert_eq!(error(client.call(1, enter("g", "m", "t")).await.error_code), Some(GroupIdNotFound));
     assert_eq!(error(client.call(1, describe()).await.groups[0].error_code), Some(GroupIdNotFound));
     client.leave("g", &classic).await;
     assert_eq!(
@@ -141,7 +141,6 @@ async fn ka_93_only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets
         [2]
     );
 
-    assert_eq!(error(client.call(3, join("g", "t")).await.error_code), Some(InconsistentGroupProtocol));
     assert_eq!(client.listed_groups().await, ["g consumer Stable"]);
     assert_eq!(client.delete_group("g").await, Some(NonEmptyGroup));
     assert_eq!(client.committed("g", "t").await, Ok(5));

@@ -2,7 +2,10 @@
 
 mod classic;
 mod consumer;
+mod costs;
 mod grants;
+mod mixed;
 mod offsets;
 mod operators;
 pub(crate) mod requests;
+mod restarts;

@@ -4,9 +4,10 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::{
     ResponseError,
     messages::{
-        ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId, HeartbeatRequest,
-        JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
-        SyncGroupRequest,
+        ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DeleteGroupsRequest,
+        DescribeGroupsRequest, GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
+        ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
+        consumer_group_heartbeat_request::TopicPartitions,
         describe_groups_response::DescribedGroup,
         join_group_request::JoinGroupRequestProtocol,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -52,6 +53,21 @@ pub(crate) fn join(group: &str, topic: &str) -> JoinGroupRequest {
         .with_protocols(vec![range])
 }
 
+pub(crate) fn sync(group: &str, member: &str, generation: i32) -> SyncGroupRequest {
+    SyncGroupRequest::default()
+        .with_group_id(id(group))
+        .with_member_id(text(member))
+        .with_generation_id(generation)
+}
+
+/// The sync of a leader of generation 1 that gives itself partition 0 of `topic`.
+pub(crate) fn assigning(group: &str, member: &str, topic: &str) -> SyncGroupRequest {
+    let own = SyncGroupRequestAssignment::default()
+        .with_member_id(text(member))
+        .with_assignment(embedded(topic, Some(&[0])));
+    sync(group, member, 1).with_assignments(vec![own])
+}
+
 /// The first heartbeat of a member of KIP-848.
 pub(crate) fn enter(group: &str, member: &str, topic: &str) -> ConsumerGroupHeartbeatRequest {
     beat(group, member, 0)
@@ -65,6 +81,29 @@ pub(crate) fn beat(group: &str, member: &str, epoch: i32) -> ConsumerGroupHeartb
         .with_group_id(id(group))
         .with_member_id(text(member))
         .with_member_epoch(epoch)
+}
+
+/// Makes a heartbeat say that its member has what `answer` has assigned.
+pub(crate) fn holding(
+    beat: ConsumerGroupHeartbeatRequest,
+    answer: &ConsumerGroupHeartbeatResponse,
+) -> ConsumerGroupHeartbeatRequest {
+    let topics = answer.assignment.iter().flat_map(|assignment| &assignment.topic_partitions);
+    let topics = topics.map(|one| {
+        TopicPartitions::default().with_topic_id(one.topic_id).with_partitions(one.partitions.clone())
+    });
+    beat.with_topic_partitions(Some(topics.collect()))
+}
+
+/// Returns the numbers of the partitions that an answer assigns.
+pub(crate) fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Vec<i32> {
+    let topics = answer.assignment.iter().flat_map(|assignment| &assignment.topic_partitions);
+    topics.flat_map(|topic| topic.partitions.clone()).collect()
+}
+
+/// A member's commit in partition 0 of the topic `t`.
+pub(crate) fn commit_of(group: &str, member: &str, epoch: i32) -> OffsetCommitRequest {
+    commit(group, &[("t", 0, 1)]).with_member_id(text(member)).with_generation_id_or_member_epoch(epoch)
 }
 
 /// A commit of a client that is no member. Each entry is a topic, a partition and an offset.
@@ -90,12 +129,7 @@ impl Client {
         let group = request.group_id.clone();
         let joined = self.call(3, request).await;
         assert_eq!((error(joined.error_code), joined.generation_id), (None, 1));
-        let own = SyncGroupRequestAssignment::default()
-            .with_member_id(joined.member_id.clone())
-            .with_assignment(embedded(topic, Some(&[0])));
-        let sync = SyncGroupRequest::default().with_group_id(group).with_generation_id(1);
-        let synced =
-            self.call(3, sync.with_member_id(joined.member_id.clone()).with_assignments(vec![own])).await;
+        let synced = self.call(3, assigning(&group, &joined.member_id, topic)).await;
         assert_eq!(error(synced.error_code), None);
         joined.member_id.to_string()
     }
