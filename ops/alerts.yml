@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no messages"
-          description: "The produce log cannot be written: the disk is full or failing. /readyz names the error."
+          description: "The disk is full, or the produce log cannot be written. /readyz names the error."
       - alert: NaradDiskAlmostFull
         expr: narad_data_dir_available_bytes < 2 * 1024 * 1024 * 1024
         for: 5m

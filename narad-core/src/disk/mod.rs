@@ -7,6 +7,8 @@
 mod descriptors;
 mod ext;
 #[cfg(feature = "engine")]
+mod fullness;
+#[cfg(feature = "engine")]
 mod lock;
 mod os;
 #[cfg(feature = "engine")]

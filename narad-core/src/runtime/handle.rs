@@ -88,7 +88,7 @@ impl Runtime {
 
     fn on_disk(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, common: Arc<Common>) -> Self {
         let threaded = common.pool.is_some();
-        let snapshots = Arc::new(SnapshotDisk::new(disk));
+        let snapshots = Arc::new(SnapshotDisk::new(disk, Arc::clone(&clock)));
         let descriptors = Arc::new(RetryingDisk::new(Arc::<SnapshotDisk>::clone(&snapshots)));
         let read_throttle = Arc::<ReadThrottle>::default();
         let reclaimer = Reclaimer::new(threaded, Arc::clone(&read_throttle));
@@ -118,6 +118,12 @@ impl Runtime {
     /// [`Store::snapshot`](crate::store::Store::snapshot).
     pub(crate) fn snapshot(&self, dir: &Path, skips: &dyn Fn(&Path) -> bool) -> io::Result<Snapshot> {
         self.0.snapshots.take(dir, skips, &*self.0.clock, &self.0.read_throttle)
+    }
+
+    /// Returns the time since the disk has last refused a change because it was full, or `None` if it never has. This
+    /// covers every file that is written through [`disk`](Self::disk).
+    pub fn since_disk_was_full(&self) -> Option<Duration> {
+        self.0.snapshots.since_full()
     }
 
     /// Returns how many fsyncs have begun on the disk.

@@ -98,7 +98,7 @@ impl Memory {
 
     /// What a record takes beside its key, payload and headers, in bytes: its place in a list that doubles, and the
     /// fields of its stored form.
-    pub const RECORD: usize = 2 * size_of::<Record>() + 48;
+    pub const RECORD: usize = (2 * size_of::<Record>()).next_power_of_two();
 
     /// Creates a budget of `bytes`.
     pub fn new(bytes: u64) -> Self {

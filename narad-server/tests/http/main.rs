@@ -52,6 +52,7 @@ mod redrive;
 mod repeated_heads;
 mod schemas;
 mod seek;
+mod small_messages;
 mod tokens;
 mod topics;
 mod trim;

@@ -6,14 +6,18 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::{
     ResponseError,
-    messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, api_versions_response::ApiVersion},
+    messages::{
+        ApiKey, ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
+        api_versions_response::ApiVersion,
+    },
+    protocol::Decodable,
 };
 
 use crate::{
     admin,
     context::Context,
     groups,
-    wire::{Answer, Closed, Head, decode},
+    wire::{Answer, Closed, Head, count_fields, decode},
 };
 
 /// A request that has taken its place.
@@ -24,8 +28,12 @@ pub(crate) struct Api {
     pub(crate) key: ApiKey,
     pub(crate) name: &'static str,
     pub(crate) versions: RangeInclusive<i16>,
+    pub(crate) count_fields: CountFields,
     pub(crate) handler: Handler,
 }
+
+/// See [`count_fields`].
+type CountFields = fn(Bytes, i16, usize) -> Result<usize, Closed>;
 
 /// Decodes the body of a request and runs it.
 #[derive(Clone, Copy)]
@@ -44,6 +52,7 @@ macro_rules! in_turn {
         row!(
             $key,
             $versions,
+            counter_for(&$handler),
             Handler::InTurn(|context, head, mut body| {
                 let request = decode(&mut body, head.version)?;
                 Ok(Box::pin(async move {
@@ -61,6 +70,7 @@ macro_rules! pipelined {
         row!(
             $key,
             $versions,
+            counter_for(&$handler),
             Handler::Pipelined(|context, head, mut body| {
                 Box::pin(async move {
                     let request = decode(&mut body, head.version)?;
@@ -73,16 +83,27 @@ macro_rules! pipelined {
 }
 
 macro_rules! row {
-    ($key:ident, $versions:expr, $handler:expr) => {
-        Api { key: ApiKey::$key, name: stringify!($key), versions: $versions, handler: $handler }
+    ($key:ident, $versions:expr, $count_fields:expr, $handler:expr) => {
+        Api {
+            key: ApiKey::$key,
+            name: stringify!($key),
+            versions: $versions,
+            count_fields: $count_fields,
+            handler: $handler,
+        }
     };
+}
+
+/// Returns what counts the fields of the request that a handler takes.
+const fn counter_for<M: Decodable, F>(_handler: &impl Fn(&'static Context, M) -> F) -> CountFields {
+    count_fields::<M>
 }
 
 static APIS: &[Api] = &[
     // Connections.
     in_turn!(ApiVersions, 0..=4, api_versions),
-    row!(SaslHandshake, 0..=1, Handler::Login),
-    row!(SaslAuthenticate, 0..=2, Handler::Login),
+    row!(SaslHandshake, 0..=1, count_fields::<SaslHandshakeRequest>, Handler::Login),
+    row!(SaslAuthenticate, 0..=2, count_fields::<SaslAuthenticateRequest>, Handler::Login),
     // Records.
     pipelined!(Produce, 3..=9, crate::produce::produce),
     in_turn!(InitProducerId, 0..=4, crate::produce::init_producer_id),

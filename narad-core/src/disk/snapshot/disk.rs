@@ -1,5 +1,5 @@
 //! A `Disk` wrapper that supports point-in-time snapshots of a directory. Since it sees every file, it also counts the
-//! fsyncs.
+//! fsyncs, and notes when the disk is full.
 
 use std::{
     io,
@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     clock::Clock,
-    disk::{DirEntry, Disk, File, Metadata, OpenMode, ReadThrottle, Replica, read_throttle::Beside},
+    disk::{
+        DirEntry, Disk, File, Metadata, OpenMode, ReadThrottle, Replica, fullness::Fullness,
+        read_throttle::Beside,
+    },
     error::is_disk_full,
     sync::RwLock,
 };
@@ -34,6 +37,7 @@ pub(crate) struct SnapshotDisk {
     disk: Arc<dyn Disk>,
     latest: Arc<CurrentSnapshot>,
     fsyncs: Arc<AtomicU64>,
+    fullness: Arc<Fullness>,
 }
 
 /// The most recent snapshot. Every disk change holds the read lock, so holding the write lock excludes all changes.
@@ -73,8 +77,18 @@ fn active(latest: &Option<Arc<SnapshotState>>) -> Option<&SnapshotState> {
 }
 
 impl SnapshotDisk {
-    pub(crate) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, latest: Arc::default(), fsyncs: Arc::default() }
+    pub(crate) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            disk,
+            latest: Arc::default(),
+            fsyncs: Arc::default(),
+            fullness: Arc::new(Fullness::new(clock)),
+        }
+    }
+
+    /// Returns the time since the disk has last refused a change because it was full.
+    pub(crate) fn since_full(&self) -> Option<Duration> {
+        self.fullness.since_refusal()
     }
 
     /// Returns how many fsyncs of files and directories have begun.
@@ -116,12 +130,17 @@ impl SnapshotDisk {
     }
 
     fn watched(&self, file: Box<dyn File>) -> Box<dyn File> {
-        Box::new(WatchedFile::new(file, Arc::clone(&self.latest), Arc::clone(&self.fsyncs)))
+        Box::new(WatchedFile::new(
+            file,
+            Arc::clone(&self.latest),
+            Arc::clone(&self.fsyncs),
+            Arc::clone(&self.fullness),
+        ))
     }
 
     /// Runs a disk change that destroys no existing data.
     fn add<T>(&self, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        self.latest.change(|_| {}, work)
+        self.fullness.watch(self.latest.change(|_| {}, work))
     }
 }
 
@@ -156,7 +175,7 @@ impl Disk for SnapshotDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let latest = self.latest.0.read();
-        let rename = || self.disk.rename(from, to);
+        let rename = || self.fullness.watch(self.disk.rename(from, to));
         match active(&latest) {
             Some(taken) => taken.rename(from, to, rename),
             None => rename(),
@@ -182,7 +201,7 @@ impl Disk for SnapshotDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.fsyncs.fetch_add(1, Ordering::Relaxed);
-        self.disk.sync_dir(path)
+        self.fullness.watch(self.disk.sync_dir(path))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn File>> {

@@ -9,18 +9,24 @@ use std::{
 };
 
 use super::disk::CurrentSnapshot;
-use crate::disk::{Access, File, FileId};
+use crate::disk::{Access, File, FileId, fullness::Fullness};
 
 #[derive(Debug)]
 pub(super) struct WatchedFile {
     file: Box<dyn File>,
     latest: Arc<CurrentSnapshot>,
     fsyncs: Arc<AtomicU64>,
+    fullness: Arc<Fullness>,
 }
 
 impl WatchedFile {
-    pub(super) fn new(file: Box<dyn File>, latest: Arc<CurrentSnapshot>, fsyncs: Arc<AtomicU64>) -> Self {
-        Self { file, latest, fsyncs }
+    pub(super) fn new(
+        file: Box<dyn File>,
+        latest: Arc<CurrentSnapshot>,
+        fsyncs: Arc<AtomicU64>,
+        fullness: Arc<Fullness>,
+    ) -> Self {
+        Self { file, latest, fsyncs, fullness }
     }
 }
 
@@ -31,16 +37,18 @@ impl File for WatchedFile {
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
         let range = offset..offset.saturating_add(buf.len() as u64);
-        self.latest.change(|taken| taken.keep_bytes(&*self.file, range), || self.file.write_at(buf, offset))
+        let write = || self.file.write_at(buf, offset);
+        self.fullness.watch(self.latest.change(|taken| taken.keep_bytes(&*self.file, range), write))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.fsyncs.fetch_add(1, Ordering::Relaxed);
-        self.file.sync_data()
+        self.fullness.watch(self.file.sync_data())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.latest.change(|taken| taken.keep_bytes(&*self.file, len..u64::MAX), || self.file.set_len(len))
+        let set = || self.file.set_len(len);
+        self.fullness.watch(self.latest.change(|taken| taken.keep_bytes(&*self.file, len..u64::MAX), set))
     }
 
     fn advise(&self, access: Access) {

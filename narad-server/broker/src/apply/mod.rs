@@ -18,3 +18,6 @@ pub use self::{
     run::{apply, apply_at_start},
     values::parse_start,
 };
+
+#[cfg(test)]
+mod fuzz;

@@ -17,15 +17,23 @@ use narad_produce_log::spans::{self, Operation};
 use narad_queue::headers::GROUP;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Messages, headers::hide_own, traced};
+use super::{
+    Messages,
+    headers::hide_own,
+    room::{Room, Taken, detach},
+    traced,
+};
 use crate::{
     BrokerError,
-    shard::{Created, CreatedAt, News, PartitionRun, Shard, counted_bytes},
+    memory::Memory,
+    shard::{Created, CreatedAt, News, PartitionRun, Shard},
     topics::TopicEntry,
 };
 
 /// How many partitions are looked at together. Opening one can wait for an fsync.
 const AT_ONCE: usize = 8;
+/// How many looks are prepared together. Each takes memory before it begins.
+const PREPARED: usize = 64;
 
 /// Where to read one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,24 +109,31 @@ impl Messages {
                 entry.map(|entry| (entry, PartitionRun { next: rest.from, ..PartitionRun::default() }));
             all.push(Followed { rest, found, due_at: None });
         }
-        let mut bytes = 0_usize;
+        let mut taken = Taken::default();
         let mut is_last = false;
         loop {
-            let looks: Vec<_> = all.iter_mut().map(|one| self.look(one)).collect();
-            let news: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
-            let news: Vec<_> = news.into_iter().flatten().collect();
+            let mut news = Vec::new();
+            for some in all.chunks_mut(PREPARED) {
+                let looks: Vec<_> = some.iter_mut().map(|one| self.look(one)).collect();
+                let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
+                news.extend(found.into_iter().flatten());
+            }
             let mut is_full = false;
-            for one in &mut all {
+            'partitions: for one in &mut all {
                 one.due_at.take_if(|due_at| *due_at <= self.clock.monotonic());
-                if !one.has_more() {
-                    continue;
-                }
-                let wanted = one.rest.max_bytes;
-                let room = reserve(bytes.saturating_add(wanted).min(limits.max_bytes)).saturating_sub(bytes);
-                let is_cut = self.read_more(one, &mut bytes, room).await;
-                is_full |= is_cut;
-                // Each later partition would be read for a record that does not fit.
-                if is_cut && room < wanted {
+                while one.has_more() {
+                    let wanted = one.rest.max_bytes;
+                    let allowed = wanted.min(limits.max_bytes.saturating_sub(taken.bytes));
+                    let room = taken.room(allowed, one.unread(), &mut reserve);
+                    let is_cut = self.read_more(one, &mut taken, room, limits.min_bytes).await;
+                    if is_cut && taken.has_filled_step(room) {
+                        continue;
+                    }
+                    is_full |= is_cut;
+                    // Each later partition would be read for a record that does not fit.
+                    if is_cut && (allowed < wanted || room.lacks_memory) {
+                        break 'partitions;
+                    }
                     break;
                 }
             }
@@ -127,10 +142,10 @@ impl Messages {
             if is_last
                 || is_full
                 || has_trouble
-                || bytes >= limits.min_bytes
+                || taken.bytes >= limits.min_bytes
                 || news.is_empty()
                 || Instant::now() >= until
-                || reserve(bytes) < bytes
+                || reserve(taken.memory) < taken.memory
             {
                 break;
             }
@@ -145,7 +160,7 @@ impl Messages {
             }
         }
         // The caller takes an answer without records for the end, and starts anew if its offset is beyond the end.
-        let at_end = all.iter_mut().filter(|one| bytes == 0 || one.is_beyond_end());
+        let at_end = all.iter_mut().filter(|one| taken.bytes == 0 || one.is_beyond_end());
         join_all(at_end.map(|one| self.confirm_found(one, now)).collect::<Vec<_>>()).await;
         all.into_iter().map(Followed::finish).collect()
     }
@@ -192,17 +207,23 @@ impl Messages {
         Ok((kept, here.hosted.log_start(partition), news))
     }
 
-    /// Reads what a partition has, and adds its size to `bytes`. Returns true if it has more than fits into `room`.
-    async fn read_more(&self, one: &mut Followed<'_>, bytes: &mut usize, room: usize) -> bool {
+    /// Reads what a partition has, and adds it to `taken`. Returns true if it has more than fits into `room`.
+    async fn read_more(
+        &self,
+        one: &mut Followed<'_>,
+        taken: &mut Taken,
+        room: Room,
+        min_bytes: usize,
+    ) -> bool {
         let Ok((entry, run)) = &mut one.found else { return false };
-        if room == 0 && *bytes > 0 {
+        if room.bytes == 0 && taken.bytes > 0 {
             return true;
         }
         let is_first = run.next == one.rest.from;
         let skips_damage = is_first && one.rest.skips_damage;
         let read = async {
             let here = self.shards.partition_here(&entry.hosted, one.rest.partition).await?;
-            let mut more = here.shard.read_now(&here.hosted, one.rest.partition, run.next, room, skips_damage).await?;
+            let mut more = here.shard.read_now(&here.hosted, one.rest.partition, run.next, room.records, room.bytes, skips_damage).await?;
             let pause = keep_due(&here.shard, &mut more);
             Ok::<_, BrokerError>((more, pause))
         };
@@ -218,12 +239,15 @@ impl Messages {
                 return false;
             }
         };
-        let size: usize = more.records.iter().map(counted_bytes).sum();
-        if (size > room && *bytes > 0) || (more.is_out_of_range && !run.records.is_empty()) {
+        if more.is_out_of_range && !run.records.is_empty() {
             return true;
         }
+        let Some(size) = taken.add(&mut more, room) else { return true };
+        // A few records of each of many partitions, or records that wait for more.
+        if size < Memory::FREE || taken.bytes < min_bytes {
+            detach(&mut more.records);
+        }
         let is_full = size > 0 && more.next < run.high_watermark && one.due_at.is_none();
-        *bytes += size;
         one.rest.max_bytes = one.rest.max_bytes.saturating_sub(size);
         if !run.records.is_empty() {
             run.records.append(&mut more.records);
@@ -282,6 +306,11 @@ impl Followed<'_> {
 
     fn is_beyond_end(&self) -> bool {
         self.found.as_ref().is_ok_and(|(_, run)| run.next > run.high_watermark)
+    }
+
+    /// Returns how many offsets that are.
+    fn unread(&self) -> u64 {
+        self.found.as_ref().map_or(0, |(_, run)| run.high_watermark.since(run.next))
     }
 
     /// Counts and traces the records, and prepares them for a client.

@@ -20,6 +20,7 @@ mod quotas;
 mod records;
 mod redrive;
 mod replay;
+mod room;
 mod settle;
 mod staging;
 mod state;

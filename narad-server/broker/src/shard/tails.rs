@@ -91,17 +91,18 @@ impl Shard {
         Ok((kept, Box::pin(news)))
     }
 
-    /// Reads the records from `from` on that fit into `max_bytes`, but at least one if there is any. Does not wait.
+    /// Reads the records from `from` on that fit into both limits, but at least one if there is any. Does not wait.
     /// Fails with `Unreadable` if they begin with damaged ones, unless it `skips_damage`.
     pub(crate) async fn read_now(
         &self,
         hosted: &Hosted,
         partition: PartitionId,
         from: Offset,
+        max_records: usize,
         max_bytes: usize,
         skips_damage: bool,
     ) -> Result<PartitionRun, BrokerError> {
-        let read = |log: &Log| read_past_gaps(log.clone(), from, max_bytes, skips_damage);
+        let read = |log: &Log| read_past_gaps(log.clone(), from, max_records, max_bytes, skips_damage);
         match with_log(self, hosted.spec()?, partition, read).await {
             Ok(run) => Ok(run),
             Err(source @ (Error::Corrupt { offset, .. } | Error::UnknownCodec { offset, .. })) => {
@@ -115,10 +116,10 @@ impl Shard {
 async fn read_past_gaps(
     log: Log,
     from: Offset,
+    max_records: usize,
     max_bytes: usize,
     skips_damage: bool,
 ) -> Result<PartitionRun, Error> {
-    let max_records = (max_bytes / RECORD_OVERHEAD_BYTES).max(1);
     let mut run = PartitionRun { next: from, ..PartitionRun::default() };
     while run.records.is_empty() && run.next < log.high_watermark() {
         let read = match log.read_batch_async(run.next, max_records, max_bytes).await {

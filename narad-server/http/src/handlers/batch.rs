@@ -14,7 +14,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use narad_broker::{MAX_BATCH_MESSAGES, Message, Offset, Session, UpTo, front_end::Held};
+use narad_broker::{
+    MAX_BATCH_MESSAGES, Message, Offset, Session, UpTo,
+    front_end::{Held, Memory},
+};
 use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
@@ -127,6 +130,11 @@ pub(crate) async fn produce(
         // This does not look at the payloads, so even a large body needs no other thread.
         Form::Binary if encoding == Encoding::Plain => (parse_binary(&body)?, Held::default()),
         Form::Binary => decode(body, parse_binary).await?,
+    };
+    // Five bytes of a body can be a message. It exists twice on its way.
+    let _of_messages = match messages.len() * 2 * Memory::RECORD {
+        ..=Memory::FREE => Held::default(),
+        bytes => Box::pin(app.0.body_memory.reserve(bytes, &session.identity())).await?,
     };
     let trace = headers::trace_of(&request);
     if !trace.is_empty() {

@@ -141,7 +141,10 @@ impl<'de> Deserialize<'de> for JsonHeaders {
                     if count > MAX_HEADERS {
                         return Err(A::Error::custom(TOO_MANY));
                     }
-                    headers.push((name, values));
+                    // Any number of names can have an empty list.
+                    if !values.is_empty() {
+                        headers.push((name, values));
+                    }
                 }
                 Ok(JsonHeaders(headers))
             }

@@ -10,6 +10,8 @@ use super::records::Refusal;
 /// How Java's framing of snappy begins. Two version numbers follow.
 const JAVA_SNAPPY: &[u8] = b"\x82SNAPPY\0";
 const JAVA_SNAPPY_HEADER_BYTES: usize = 16;
+/// So many bytes of gzip or zstd have too few blocks to take a millisecond.
+const FEW_BLOCKS_BYTES: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compression {
@@ -39,6 +41,18 @@ impl Compression {
                 ResponseError::UnsupportedCompressionType,
                 format!("there is no compression {number}"),
             )),
+        }
+    }
+
+    /// Returns true if decompressing `bytes` takes no more time than their result needs.
+    ///
+    /// A block of gzip or zstd costs microseconds to set up, and a frame of lz4 costs its buffers, even if they are empty.
+    pub(super) fn has_little_setup(self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Gzip | Self::Zstd => bytes.len() <= FEW_BLOCKS_BYTES,
+            // The magic number, the flags, and blocks of 64 KiB.
+            Self::Lz4 => matches!(bytes, [0x04, 0x22, 0x4D, 0x18, _, 0x40, ..]),
+            Self::Snappy => true,
         }
     }
 

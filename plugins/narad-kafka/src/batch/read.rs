@@ -1,8 +1,14 @@
 //! Reads the batch of a producer, within the memory budget and without blocking other connections.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use narad_broker::{NewRecord, front_end::Held};
+use narad_broker::{
+    NewRecord,
+    front_end::{Held, Memory},
+};
+use tokio::time::Instant;
 
 use super::{
     compression::{Compression, Failure},
@@ -15,8 +21,14 @@ use crate::{admin::max_batch_bytes, context::Context};
 const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
 /// Decompressing so many bytes takes about a millisecond at most. More is done on a thread that may block.
 const QUICK_BYTES: usize = 256 << 10;
+/// After work of this length, other connections get the thread.
+const SLICE: Duration = Duration::from_micros(100);
 /// The first attempt expects at most this ratio of compression, and each further one so much more.
 const RATIO: usize = 8;
+/// Reading so many records takes about a millisecond at most.
+const QUICK_RECORDS: usize = 20_000;
+/// What a record takes until it is stored, without its key, value and headers.
+const RECORD_BYTES: usize = size_of::<NewRecord>() + Memory::RECORD;
 
 /// A checked batch of a producer.
 #[derive(Debug)]
@@ -46,10 +58,10 @@ pub(crate) async fn read(context: &Context, topic: &str, batch: Bytes) -> Result
             (bytes.into(), size)
         }
     };
-    let held =
-        reserve(context, new_bytes + records::at_most(header.count, &bytes) * size_of::<NewRecord>()).await?;
-    let is_quick = new_bytes <= super::MAX_BATCH_BYTES;
-    let records = run(is_quick, move || records::read(&header, &bytes)).await??;
+    let count = records::at_most(header.count, &bytes);
+    let held = reserve(context, new_bytes + count * RECORD_BYTES).await?;
+    let is_quick = new_bytes <= super::MAX_BATCH_BYTES && count <= QUICK_RECORDS;
+    let records = run(context, is_quick, move || records::read(&header, &bytes)).await??;
     Ok(Batch { records, held })
 }
 
@@ -59,7 +71,8 @@ async fn decompress(context: &Context, compression: Compression, sent: Bytes) ->
     loop {
         let _held = reserve(context, limit).await?;
         let sent = sent.clone();
-        match run(limit <= QUICK_BYTES, move || compression.decompress(&sent, limit)).await? {
+        let is_quick = limit <= QUICK_BYTES && compression.has_little_setup(&sent);
+        match run(context, is_quick, move || compression.decompress(&sent, limit)).await? {
             Ok(bytes) => return Ok(bytes),
             Err(Failure::AboveLimit) if limit < MAX_DECOMPRESSED_BYTES => {
                 limit = (limit * RATIO).min(MAX_DECOMPRESSED_BYTES);
@@ -81,16 +94,21 @@ async fn reserve(context: &Context, bytes: usize) -> Result<Held, Refusal> {
 }
 
 async fn run<T: Send + 'static>(
+    context: &Context,
     is_quick: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     if is_quick {
+        let begun = Instant::now();
+        let outcome = work();
         // A request can have thousands of batches.
-        tokio::task::coop::consume_budget().await;
-        return Ok(work());
+        if begun.elapsed() >= SLICE {
+            tokio::task::yield_now().await;
+        }
+        return Ok(outcome);
     }
     let failed = |_| {
         Refusal::new(ResponseError::UnknownServerError, "the broker stopped before it had read the batch")
     };
-    tokio::task::spawn_blocking(work).await.map_err(failed)
+    context.shared.broker.memory().compute(&context.session.identity(), work).await.map_err(failed)
 }

@@ -6,6 +6,7 @@
 
 mod reader;
 mod serve;
+mod weight;
 mod writer;
 
 pub(crate) use serve::serve;

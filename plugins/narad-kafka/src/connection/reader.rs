@@ -2,8 +2,9 @@
 
 use std::{future::ready, pin::pin, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader};
-use narad_broker::front_end::{Held, Section};
+use narad_broker::front_end::{Held, Memory, Section};
 use narad_http::spans::CallSpan;
 use tokio::{
     io::AsyncRead,
@@ -11,17 +12,22 @@ use tokio::{
     time::{sleep, timeout_at},
 };
 
-use super::writer::{IDLE, Started};
+use super::{
+    weight::{Weight, begin_apart, weigh},
+    writer::{IDLE, Started},
+};
 use crate::{
     Settings,
     context::{Connection, Context, Shared},
     login::{self, Login},
     table::{self, Api, Handler, Running},
-    wire::{Answer, Closed, Frame, Frames, Head, decode},
+    wire::{Answer, Closed, Frame, Frames, Head, decode_within, wait_for_memory},
 };
 
 /// The most requests that a connection has in progress. Idempotent producers send five for each partition.
 const MAX_IN_PROGRESS: u32 = 512;
+/// The most fields of a header. No client sends tagged fields there.
+const HEADER_FIELDS: usize = 32;
 
 pub(super) struct Reader<'a, R> {
     shared: &'a Arc<Shared>,
@@ -29,7 +35,7 @@ pub(super) struct Reader<'a, R> {
     frames: &'a mut Frames<R>,
     started: mpsc::UnboundedSender<Started>,
     login: Login,
-    /// A pipelined request holds one permit until it is answered. Any other holds all.
+    /// A pipelined request holds permits by its weight until it is answered. Any other holds all.
     turns: Arc<Semaphore>,
 }
 
@@ -83,12 +89,10 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
     }
 
     async fn start(&mut self, frame: Frame) -> Result<(), Closed> {
-        let Frame { mut bytes, held } = frame;
-        let held = Arc::new(held);
+        let Frame { mut bytes, mut held } = frame;
         let started = self.started.clone();
         let timeout = if self.login.deadline().is_some() { login::TIMEOUT } else { IDLE };
-        let pass_on = |name, span, turn, running| {
-            let held = Arc::clone(&held);
+        let pass_on = |name, span, turn, running, held| {
             // The writer takes requests until the reader has ended, or refuses them after its last answer.
             started.send(Started { name, span, running, turn, held, timeout }).map_err(|_| Closed::Quietly)
         };
@@ -97,27 +101,45 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
             let turn = self.turn(MAX_IN_PROGRESS).await?;
             let span = CallSpan::new(Settings::NAME, name);
             let answer = span.run(Box::pin(self.login.bare_credentials(&bytes))).await?;
-            return pass_on(name, span, turn, done(answer));
+            return pass_on(name, span, turn, done(answer), Arc::new(held));
         }
         let (api, head) = identify(&bytes)?;
-        let is_pipelined = matches!(api.handler, Handler::Pipelined(_));
-        let turn = self.turn(if is_pipelined { 1 } else { MAX_IN_PROGRESS }).await?;
-        let span = CallSpan::new(Settings::NAME, api.name);
         if !api.versions.contains(&head.version) {
-            return pass_on(api.name, span, turn, done(table::unsupported_version(head.correlation_id)));
+            let turn = self.turn(MAX_IN_PROGRESS).await?;
+            let span = CallSpan::new(Settings::NAME, api.name);
+            let answer = table::unsupported_version(head.correlation_id);
+            return pass_on(api.name, span, turn, done(answer), Arc::new(held));
         }
-        let header: RequestHeader = decode(&mut bytes, api.key.request_header_version(head.version))?;
+        let header_version = api.key.request_header_version(head.version);
+        let (header, _) = decode_within::<RequestHeader>(&mut bytes, header_version, HEADER_FIELDS)?;
+        let shared = self.shared;
+        let memory = shared.broker.memory();
+        let caller = self.login.identity();
+        let weight = weigh(api, &bytes, head.version, memory, &caller).await?;
+        let permits = permits_for(api, weight, memory);
+        let turn = self.turn(permits).await?;
+        let turns = &*self.turns;
+        let is_alone = || turns.available_permits() == (MAX_IN_PROGRESS - permits) as usize;
+        let counted = || if is_alone() { weight.bytes } else { weight.bytes + Memory::FREE };
+        wait_for_memory(memory, &mut held, counted, &caller).await?;
+        let held = Arc::new(held);
+        let span = CallSpan::new(Settings::NAME, api.name);
         let begin = async {
-            match api.handler {
-                Handler::Login => Box::pin(self.login.answer(api.key, head, bytes)).await.map(done),
-                Handler::InTurn(handler) => handler(self.context(api, header, &held).await?, head, bytes),
-                Handler::Pipelined(handler) => {
-                    handler(self.context(api, header, &held).await?, head, bytes).await
+            let begin: BoxFuture<'static, _> = match api.handler {
+                Handler::Login if weight.is_heavy => {
+                    return Err(Closed::Because("a login is too large".into()));
                 }
-            }
+                Handler::Login => return Box::pin(self.login.answer(api.key, head, bytes)).await.map(done),
+                Handler::InTurn(handler) => {
+                    let context = self.context(api, header, &held).await?;
+                    Box::pin(async move { handler(context, head, bytes) })
+                }
+                Handler::Pipelined(handler) => handler(self.context(api, header, &held).await?, head, bytes),
+            };
+            if weight.is_heavy { Box::pin(begin_apart(begin, memory, caller)).await } else { begin.await }
         };
         let running = span.run(pin!(begin)).await?;
-        pass_on(api.name, span, turn, running)
+        pass_on(api.name, span, turn, running, held)
     }
 
     /// Waits for `permits`. If the client leaves meanwhile or the shutdown begins, waiting handlers are told.
@@ -154,6 +176,16 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
             is_starved: false.into(),
         })
     }
+}
+
+/// Returns how many turns a request takes. Together, those of a connection weigh a quarter of the budget at most.
+fn permits_for(api: &Api, weight: Weight, memory: &Memory) -> u32 {
+    if !matches!(api.handler, Handler::Pipelined(_)) {
+        return MAX_IN_PROGRESS;
+    }
+    let bytes_of_one = (memory.bytes() / 4 / u64::from(MAX_IN_PROGRESS)).max(1);
+    let permits = (weight.bytes as u64).div_ceil(bytes_of_one);
+    u32::try_from(permits).unwrap_or(u32::MAX).clamp(1, MAX_IN_PROGRESS)
 }
 
 /// Waits until the connection has had no request in progress for [`IDLE`].

@@ -36,6 +36,8 @@ pub(super) struct Started {
 struct Finished {
     answer: Answer,
     turn: OwnedSemaphorePermit,
+    /// The memory of its request. It covers the answer too, so a client that reads none must stop sending.
+    held: Vec<Arc<Held>>,
     timeout: Duration,
 }
 
@@ -59,7 +61,7 @@ pub(super) async fn run(
             else => return,
         };
         // Produces that have shared an fsync share a write.
-        let Finished { mut answer, mut turn, timeout } = first;
+        let Finished { mut answer, mut turn, mut held, timeout } = first;
         while !answer.is_last
             && let Some(Some(next)) = running.next().now_or_never()
         {
@@ -68,6 +70,7 @@ pub(super) async fn run(
             answer.bytes = bytes.into();
             answer.is_last = next.answer.is_last;
             turn.merge(next.turn);
+            held.extend(next.held);
         }
         is_open = is_open && write(&mut out, &answer.bytes, timeout).await && !answer.is_last;
         if !is_open {
@@ -78,11 +81,11 @@ pub(super) async fn run(
 }
 
 async fn finish(shared: &Shared, request: Started) -> Finished {
-    let Started { name, span, running, turn, held: _held, timeout } = request;
+    let Started { name, span, running, turn, held, timeout } = request;
     let answer = span.run(running).await;
     shared.counts.add(name, answer.code);
     span.answered(&code_name(answer.code), is_failure(answer.code));
-    Finished { answer, turn, timeout }
+    Finished { answer, turn, held: vec![held], timeout }
 }
 
 /// Returns false if the client has left, or does not read.

@@ -74,6 +74,8 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
     for topic in sent.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
+            // A batch that is refused waits for nothing.
+            tokio::task::coop::consume_budget().await;
             let index = partition.index;
             let name = short_name(&topic.name);
             // Before any refusal, so that the producer's next batch knows of this one.

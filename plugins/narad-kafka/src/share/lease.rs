@@ -3,7 +3,9 @@
 use std::{iter::zip, sync::Arc, time::Duration};
 
 use kafka_protocol::messages::ShareFetchRequest;
-use narad_broker::{BrokerError, Consume, Delivery, GroupStart, PartitionId, Settle, Topic};
+use narad_broker::{
+    BrokerError, Consume, Delivery, GroupStart, PartitionId, Settle, Topic, front_end::Memory,
+};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
@@ -50,13 +52,11 @@ pub(super) async fn add_records(
 }
 
 fn consume_of(context: &Context, request: &ShareFetchRequest) -> Consume {
+    let room = context.session.response_room();
     Consume {
         wait: Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)),
-        max: usize::try_from(request.max_records).unwrap_or(0).min(MAX_RECORDS),
-        max_bytes: usize::try_from(request.max_bytes)
-            .unwrap_or(0)
-            .min(MAX_BYTES)
-            .min(context.session.response_room()),
+        max: usize::try_from(request.max_records).unwrap_or(0).min(MAX_RECORDS).min(room / Memory::RECORD),
+        max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(MAX_BYTES).min(room),
         ..Consume::default()
     }
 }
@@ -129,7 +129,7 @@ async fn give_back_beyond_room(context: &Context, handle: &Handle, leased: &mut 
         let room = context.session.response_room();
         let mut bytes = 0;
         let fits = |one: &&Delivery| {
-            bytes += one.record.size();
+            bytes += one.record.size() + Memory::RECORD;
             bytes <= room
         };
         let kept = leased.deliveries.iter().take_while(fits).count().max(1);

@@ -65,7 +65,7 @@ impl Answer {
     }
 
     /// Closes the connection without an answer.
-    fn failed() -> Self {
+    pub(crate) fn failed() -> Self {
         Self { bytes: Bytes::new(), code: ResponseError::UnknownServerError.code(), is_last: true }
     }
 

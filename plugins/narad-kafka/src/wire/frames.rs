@@ -91,12 +91,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         while bytes.len() < size {
             let room = bytes.len().saturating_mul(GROWTH).max(Memory::FREE).min(size);
             let counted = || if is_alone() { room } else { room.saturating_add(Memory::FREE) };
-            let mut waits_since = None;
-            while let Err(error) = memory.grow(&mut held, counted(), caller).await {
-                if waits_since.get_or_insert_with(Instant::now).elapsed() >= STALL {
-                    return Err(Closed::Because(error.to_string()));
-                }
-            }
+            wait_for_memory(memory, &mut held, counted, caller).await?;
             bytes.reserve_exact(room - bytes.len());
             bytes.extend_from_slice(&self.ahead.split_to(self.ahead.len().min(room - bytes.len())));
             while bytes.len() < room {
@@ -113,6 +108,22 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             _ = timeout(LINGER, copy(&mut self.reader, &mut sink())).await;
         }
     }
+}
+
+/// Grows `held` until it covers what `bytes` returns then.
+pub(crate) async fn wait_for_memory(
+    memory: &Memory,
+    held: &mut Held,
+    bytes: impl Fn() -> usize,
+    caller: &Identity,
+) -> Result<(), Closed> {
+    let mut waits_since = None;
+    while let Err(error) = memory.grow(held, bytes(), caller).await {
+        if waits_since.get_or_insert_with(Instant::now).elapsed() >= STALL {
+            return Err(Closed::Because(error.to_string()));
+        }
+    }
+    Ok(())
 }
 
 /// Fails unless a read has brought bytes.

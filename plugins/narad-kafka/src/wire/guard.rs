@@ -1,4 +1,4 @@
-//! Decodes requests with kafka-protocol, and limits the memory that they take.
+//! Decodes requests with kafka-protocol, and counts and limits their fields.
 //!
 //! That crate reserves a whole element for each one that an array claims, if as many bytes remain. An element can be a
 //! hundred times as large as its bytes. So the decoder sees only a window of the request, and only so many fields.
@@ -16,7 +16,9 @@ use super::Closed;
 /// The most elements of an array.
 const MAX_ELEMENTS: usize = 100_000;
 /// The most numbers, strings and lengths in a request. A fetch has about seven for each partition.
-const MAX_FIELDS: usize = 1_000_000;
+pub(crate) const MAX_FIELDS: usize = 1_000_000;
+/// A request with so many fields takes some milliseconds at most.
+pub(crate) const QUICK_FIELDS: usize = 10_000;
 
 struct Guarded<'a> {
     bytes: &'a mut Bytes,
@@ -25,13 +27,36 @@ struct Guarded<'a> {
 
 /// Decodes a message from the start of `bytes`, and leaves the rest there.
 pub(crate) fn decode<M: Decodable>(bytes: &mut Bytes, version: i16) -> Result<M, Closed> {
-    M::decode(&mut Guarded { bytes, fields_left: MAX_FIELDS }, version).map_err(|error| {
-        let limits = format!("{MAX_ELEMENTS} elements in an array or {MAX_FIELDS} fields");
-        Closed::Because(format!(
-            "a request is malformed, or has more than {limits}: {}",
-            error.to_string().trim()
-        ))
-    })
+    decode_within(bytes, version, MAX_FIELDS).map(|(message, _)| message)
+}
+
+/// Like [`decode`], for a message with at most `most` fields. Also returns how many it has.
+pub(crate) fn decode_within<M: Decodable>(
+    bytes: &mut Bytes,
+    version: i16,
+    most: usize,
+) -> Result<(M, usize), Closed> {
+    let mut guarded = Guarded { bytes, fields_left: most };
+    match M::decode(&mut guarded, version) {
+        Ok(message) => Ok((message, most - guarded.fields_left)),
+        Err(error) => {
+            let limits = format!("{MAX_ELEMENTS} elements in an array or {most} fields");
+            let error = error.to_string();
+            Err(Closed::Because(format!(
+                "a request is malformed, or has more than {limits}: {}",
+                error.trim()
+            )))
+        }
+    }
+}
+
+/// Counts the fields of an `M`, up to `most`. Keeps nothing of it.
+pub(crate) fn count_fields<M: Decodable>(
+    mut body: Bytes,
+    version: i16,
+    most: usize,
+) -> Result<usize, Closed> {
+    decode_within::<M>(&mut body, version, most).map(|(_, fields)| fields)
 }
 
 impl Buf for Guarded<'_> {

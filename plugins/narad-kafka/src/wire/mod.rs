@@ -8,8 +8,8 @@ mod guard;
 pub(crate) use self::{
     answer::{Answer, Head, Later, Reply},
     first_error::FirstError,
-    frames::{Frame, Frames},
-    guard::decode,
+    frames::{Frame, Frames, wait_for_memory},
+    guard::{MAX_FIELDS, QUICK_FIELDS, count_fields, decode, decode_within},
 };
 
 /// Why the broker closes a connection.

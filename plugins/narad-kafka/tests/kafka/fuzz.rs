@@ -1,6 +1,7 @@
-//! Sends made-up and damaged requests of each kind and version. `NARAD_SEED` chooses others, and `NARAD_ROUNDS` more.
+//! Sends made-up and damaged requests of each kind and version, under a cap on memory and time.
+//! `NARAD_SEED` chooses others, and `NARAD_ROUNDS` more.
 
-use std::{cell::Cell, ops::Range, panic};
+use std::{cell::Cell, ops::Range, panic, time::Instant};
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::{
@@ -13,7 +14,12 @@ use kafka_protocol::{
 use narad_core::testkit::{SeedGuard, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use crate::rig::{Batch, Bed};
+use crate::rig::{Batch, Bed, PATIENCE};
+
+/// The length of a long array. With a few fields in each element, its request is heavy.
+const LONG: usize = 3000;
+/// The most memory that one round may take on the thread of the connections, with that of its client.
+const MAX_BYTES: u64 = 16 << 20;
 
 thread_local! {
     /// The tasks of the broker run on the thread of their test.
@@ -21,33 +27,43 @@ thread_local! {
 }
 
 /// Makes up each field when a decoder asks for it. So a request has short arrays, and names that exist.
-struct Inventor(StdRng);
+struct Inventor {
+    rng: StdRng,
+    /// True while one number of the request may still be [`LONG`].
+    may_be_long: bool,
+    /// True after that number. One wrong length among thousands would spoil each long request.
+    is_tame: bool,
+}
 
 impl Inventor {
     fn number(&mut self, extremes: [i64; 2]) -> i64 {
-        let numbers = if self.0.random_bool(0.04) { &extremes[..] } else { &[-1, 0, 0, 1, 1, 1, 1, 1, 2, 2] };
-        *numbers.choose(&mut self.0).unwrap()
+        if self.is_tame {
+            return self.rng.random_range(0..2);
+        }
+        let numbers =
+            if self.rng.random_bool(0.04) { &extremes[..] } else { &[-1, 0, 0, 1, 1, 1, 1, 1, 2, 2] };
+        *numbers.choose(&mut self.rng).unwrap()
     }
 }
 
 impl Buf for Inventor {
     fn remaining(&self) -> usize {
-        16
+        LONG
     }
 
     fn chunk(&self) -> &[u8] {
-        &[0; 16]
+        &[0; LONG]
     }
 
     fn advance(&mut self, _: usize) {}
 
     /// A flag, a compact length, or a number of tagged fields.
     fn try_get_u8(&mut self) -> Result<u8, TryGetError> {
-        Ok(*[0, 1, 2, 2, 2, 2, 2, 2, 3].choose(&mut self.0).unwrap())
+        Ok(*[0, 1, 2, 2, 2, 2, 2, 2, 3].choose(&mut self.rng).unwrap())
     }
 
     fn try_get_i8(&mut self) -> Result<i8, TryGetError> {
-        Ok(*[-1, 0, 1, 2, 2, 3, 4, 32].choose(&mut self.0).unwrap())
+        Ok(*[-1, 0, 1, 2, 2, 3, 4, 32].choose(&mut self.rng).unwrap())
     }
 
     fn try_get_i16(&mut self) -> Result<i16, TryGetError> {
@@ -55,6 +71,11 @@ impl Buf for Inventor {
     }
 
     fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
+        if self.may_be_long && self.rng.random_bool(0.5) {
+            self.may_be_long = false;
+            self.is_tame = true;
+            return Ok(LONG as i32);
+        }
         Ok(self.number([i32::MIN.into(), i32::MAX.into()]) as i32)
     }
 
@@ -79,7 +100,10 @@ impl ByteBuf for Inventor {
 
 /// Returns a request that can be encoded in `version`.
 fn invent<R: Request>(inventor: &mut Inventor, version: i16) -> R {
+    let may_be_long = inventor.may_be_long;
     loop {
+        inventor.may_be_long = may_be_long && inventor.rng.random_bool(0.9);
+        inventor.is_tame = false;
         if let Ok(request) = R::decode(inventor, version)
             && request.compute_size(version).is_ok()
         {
@@ -97,9 +121,9 @@ async fn exercise<R: Request + Clone + std::fmt::Debug>(bed: &Bed, inventor: &mu
     let request: R = invent(inventor, version);
     let mut client = bed.client().await;
     let mut damaged = client.encode(version, &request);
-    for _ in 0..inventor.0.random_range(1..4) {
-        let at = inventor.0.random_range(8..damaged.len());
-        damaged[at] = *[0, 1, 0x7f, 0x80, 0xff, inventor.0.random()].choose(&mut inventor.0).unwrap();
+    for _ in 0..inventor.rng.random_range(1..4) {
+        let at = inventor.rng.random_range(8..damaged.len());
+        damaged[at] = *[0, 1, 0x7f, 0x80, 0xff, inventor.rng.random()].choose(&mut inventor.rng).unwrap();
     }
 
     client.send(version, request.clone()).await;
@@ -125,8 +149,8 @@ macro_rules! by_key {
     };
 }
 
-#[tokio::test]
-async fn ka_04_no_request_makes_the_broker_panic_or_hang_and_each_valid_one_is_answered() {
+#[test]
+fn ka_04_no_request_makes_the_broker_panic_hang_or_swell_and_each_valid_one_is_answered() {
     let seed = SeedGuard::new(std::env::var("NARAD_SEED").map_or(84, |_| seed()));
     let rounds = std::env::var("NARAD_ROUNDS").map_or(6, |rounds| rounds.parse().unwrap());
     let report = panic::take_hook();
@@ -134,23 +158,42 @@ async fn ka_04_no_request_makes_the_broker_panic_or_hang_and_each_valid_one_is_a
         PANICS.set(PANICS.get() + 1);
         report(panic);
     }));
-    let bed = Bed::start().await;
-    let mut inventor = Inventor(StdRng::seed_from_u64(seed.get()));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let bed = runtime.block_on(Bed::start());
+    let apis =
+        runtime.block_on(async { bed.client().await.call(3, ApiVersionsRequest::default()).await.api_keys });
+    let mut inventor =
+        Inventor { rng: StdRng::seed_from_u64(seed.get()), may_be_long: false, is_tame: false };
 
-    for api in bed.client().await.call(3, ApiVersionsRequest::default()).await.api_keys {
+    for api in apis {
         let first = if api.api_key == ApiKey::Produce as i16 { 3 } else { api.min_version };
-        for version in (first..=api.max_version).flat_map(|version| vec![version; rounds]) {
-            by_key!(api.api_key, (&bed, &mut inventor, version),
-                AlterConfigsRequest ApiVersionsRequest ConsumerGroupDescribeRequest ConsumerGroupHeartbeatRequest
-                CreatePartitionsRequest CreateTopicsRequest DeleteGroupsRequest DeleteRecordsRequest DeleteTopicsRequest
-                DescribeClusterRequest DescribeConfigsRequest DescribeGroupsRequest DescribeLogDirsRequest
-                DescribeShareGroupOffsetsRequest FetchRequest FindCoordinatorRequest HeartbeatRequest
-                IncrementalAlterConfigsRequest InitProducerIdRequest JoinGroupRequest LeaveGroupRequest ListGroupsRequest
-                ListOffsetsRequest ListPartitionReassignmentsRequest MetadataRequest OffsetCommitRequest
-                OffsetDeleteRequest OffsetFetchRequest ProduceRequest SaslAuthenticateRequest SaslHandshakeRequest
-                ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
-                SyncGroupRequest
-            );
+        for (round, version) in
+            (first..=api.max_version).flat_map(|version| vec![version; rounds]).enumerate()
+        {
+            inventor.may_be_long = round % 20 == 0;
+            let begun = Instant::now();
+
+            let used = allocation_counter::measure(|| {
+                runtime.block_on(one_round(&bed, &mut inventor, api.api_key, version))
+            });
+
+            let cost = format!("request {} {version}: {used:?} in {:?}", api.api_key, begun.elapsed());
+            assert!(used.bytes_max < MAX_BYTES && begun.elapsed() < PATIENCE, "{cost}");
         }
     }
+}
+
+async fn one_round(bed: &Bed, inventor: &mut Inventor, key: i16, version: i16) {
+    by_key!(key, (bed, inventor, version),
+        AlterConfigsRequest ApiVersionsRequest ConsumerGroupDescribeRequest ConsumerGroupHeartbeatRequest
+        CreatePartitionsRequest CreateTopicsRequest DeleteGroupsRequest DeleteRecordsRequest DeleteTopicsRequest
+        DescribeClusterRequest DescribeConfigsRequest DescribeGroupsRequest DescribeLogDirsRequest
+        DescribeShareGroupOffsetsRequest FetchRequest FindCoordinatorRequest HeartbeatRequest
+        IncrementalAlterConfigsRequest InitProducerIdRequest JoinGroupRequest LeaveGroupRequest ListGroupsRequest
+        ListOffsetsRequest ListPartitionReassignmentsRequest MetadataRequest OffsetCommitRequest
+        OffsetDeleteRequest OffsetFetchRequest ProduceRequest SaslAuthenticateRequest SaslHandshakeRequest
+        ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
+        SyncGroupRequest
+    );
 }

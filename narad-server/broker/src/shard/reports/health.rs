@@ -9,12 +9,17 @@ use narad_core::{
 };
 use narad_queue::leases::Stuck;
 
+use super::stats::available_bytes;
 use crate::{BrokerError, shard::Shard};
 
 /// How long the metastore or a partition may take to answer before it counts as failed.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a commit may wait for the disk before it counts as hanging.
 const DISK_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a disk counts as full after it has refused a write. Clients try again within this time.
+const FULL_FOR: Duration = Duration::from_secs(10);
+/// After that time, it counts as full until so many bytes are free.
+const SOME_ROOM: u64 = 1 << 20;
 
 /// The readiness of the broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +37,13 @@ pub enum Readiness {
 }
 
 impl Shard {
+    /// Returns true if the disk has refused a write of any kind for lack of space, and has got no room since.
+    pub(super) async fn is_disk_full(&self) -> bool {
+        let Some(since) = self.runtime.since_disk_was_full() else { return false };
+        // A quota, or another volume, does not show in the free space.
+        since < FULL_FOR || available_bytes(self).await.is_some_and(|bytes| bytes < SOME_ROOM)
+    }
+
     /// Returns whether the start has finished, and what does not work.
     pub(crate) async fn readiness(&self) -> Readiness {
         let failures = match self.startup.failures() {
@@ -42,6 +54,9 @@ impl Shard {
         degraded.extend(still_missing(self).await);
         degraded.extend(self.catalog.unserved().await.iter().map(ToString::to_string));
         degraded.extend(self.produce_logs.failure().map(|error| format!("produce log: {error}")));
+        if self.is_disk_full().await {
+            degraded.push("disk: it is full, and refuses writes".to_owned());
+        }
         let away = self.bucket.away_for();
         degraded.extend(self.bucket.troubles().into_iter().map(|trouble| format!("bucket: {trouble}")));
         degraded.extend(failing_metadata(self).await);

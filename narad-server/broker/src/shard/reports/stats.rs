@@ -276,7 +276,7 @@ impl Shard {
     pub(crate) async fn gauges(&self) -> Gauges {
         Gauges {
             backlog: self.produce_logs.backlog(),
-            produce_log_failed: self.produce_logs.failure().is_some(),
+            produce_log_failed: self.produce_logs.failure().is_some() || self.is_disk_full().await,
             available_bytes: available_bytes(self).await,
             links: links(self).await,
             store: self.store.counts(),
@@ -303,7 +303,7 @@ async fn links(shard: &Shard) -> Vec<LinkStats> {
     links
 }
 
-async fn available_bytes(shard: &Shard) -> Option<u64> {
+pub(super) async fn available_bytes(shard: &Shard) -> Option<u64> {
     let (disk, dir) = (Arc::clone(shard.runtime.disk()), shard.store.meta_dir());
     let look = shard.runtime.run_blocking("broker/metrics", move || disk.available_bytes(&dir));
     timeout(PATIENCE, look).await.ok()?.ok()

@@ -39,6 +39,21 @@ async fn ka_63_the_partitions_of_a_session_count() {
 }
 
 #[tokio::test]
+async fn ka_05_the_small_records_of_a_share_fetch_count_with_their_memory() {
+    let bed = with_small_budgets().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    reader.poll().await;
+    append(&bed, "t", 0, &vec!["x"; 1000]).await;
+    let _unsent = as_client(&bed).count_response(vec![0; 2 << 20]);
+
+    let answer =
+        reader.fetch_with(|request| request.with_max_records(1000).with_max_wait_ms(millis(PATIENCE))).await;
+
+    assert!((1..=256).contains(&records(&answer).len()), "{} records", records(&answer).len());
+}
+
+#[tokio::test]
 async fn ka_05_a_share_fetch_gives_back_what_finds_no_room_after_its_wait() {
     let bed = with_small_budgets().await;
     bed.create_topic("t", 1).await;

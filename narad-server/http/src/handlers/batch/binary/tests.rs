@@ -1,8 +1,14 @@
+use std::time::Instant;
+
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proptest::{collection::vec, option, prelude::*, sample::Index};
+use narad_broker::front_end::Memory;
+use proptest::{collection::vec, option, prelude::*, sample::Index, test_runner::RngSeed};
 use serde_json::json;
 
-use super::{super::parse_json, *};
+use super::{
+    super::{parse_binary, parse_json},
+    *,
+};
 
 /// A message as a client means it, also one that the broker must refuse.
 #[derive(Debug, Clone, Default)]
@@ -122,6 +128,51 @@ proptest! {
             Err(error) => prop_assert_eq!(error.status, 400),
         }
     }
+}
+
+/// Reads a body of either form, and checks that it takes no more than the budget counts: its size again, and its messages.
+fn read_within_caps(body: &Bytes, parse: fn(&Bytes) -> Result<Parsed, ApiError>) {
+    let begun = Instant::now();
+
+    let used = allocation_counter::measure(|| drop(parse(body)));
+
+    let messages = (body.len() / SMALLEST_MESSAGE).min(MAX_BATCH_MESSAGES);
+    let most = (16 << 10) + body.len() + messages * 2 * Memory::RECORD;
+    assert!(used.bytes_max <= most as u64, "{used:?} for {} bytes", body.len());
+    assert!(begun.elapsed() < Duration::from_secs(30));
+}
+
+proptest! {
+    // `PROPTEST_RNG_SEED` chooses other batches, and `PROPTEST_CASES` more.
+    #![proptest_config(match ProptestConfig::default() {
+        config if config.rng_seed == RngSeed::Random => ProptestConfig { rng_seed: RngSeed::Fixed(90), ..config },
+        config => config,
+    })]
+
+    #[test]
+    fn no_batch_takes_more_than_it_counts(
+        messages in vec(meant(), 1..4),
+        times in prop_oneof![1..4_usize, 250..340_usize],
+        claimed in option::weighted(0.2, any::<u32>()),
+        damage in vec((any::<Index>(), any::<[u8; 4]>(), 1..5_usize), 0..3),
+    ) {
+        let all = messages.iter().flat_map(Meant::binary).collect::<Vec<_>>().repeat(times);
+        let mut body = batch(claimed.map_or(messages.len() * times, |count| count as usize), -1, &all).to_vec();
+        for (place, bytes, length) in damage {
+            let start = place.index(body.len());
+            body[start..].iter_mut().zip(bytes).take(length).for_each(|(old, new)| *old = new);
+        }
+
+        read_within_caps(&body.into(), parse_binary);
+    }
+}
+
+#[test]
+fn headers_without_values_take_no_memory() {
+    let json =
+        format!(r#"{{"messages":[{{"payload":1,"headers":{{{}"b":"c"}}}}]}}"#, r#""a":[],"#.repeat(100_000));
+
+    read_within_caps(&json.into(), parse_json);
 }
 
 #[test]

@@ -1,0 +1,125 @@
+//! Says how much a read of many partitions may take next. Its limits count bytes as a client gets them, and its budget
+//! counts memory. A record of a few bytes takes hundreds there.
+
+use bytes::{Bytes, BytesMut};
+use narad_core::format::{Headers, Record};
+
+use crate::{
+    memory::Memory,
+    shard::{PartitionRun, RECORD_OVERHEAD_BYTES, counted_bytes},
+};
+
+/// The most records of one step. Their memory is reserved before their number is known.
+const STEP_RECORDS: usize = 4096;
+
+/// What a read has taken so far.
+#[derive(Debug, Default)]
+pub(super) struct Taken {
+    /// As the limits count.
+    pub(super) bytes: usize,
+    pub(super) memory: usize,
+    records: usize,
+}
+
+/// What the next step may take of a partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Room {
+    pub(super) bytes: usize,
+    /// At least one.
+    pub(super) records: usize,
+    memory: usize,
+    /// True if the budget has not had all that the step may need.
+    pub(super) lacks_memory: bool,
+    records_before: usize,
+}
+
+impl Taken {
+    /// Reserves the memory for up to `bytes` of a partition that has `unread` offsets.
+    pub(super) fn room(&self, bytes: usize, unread: u64, reserve: impl FnOnce(usize) -> usize) -> Room {
+        let unread = usize::try_from(unread).unwrap_or(usize::MAX);
+        let records = unread.min(bytes / RECORD_OVERHEAD_BYTES).min(STEP_RECORDS).max(1);
+        let needed = self.memory.saturating_add(bytes).saturating_add(records * Memory::RECORD);
+        let reserved = reserve(needed);
+        let memory = reserved.saturating_sub(self.memory);
+        Room {
+            bytes: bytes.min(memory),
+            records: records.min(memory / Memory::RECORD).max(1),
+            memory,
+            lacks_memory: reserved < needed,
+            records_before: self.records,
+        }
+    }
+
+    /// Shortens `run` to what fits into `room`, and counts it. The first record of a read always fits.
+    /// Returns its bytes, or `None` if no record of it fits.
+    pub(super) fn add(&mut self, run: &mut PartitionRun, room: Room) -> Option<usize> {
+        let mut bytes = 0;
+        let mut memory = 0;
+        let mut count = 0;
+        for record in &run.records {
+            let with_bytes = bytes + counted_bytes(record);
+            let with_memory = memory + record.size() + Memory::RECORD;
+            if (with_bytes > room.bytes || with_memory > room.memory) && self.records + count > 0 {
+                break;
+            }
+            bytes = with_bytes;
+            memory = with_memory;
+            count += 1;
+        }
+        if let Some(first_left) = run.records.get(count) {
+            if count == 0 {
+                return None;
+            }
+            run.next = first_left.offset;
+            run.records.truncate(count);
+        }
+        run.records.shrink_to(2 * count);
+        self.bytes += bytes;
+        self.memory += memory;
+        self.records += count;
+        Some(bytes)
+    }
+
+    /// Returns true if only the size of a step has ended the step that had `room`.
+    pub(super) fn has_filled_step(&self, room: Room) -> bool {
+        self.records - room.records_before == STEP_RECORDS
+    }
+}
+
+/// Copies `records` out of their frames. One record keeps its whole frame in memory, which can have megabytes.
+pub(super) fn detach(records: &mut [Record]) {
+    let mut buffer =
+        BytesMut::with_capacity(records.iter().map(|one| one.key.len() + one.payload.len()).sum());
+    let mut copy = |bytes: &Bytes| {
+        buffer.extend_from_slice(bytes);
+        buffer.split().freeze()
+    };
+    for record in records {
+        record.key = copy(&record.key);
+        record.payload = copy(&record.payload);
+        if let Ok(headers) = Headers::new(record.headers.iter()) {
+            record.headers = headers;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use narad_core::format::Offset;
+
+    use super::*;
+
+    #[test]
+    fn a_detached_record_is_the_same_and_keeps_no_frame() {
+        let frame = Bytes::from(b"key and payload".to_vec());
+        let mut record = Record::new(Offset::default(), 1, frame.slice(..3), frame.slice(8..));
+        record.headers = Headers::new([("a", None), ("b", Some(&b"c"[..]))]).unwrap();
+        let mut records = [record.clone()];
+
+        detach(&mut records);
+
+        assert_eq!(records[0], record);
+        drop(record);
+        assert!(frame.is_unique());
+    }
+}

@@ -1,0 +1,46 @@
+//! A message of a few bytes counts with the memory that it takes.
+
+use narad_broker::{Session, security::Caller};
+
+use crate::http_support::Narad;
+
+const BUDGET: usize = 64 << 20;
+
+async fn start() -> (Narad, Session) {
+    let narad = Narad::start_with(|config| config.http.max_body_memory_bytes = BUDGET as u64).await;
+    narad.create("t").await;
+    let client = narad.server.broker().session(Caller::anybody()).at([127, 0, 0, 1].into());
+    (narad, client)
+}
+
+fn batch(messages: usize) -> String {
+    format!(r#"{{"messages":[{}]}}"#, vec![r#"{"payload":1,"partition":0}"#; messages].join(","))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_body_with_many_messages_needs_memory() {
+    let (narad, client) = start().await;
+
+    let held = narad.server.broker().memory().hold(BUDGET / 2, &client.identity()).unwrap();
+
+    narad.post("/v1/topics/t/produce/batch", batch(100)).await.is(202);
+    assert!(narad.post("/v1/topics/t/produce/batch", batch(1000)).await.error(503).contains("memory"));
+    drop(held);
+    narad.post("/v1/topics/t/produce/batch", batch(1000)).await.is(202);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_reads_only_the_messages_that_its_budget_holds() {
+    let (narad, client) = start().await;
+    narad.post("/v1/topics/t/produce/batch", batch(1000)).await.is(202);
+    let replay = "/v1/topics/t/consume?partition=0&offset=0&max=1000&wait=1s";
+    narad.until(replay, |answer| answer.json()["next_offset"] == 1000).await;
+
+    let _unsent = client.count_response(vec![0; BUDGET]);
+    let run = narad.get(replay).await.is(200).json();
+
+    let count = run["messages"].as_array().unwrap().len();
+    assert!((100..=256).contains(&count) && run["next_offset"] == count, "{count}");
+    narad.stop().await;
+}

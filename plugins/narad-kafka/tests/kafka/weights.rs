@@ -1,0 +1,137 @@
+//! A request counts with the memory and the time that it takes, however few bytes it has on the wire.
+
+use std::{io::Write, pin::pin};
+
+use futures_util::FutureExt;
+use kafka_protocol::{
+    ResponseError::*,
+    messages::{
+        FetchRequest, ProduceRequest,
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+};
+use narad_core::testkit::{CallKind, Fault, Gate};
+
+use crate::{
+    memory::{as_client, with_small_budgets},
+    rig::{Batch, Bed, fetch_request, fetched, name, occupy_a_blocking_thread, produce_request, until},
+};
+
+/// Returns a produce that names a partition so many times, without records.
+fn wide(times: usize) -> ProduceRequest {
+    let topic = TopicProduceData::default()
+        .with_name(name("t"))
+        .with_partition_data(vec![PartitionProduceData::default().with_records(None); times]);
+    ProduceRequest::default().with_acks(-1).with_topic_data(vec![topic])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ka_05_answers_that_wait_keep_their_memory_and_stop_their_connection_but_no_other() {
+    let bed = Bed::start_with(|broker, _| broker.max_request_memory_bytes = Some(16 << 20)).await;
+    bed.create_topic("t", 2).await;
+    let mut client = bed.client().await;
+    let mut other = bed.client().await;
+    let to_second = || produce_request("t", &[(1, Batch::of_values(&["x"]))]);
+    client.put("t", Batch::of_values(&["first"])).await.unwrap();
+    let has_room = || bed.broker.memory().hold(6 << 20, &as_client(&bed).identity()).is_ok();
+    let gate = Gate::new();
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
+
+    client.send_batch("t", Batch::of_values(&["no answer can pass this one"])).await;
+    client.send(9, wide(4000)).await;
+    client.send(9, wide(4000)).await;
+    client.send(9, to_second()).await;
+    until(async || !has_room()).await;
+    for offset in 0..20 {
+        assert_eq!(other.call(9, to_second()).await.responses[0].partition_responses[0].base_offset, offset);
+    }
+    gate.open();
+
+    assert_eq!(client.put_answer().await, Ok(1));
+    for _ in 0..2 {
+        let answer = client.receive::<ProduceRequest>().await.unwrap();
+        assert_eq!(answer.responses[0].partition_responses.len(), 4000);
+    }
+    assert_eq!(client.put_answer().await, Ok(20));
+    until(async || has_room()).await;
+}
+
+#[test]
+fn ka_14_a_few_bytes_that_are_much_work_block_no_other_connection() {
+    let with = |attributes, body| {
+        produce_request("t", &[(0, Batch { attributes, body, ..Batch::of_values(&["x"]) })])
+    };
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.flush().unwrap();
+    let large_blocks = lz4_flex::frame::FrameInfo::new().block_size(lz4_flex::frame::BlockSize::Max4MB);
+    let mut lz4 = lz4_flex::frame::FrameEncoder::with_frame_info(large_blocks, Vec::new());
+    lz4.write_all(b"x").unwrap();
+    let requests = [
+        ("empty members", with(1, gzip.finish().unwrap().repeat(500))),
+        ("empty frames", with(4, zstd::bulk::compress(b"", 1).unwrap().repeat(2000))),
+        ("large buffers", with(3, lz4.finish().unwrap())),
+        ("empty batches", wide(20_000)),
+    ];
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(async {
+        let bed = Bed::start().await;
+        bed.create_topic("t", 1).await;
+        let mut client = bed.client().await;
+        let mut other = bed.client().await;
+        // It is refused, so it needs no thread once the topic is looked up.
+        let small = Batch { attributes: 4, ..Batch::of_values(&["not zstd"]) };
+        other.put("t", small.clone()).await.unwrap_err();
+
+        for (what, request) in requests {
+            let busy = occupy_a_blocking_thread();
+            client.send(9, request).await;
+            for _ in 0..20 {
+                assert_eq!(other.put("t", small.clone()).await, Err(CorruptMessage.code()));
+            }
+
+            let mut answer = pin!(client.put_answer());
+            assert_eq!(
+                answer.as_mut().now_or_never(),
+                None,
+                "the thread of the connections has read the {what}"
+            );
+            drop(busy);
+            assert!(answer.await.is_err(), "{what}");
+        }
+    });
+}
+
+#[tokio::test]
+async fn ka_05_small_records_count_with_their_memory_and_still_fill_an_answer() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    client.put("t", Batch::of_values(&vec!["x"; 10_000])).await.unwrap();
+
+    let with_room = client.get("t", 0).await;
+    let _unsent = as_client(&bed).count_response(vec![0; 129 << 20]);
+    let without = client.get("t", 0).await;
+
+    assert_eq!(with_room.offsets, Vec::from_iter(0..10_000));
+    assert!((100..=256).contains(&without.offsets.len()), "{}", without.offsets.len());
+    assert_eq!(without.next_offset, Some(without.offsets.len() as i64));
+}
+
+#[tokio::test]
+async fn ka_05_a_fetch_does_not_wait_with_more_small_records_than_its_budget_holds() {
+    let bed = with_small_budgets().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    client.put("t", Batch::of_values(&vec!["x"; 3000])).await.unwrap();
+    let room = || as_client(&bed).response_room();
+    let all = room();
+
+    client.send(12, fetch_request(&[("t", 0, 0)]).with_min_bytes(1 << 20).with_max_wait_ms(3_600_000)).await;
+    until(async || all - room() > 600_000).await;
+    bed.client().await.put("t", Batch::of_values(&vec!["x"; 3000])).await.unwrap();
+
+    let answer = client.receive::<FetchRequest>().await.unwrap();
+    let offsets = fetched(&answer.responses[0].partitions[0].records).offsets;
+    assert!((3000..5000).contains(&offsets.len()), "{}", offsets.len());
+    assert_eq!(offsets, Vec::from_iter(0..offsets.len() as i64));
+}
