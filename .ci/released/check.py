@@ -1,8 +1,9 @@
 """Fails if something that a release offered is gone or has changed. Run it as `python3 .ci/released/check.py`.
 
-`rust.txt` and `program.txt` list what the releases offered. At a release, `--record` adds what is new. No line is ever removed.
+`rust.txt` and `program.txt` list what the releases offered. At a release, `--record` adds what is new.
 `rust.txt` also has the hidden items of 6e924cd7. Later hidden items are not promised, so `--record` adds only documented ones.
-`signatures.txt` describes their Rust items. Change a line there only if every program that compiled before still does.
+`signatures.txt` describes their Rust items. Remove or change a line only if the manual does not show the name,
+or if the changelog has the step of the upgrade.
 """
 
 import json

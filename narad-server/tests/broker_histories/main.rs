@@ -6,8 +6,9 @@
 //! `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`, `retention.rs`).
 //! `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks that retention
 //! deletes what it must.
-//! `compacted.rs` has histories of compacted topics, with a model of their own.
-//! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session`.
+//! `compacted.rs` has histories of compacted topics, with a model of their own. `protocols/` has those in which SQS and
+//! Kafka write and read too.
+//! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session` or a socket.
 //!
 //! `NARAD_HISTORIES=1000` runs more seeds, and `NARAD_SEED` names the first one. Odd seeds have a bucket. A seed fixes
 //! the random choices but not the timing of the broker's threads, so a finding can need several runs to show again.
@@ -15,17 +16,22 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
 mod broken;
+#[path = "../clean_env/mod.rs"]
+mod clean_env;
 mod clients;
 mod compacted;
 mod counts;
 mod dead_letters;
 mod figures;
 mod history;
+#[path = "../kafka_client/mod.rs"]
+mod kafka_client;
 mod late_readers;
 mod machine;
 mod model;
 mod nodes;
 mod operators;
+mod protocols;
 mod records;
 mod recoveries;
 mod retention;
@@ -93,13 +99,14 @@ fn run_on(shape: Shape, seed: u64, steps: impl AsyncFnOnce(&mut History)) {
     });
 }
 
-fn block_on(history: impl Future<Output = ()>) {
+fn block_on<T>(history: impl Future<Output = T>) -> T {
     // The broker's tasks sleep on tokio's clock. It is paused so that it can jump with the manual clock.
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
     runtime.spawn(follow_real_time());
-    runtime.block_on(Box::pin(history));
+    let result = runtime.block_on(Box::pin(history));
     runtime.shutdown_background();
+    result
 }
 
 /// Moves tokio's clock at the real pace. The blocking task keeps it from skipping ahead while the engine's threads work.

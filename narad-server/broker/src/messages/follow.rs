@@ -223,7 +223,10 @@ impl Messages {
         let skips_damage = is_first && one.rest.skips_damage;
         let read = async {
             let here = self.shards.partition_here(&entry.hosted, one.rest.partition).await?;
-            let mut more = here.shard.read_now(&here.hosted, one.rest.partition, run.next, room.records, room.bytes, skips_damage).await?;
+            let mut more = here
+                .shard
+                .read_now(&here.hosted, one.rest.partition, run.next, room.records, room.bytes, skips_damage)
+                .await?;
             let pause = keep_due(&here.shard, &mut more);
             Ok::<_, BrokerError>((more, pause))
         };
