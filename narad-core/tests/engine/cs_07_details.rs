@@ -209,7 +209,7 @@ fn cs_07_changes_of_large_details_are_written_after_a_tick_also_after_a_pause() 
     details.grow_to(&store, 4_000_000);
     bench.ticks(&store, 1);
 
-    for (len, pause) in [(4_000_010, 0), (4_000_020, 50), (4_000_030, 0)] {
+    for (len, pause) in [(4_000_010, 0), (4_000_020, 700), (4_000_030, 0)] {
         bench.ticks(&store, pause);
         details.grow_to(&store, len);
         bench.ticks(&store, 1);
@@ -219,6 +219,22 @@ fn cs_07_changes_of_large_details_are_written_after_a_tick_also_after_a_pause() 
         assert!(recovered(&crashed) == details.text[..len], "{len}");
     }
     assert_eq!(details.wholes.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn cs_07_after_a_failure_very_large_details_are_written_again_within_a_second() {
+    let bench = Bench::new(seed());
+    let store = bench.open();
+    let details = Growing::new();
+    details.grow_to(&store, 4_800_000);
+    bench.ticks(&store, 1);
+    let failure = bench.disk.inject(Fault::fail(CallKind::Write, Failure::Io));
+
+    details.grow_to(&store, 4_800_010);
+    bench.ticks(&store, 11);
+
+    assert_eq!(bench.disk.fired(failure), 1);
+    assert_eq!(store.consumer_details(&topic("orders", 1), p(0)).unwrap().len(), 4_800_010);
 }
 
 /// Fails each file operation in turn: once, or until the power goes.

@@ -31,6 +31,7 @@ const STORE_BYTES_PER_SECOND: u64 = 4 << 20;
 const SMALL: u64 = 4096;
 
 /// Limits the large details of all partitions. It changes only between passes, so no partition is always last.
+/// Those that stay open do not count. They are rarely written whole, and all others would then wait for long.
 #[derive(Debug, Default)]
 pub(super) struct Allowance {
     due: Duration,
@@ -76,8 +77,8 @@ impl Store {
 
     /// Notes that the details of a partition's consumers have changed. The store gets them from `details` at write
     /// time. It writes them as promptly as a position ([`record_position`](Self::record_position)). Of more than
-    /// 4 KiB it writes the [changes](ConsumerDetails::encode_changes), or else at most 1 MiB per second, and 4 MiB per
-    /// second for all partitions.
+    /// 4 KiB it writes the [changes](ConsumerDetails::encode_changes), or else at most 1 MiB per second. Details
+    /// of up to 128 KiB also share a limit of 4 MiB per second for all partitions.
     /// They are exact on disk after [`close`](Self::close). A crash before that leaves earlier details.
     pub fn record_details(
         &self,
@@ -116,7 +117,9 @@ impl TrackedPosition {
         details: Option<&dyn ConsumerDetails>,
     ) -> Result<bool> {
         let Some(details) = details else { return Ok(true) };
-        let due = files.details_due.max(files.has_large_details.then_some(step.allowance.due));
+        // Closed files take no changes, so these would have to wait as long as the whole details.
+        let own_due = files.details_due.filter(|_| files.details.is_some());
+        let due = own_due.max(files.has_large_details.then_some(step.allowance.due));
         let is_due = due.is_none_or(|due| step.has_reached(due));
         let interval = step.store.options.consumer_commit_interval;
         let takes_changes = |open: &DetailsFiles| {
@@ -161,7 +164,7 @@ impl TrackedPosition {
         files.sync_due.get_or_insert(self.next_sync(step.now, interval));
         files.details_due = Some(step.now.saturating_add(time_for(len, BYTES_PER_SECOND).max(TICK)));
         files.has_large_details = len > SMALL;
-        if files.has_large_details {
+        if files.has_large_details && !files.keeps_details_open() {
             step.allowance.written.fetch_add(len, Ordering::Relaxed);
         }
         Ok(true)

@@ -164,7 +164,8 @@ impl TrackedPosition {
         files.close_due.take_if(|due| step.has_reached(*due));
         // Write the details first: a position may omit settled offsets that the details contain.
         let detailed = self.write_details(&mut files, step, details.as_deref());
-        if details.is_some() && files.has_large_details && step.effort != Effort::Everything {
+        let stays_open = files.keeps_details_open() || details.is_some() && files.has_large_details;
+        if stays_open && step.effort != Effort::Everything {
             files.close_due = Some(now.saturating_add(STAY_OPEN));
         }
         let written = self.write_ahead(&mut files, step, position.as_ref().filter(|_| dirty));
@@ -287,7 +288,7 @@ impl TrackedPosition {
     /// Very large details stay open.
     pub(super) fn release_files(&self) -> Result<()> {
         let mut files = self.files.lock();
-        if files.details.as_ref().is_some_and(DetailsFiles::is_slow_to_open) {
+        if files.keeps_details_open() {
             return Ok(());
         }
         if let Err(error) = files.sync_written() {
@@ -310,6 +311,11 @@ impl TrackedPosition {
 }
 
 impl Files {
+    /// Returns true if the details are so large that they stay open, however long nothing changes.
+    pub(super) fn keeps_details_open(&self) -> bool {
+        self.details.as_ref().is_some_and(DetailsFiles::is_slow_to_open)
+    }
+
     /// Syncs what was written, if that is due.
     pub(super) fn sync(&mut self, step: Step<'_>) -> Result<()> {
         if step.may_sync() && self.sync_due.is_some_and(|due| step.has_reached(due)) {

@@ -62,6 +62,19 @@ impl PartitionDetails {
         self.changed.lock().insert(group);
     }
 
+    /// Gets the present state from each queue that has changed since it was last written whole.
+    pub(super) fn catch_up(&self, shared: &Shared) {
+        let mut changed = std::mem::take(&mut *self.changed.lock());
+        changed.append(&mut self.behind.lock());
+        let save = |group| {
+            let queue = shared.find(QueueId { topic: self.topic, group })?;
+            Some((group, queue.with(|state| state.store_whole(self.partition, shared))?))
+        };
+        // Lock order: the queues first, then `saved`.
+        let states: Vec<_> = changed.into_iter().filter_map(save).collect();
+        self.saved.lock().extend(states);
+    }
+
     /// Forgets a group that was deleted.
     pub(super) fn forget(&self, group: u64) {
         self.saved.lock().remove(&group);
@@ -71,19 +84,10 @@ impl PartitionDetails {
 
 impl ConsumerDetails for PartitionDetails {
     fn encode(&self) -> Vec<u8> {
-        let mut changed = std::mem::take(&mut *self.changed.lock());
-        changed.append(&mut self.behind.lock());
-        let save = |shared: Arc<Shared>| {
-            let save = |group| {
-                let queue = shared.find(QueueId { topic: self.topic, group })?;
-                Some((group, queue.with(|state| state.store_whole(self.partition, &shared))?))
-            };
-            changed.into_iter().filter_map(save).collect::<Vec<_>>()
-        };
-        // Lock order: the queues first, then `saved`.
-        let states = self.shared.upgrade().map(save).unwrap_or_default();
-        let mut saved = self.saved.lock();
-        saved.extend(states);
+        if let Some(shared) = self.shared.upgrade() {
+            self.catch_up(&shared);
+        }
+        let saved = self.saved.lock();
         if saved.is_empty() {
             return Vec::new();
         }

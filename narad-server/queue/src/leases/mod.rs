@@ -48,7 +48,7 @@ pub use dead_letters::{DeadLetter, DeadLetters};
 pub use error::QueueError;
 pub use group::Group;
 pub use hold::KEPT_AFTER_DUE;
-pub use queues::{QueueStats, Queues, Stuck};
+pub use queues::{Blocked, QueueStats, Queues};
 pub use receipt::{Receipt, ReceiptError};
 pub use requests::{Consume, Delivery, QueueTopic, Settle};
 pub use runs::Runs;

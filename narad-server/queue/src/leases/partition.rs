@@ -185,12 +185,12 @@ impl PartitionQueue {
     }
 
     /// Returns the first unsettled message and how often it was delivered, if it has failed repeatedly while
-    /// `acked_ahead` later ones were settled. A message that waits for a retry or for the dead-letter topic is not stuck.
-    pub(super) fn stuck(&self, acked_ahead: u32) -> Option<(Offset, u32)> {
+    /// `acked_ahead` later ones were settled. Not if it waits for a retry or for the dead-letter topic.
+    pub(super) fn blocked_by(&self, acked_ahead: u32) -> Option<(Offset, u32)> {
         let first = self.first_unsettled();
         let message = self.unsettled.get(first).filter(|message| !by_offset::is_held_back(message))?;
-        let is_stuck = message.deliveries > 1 && self.acked_ahead() >= u64::from(acked_ahead);
-        is_stuck.then_some((first, message.deliveries))
+        let is_blocked = message.deliveries > 1 && self.acked_ahead() >= u64::from(acked_ahead);
+        is_blocked.then_some((first, message.deliveries))
     }
 
     /// Returns true if the queue gives out no new messages, because too many wait that were delivered before.

@@ -48,10 +48,10 @@ pub struct QueueStats {
     pub lost: u64,
 }
 
-/// The oldest unsettled message of a partition, which keeps failing while many later ones are acked.
+/// A message that blocks the frontier of its partition: it keeps failing, while many later ones are acked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Stuck {
+pub struct Blocked {
     /// The topic's name.
     pub topic: Arc<str>,
     /// The group's name; empty for the default group.
@@ -341,9 +341,9 @@ impl Queues {
     }
 
     /// Returns the messages that keep a frontier from moving, because they fail again and again.
-    pub fn stuck(&self) -> Vec<Stuck> {
+    pub fn blocked(&self) -> Vec<Blocked> {
         let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
-        queues.iter().flat_map(|queue| queue.stuck()).collect()
+        queues.iter().flat_map(|queue| queue.blocked()).collect()
     }
 
     /// Returns the consumers' position in each partition of a topic that was used since the start.

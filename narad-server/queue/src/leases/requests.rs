@@ -17,7 +17,7 @@ pub struct QueueTopic {
     pub visibility: Duration,
     /// Most leases of one partition at one time. At this limit, the partition gives out nothing.
     pub max_in_flight: u32,
-    /// A failing message counts as [stuck](super::Stuck) once this many later ones of its partition are acked.
+    /// A failing message is [reported](super::Queues::blocked) once this many later ones of its partition are acked.
     pub max_acked_ahead: u32,
     /// True if there is a dead-letter topic.
     pub has_dead_letter: bool,

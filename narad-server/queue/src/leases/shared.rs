@@ -76,6 +76,10 @@ impl Topics {
 impl Drop for Shared {
     fn drop(&mut self) {
         self.signals.end();
+        // The store can still write details whole. An old state would then replace the changes that it has written since.
+        for details in self.details.lock().values() {
+            details.catch_up(self);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 use super::{
-    QueueStats, QueueTopic, Receipt, Settle, Stuck,
+    Blocked, QueueStats, QueueTopic, Receipt, Settle,
     backlog::Delays,
     dead_letters::Dead,
     deadlines::Deadlines,
@@ -210,15 +210,15 @@ impl TopicQueue {
     }
 
     /// Returns the messages that keep failing while later ones are settled.
-    pub(super) fn stuck(&self) -> Vec<Stuck> {
+    pub(super) fn blocked(&self) -> Vec<Blocked> {
         self.with(|state| {
             let topic = &state.topic;
-            let stuck = |(cell, index): (&Cell, u32)| {
-                let (offset, deliveries) = cell.queue.as_ref()?.stuck(topic.max_acked_ahead)?;
+            let blocked = |(cell, index): (&Cell, u32)| {
+                let (offset, deliveries) = cell.queue.as_ref()?.blocked_by(topic.max_acked_ahead)?;
                 let (name, group) = (Arc::clone(&topic.spec.name), Arc::clone(&topic.group.name));
-                Some(Stuck { topic: name, group, partition: PartitionId(index), offset, deliveries })
+                Some(Blocked { topic: name, group, partition: PartitionId(index), offset, deliveries })
             };
-            state.cells.iter().zip(0u32..).filter_map(stuck).collect()
+            state.cells.iter().zip(0u32..).filter_map(blocked).collect()
         })
     }
 

@@ -5,6 +5,7 @@ mod batches;
 mod clock;
 mod deadlines;
 mod delivery;
+mod failing;
 mod faults;
 mod freed;
 mod histories;

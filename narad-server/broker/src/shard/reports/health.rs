@@ -7,7 +7,7 @@ use narad_core::{
     identity::PartitionId,
     store::{Ailment, OpenFailure},
 };
-use narad_queue::leases::Stuck;
+use narad_queue::leases::Blocked;
 
 use super::stats::available_bytes;
 use crate::{BrokerError, shard::Shard};
@@ -70,7 +70,7 @@ impl Shard {
         }
         degraded.extend(self.failed_passes());
         degraded.extend(self.queues.crowded().into_iter().map(crowded));
-        degraded.extend(self.queues.stuck().iter().map(stuck));
+        degraded.extend(self.queues.blocked().iter().map(blocked));
         Readiness::Ready { degraded }
     }
 }
@@ -144,8 +144,8 @@ fn crowded((topic, partition): (Arc<str>, PartitionId)) -> String {
 }
 
 /// Describes a message that fails again and again.
-fn stuck(message: &Stuck) -> String {
-    let Stuck { topic, group, partition, offset, deliveries, .. } = message;
+fn blocked(message: &Blocked) -> String {
+    let Blocked { topic, group, partition, offset, deliveries, .. } = message;
     let group = if group.is_empty() { String::new() } else { format!(" of group {group}") };
     format!(
         "{topic}/{partition}: message {offset} was delivered {deliveries} times and not acked, while consumers{group} have \

@@ -26,10 +26,11 @@ impl PartitionQueue {
         }
         self.begin_due_turn();
         let in_order = self.next_in_order(end);
-        let offset = [self.recalled.first().copied(), self.first_unread(Offset::ZERO), in_order]
-            .into_iter()
-            .flatten()
-            .min()?;
+        let candidates = [self.recalled.first().copied(), self.first_unread(Offset::ZERO), in_order];
+        let Some(offset) = candidates.into_iter().flatten().min() else {
+            self.turns.note_empty_search();
+            return None;
+        };
         self.start_reading(offset, nonce, Duration::ZERO);
         Some(offset)
     }

@@ -18,7 +18,7 @@ const MOST_DOUBLINGS: u32 = 10;
 /// The place of a failing message in the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Turn {
-    /// It comes when [`Turns::delivered`] has reached this.
+    /// It comes when [`Turns::passed`] has reached this.
     at: u64,
     /// Keeps those with the same `at` in the order of their failures.
     number: u64,
@@ -27,22 +27,27 @@ pub(super) struct Turn {
 /// Gives out turns.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// The deliveries of messages that needed no turn.
-    delivered: u64,
+    /// How many others have gone first: deliveries that needed no turn, and searches that went on elsewhere.
+    passed: u64,
     given: u64,
 }
 
 impl Turns {
     /// Counts a delivery. `deliveries` includes it.
     pub(super) fn note_delivery(&mut self, deliveries: u32) {
-        self.delivered += u64::from(deliveries <= FAILING);
+        self.passed += u64::from(deliveries <= FAILING);
+    }
+
+    /// Counts a search that has found nothing. Otherwise no turn would come while other partitions keep consumers busy.
+    pub(super) fn note_empty_search(&mut self) {
+        self.passed += 1;
     }
 
     /// Returns the turn of a message after so many failed deliveries, or `None` if it needs none.
     pub(super) fn next(&mut self, deliveries: u32) -> Option<Turn> {
         let others: u64 = 1 << deliveries.checked_sub(FAILING)?.min(MOST_DOUBLINGS);
         self.given += 1;
-        Some(Turn { at: self.delivered + others, number: self.given })
+        Some(Turn { at: self.passed + others, number: self.given })
     }
 }
 
@@ -68,7 +73,7 @@ impl PartitionQueue {
 
     /// Makes the next message available if its turn has come.
     pub(super) fn begin_due_turn(&mut self) {
-        if self.unsettled.first_turn().is_some_and(|(turn, _)| turn.at <= self.turns.delivered) {
+        if self.unsettled.first_turn().is_some_and(|(turn, _)| turn.at <= self.turns.passed) {
             self.begin_next_turn();
         }
     }
