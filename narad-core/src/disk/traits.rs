@@ -150,13 +150,13 @@ pub trait Replica: Debug + Send + Sync {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 
-    /// Like [`prove_ownership`](Self::prove_ownership), but it only reads. So it is cheap, and waits for no write. The
-    /// default is for a replica that no other process can take over.
+    /// Returns true if another process has taken over. Unlike [`prove_ownership`](Self::prove_ownership), it only reads,
+    /// and waits for no write. The default is for a replica that no other process can take over.
     ///
     /// # Errors
-    /// Another process has taken over, or the replica does not answer.
-    fn check_ownership(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
-        Box::pin(async { Ok(()) })
+    /// The replica does not answer.
+    fn has_successor(&self) -> Pin<Box<dyn Future<Output = io::Result<bool>> + Send + '_>> {
+        Box::pin(async { Ok(false) })
     }
 
     /// Returns true if the files in `dir` are as durable as the replica makes them, whatever the local disk loses.

@@ -13,7 +13,7 @@ use crate::{
 #[test]
 fn a_replaced_owner_gives_no_old_end_to_any_reader() {
     simulate(async {
-        for way in 0..7 {
+        for way in 0..8 {
             let cluster = start_with_long_proofs().await;
             let (new, old) = (cluster.session("a"), cluster.session("b"));
             let partition = partition_at(&cluster, &create(&new, "t", json!({})).await, "b");
@@ -42,6 +42,11 @@ fn a_replaced_owner_gives_no_old_end_to_any_reader() {
                 3 => fetch(1).await.is_ok(),
                 4 => fetch(2).await.is_ok(),
                 5 => old.bounds_here("t", partition).await.is_ok(),
+                6 => {
+                    let described = old.describe("t", Some(partition), None).await;
+                    described
+                        .is_ok_and(|it| it.partitions[0].stats.is_some() && it.partitions[0].end() == end)
+                }
                 _ => old.find_created_here("t", partition, Created::Last).await.is_ok(),
             };
 

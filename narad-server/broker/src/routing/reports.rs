@@ -29,15 +29,30 @@ impl Shards {
         only: Option<PartitionId>,
         group: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<PartitionReport>, BrokerError>> {
+        self.stats_for(hosted, only, group, false)
+    }
+
+    /// Like [`stats`](Self::stats). A client can take the ends for those of its replay, so with `is_for_client` each shard
+    /// [confirms](crate::shard::Shard::confirm_description) them.
+    pub(crate) fn stats_for<'a>(
+        self: &'a Arc<Self>,
+        hosted: &'a Hosted,
+        only: Option<PartitionId>,
+        group: Option<&'a str>,
+        is_for_client: bool,
+    ) -> BoxFuture<'a, Result<Vec<PartitionReport>, BrokerError>> {
         Box::pin(async move {
             if self.is_direct(hosted) {
+                if is_for_client {
+                    self.home.confirm_description(hosted).await?;
+                }
                 return self.home.stats(hosted, only, group).await;
             }
             let only = only.map(|partition| hosted.check_partition(partition)).transpose()?;
-            let reports = self.stats_across(&hosted.topic, only, group).await?;
+            let reports = self.stats_across(&hosted.topic, only, group, is_for_client).await?;
             // A partition that has moved meanwhile may be reported twice, or not at all.
             match self.after_move(&hosted.topic).await {
-                Some(now) => self.stats_across(&now, only, group).await,
+                Some(now) => self.stats_across(&now, only, group, is_for_client).await,
                 None => Ok(reports),
             }
         })
@@ -48,12 +63,13 @@ impl Shards {
         topic: &Topic,
         only: Option<PartitionId>,
         group: Option<&str>,
+        is_for_client: bool,
     ) -> Result<Vec<PartitionReport>, BrokerError> {
         let shards = match only {
             Some(partition) => vec![topic.shard_of(partition)],
             None => topic.shards(),
         };
-        let call = Stats { topic: TopicRef::of(topic), only, group: group.map(str::to_owned) };
+        let call = Stats { topic: TopicRef::of(topic), only, group: group.map(str::to_owned), is_for_client };
         let answers = self.call_each(&shards, call, SPREAD).await;
         let mut all = Vec::new();
         for (shard, answer) in shards.into_iter().zip(answers) {
@@ -222,6 +238,8 @@ pub(super) struct Stats {
     topic: TopicRef,
     only: Option<PartitionId>,
     group: Option<String>,
+    #[serde(default)]
+    is_for_client: bool,
 }
 
 impl Call for Stats {
@@ -233,7 +251,11 @@ impl Call for Stats {
     }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        at.shard().stats(&*at.topic(&self.topic).await?, self.only, self.group.as_deref()).await
+        let hosted = at.topic(&self.topic).await?;
+        if self.is_for_client {
+            at.shard().confirm_description(&hosted).await?;
+        }
+        at.shard().stats(&hosted, self.only, self.group.as_deref()).await
     }
 }
 

@@ -15,11 +15,21 @@ use super::{Hosted, Shard};
 use crate::BrokerError;
 
 /// How long a read waits for the bucket to confirm an end.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a description waits for it.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// When the last successful check of a shard's ownership began. Locked during a check, so that readers share them.
+/// What the bucket says about this process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Owner,
+    Replaced,
+    Unknown,
+}
+
+/// When the last check of a shard's ownership began, and its result. Locked during a check, so that readers share them.
 #[derive(Debug, Default)]
-pub(super) struct LastCheck(Mutex<Option<Instant>>);
+pub(super) struct LastCheck(Mutex<Option<(Instant, Standing)>>);
 
 impl Shard {
     /// Fails unless this process still owned the topic's partitions after `since`, when a request began. Call it before
@@ -28,27 +38,48 @@ impl Shard {
     /// # Errors
     /// `Away`: another process has taken over, or the bucket does not answer.
     pub(crate) async fn confirm_end(&self, hosted: &Hosted, since: Instant) -> Result<(), BrokerError> {
+        match self.standing(hosted, since, READ_TIMEOUT).await {
+            Standing::Owner => Ok(()),
+            Standing::Replaced => Err(replaced(hosted)),
+            Standing::Unknown => Err(BrokerError::Away(format!(
+                "the broker cannot tell whether it still owns {}: the bucket does not answer",
+                hosted.topic.name
+            ))),
+        }
+    }
+
+    /// Like [`confirm_end`](Self::confirm_end), for a description of the topic. Operators need that while the bucket does
+    /// not answer, so it fails only after a takeover.
+    pub(crate) async fn confirm_description(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        let is_replaced = self.bucket.away_for().is_none()
+            && self.standing(hosted, Instant::now(), DESCRIBE_TIMEOUT).await == Standing::Replaced;
+        if is_replaced { Err(replaced(hosted)) } else { Ok(()) }
+    }
+
+    /// Returns the result of a check that began after `since`.
+    async fn standing(&self, hosted: &Hosted, since: Instant, longest: Duration) -> Standing {
         let Some(replica) = self.bucket.replica().filter(|_| !hosted.topic.is_beside_bucket()) else {
-            return Ok(());
+            return Standing::Owner;
         };
         let _step = step("bucket.wait");
         let check = async {
             let mut last = self.last_check.0.lock().await;
-            if last.is_none_or(|begun| begun <= since) {
-                let begun = Instant::now();
-                replica.check_ownership().await?;
-                *last = Some(begun);
+            if let Some((_, standing)) = last.filter(|&(begun, _)| begun > since) {
+                return standing;
             }
-            Ok::<_, std::io::Error>(())
+            let begun = Instant::now();
+            let standing = match replica.has_successor().await {
+                Ok(false) => Standing::Owner,
+                Ok(true) => Standing::Replaced,
+                Err(_) => Standing::Unknown,
+            };
+            *last = Some((begun, standing));
+            standing
         };
-        let reason = match Box::pin(timeout(PATIENCE, check)).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(_)) => "the bucket does not confirm it",
-            Err(_) => "the bucket does not answer",
-        };
-        Err(BrokerError::Away(format!(
-            "the broker cannot tell whether it still owns {}: {reason}",
-            hosted.topic.name
-        )))
+        Box::pin(timeout(longest, check)).await.unwrap_or(Standing::Unknown)
     }
+}
+
+fn replaced(hosted: &Hosted) -> BrokerError {
+    BrokerError::Away(format!("another broker has taken {} over", hosted.topic.name))
 }

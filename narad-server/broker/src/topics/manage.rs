@@ -200,7 +200,7 @@ impl Topics {
         only: Option<PartitionId>,
         group: Option<&str>,
     ) -> Result<Description, BrokerError> {
-        let partitions = self.shards.stats(&entry.hosted, only, group).await?;
+        let partitions = self.shards.stats_for(&entry.hosted, only, group, true).await?;
         let schema = self.schemas.current(&entry.topic).await?;
         Ok(Description { topic: entry.record(), schema, partitions })
     }

@@ -346,12 +346,12 @@ impl Replica for BucketDisk {
         Box::pin(async { self.shared.prove_ownership().await.map_err(|_| replaced()) })
     }
 
-    fn check_ownership(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
+    fn has_successor(&self) -> Pin<Box<dyn Future<Output = io::Result<bool>> + Send + '_>> {
         Box::pin(async {
             let log = &self.shared.log;
             // A new owner creates its session before it changes anything else.
             let successor = crate::store::read(&*log.store, &log.successor(), log.deadline()).await;
-            successor.map_err(io::Error::other)?.map_or(Ok(()), |_| Err(replaced()))
+            Ok(successor.map_err(io::Error::other)?.is_some())
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -105,28 +106,34 @@ pub(crate) async fn describe_log_dirs(
     DescribeLogDirsResponse::default().with_results(vec![directory])
 }
 
+/// How many partitions are described together, so that they share the check of their bucket.
+const AT_ONCE: usize = 64;
+
 /// Returns the partitions that this node owns. As in Kafka, those that it cannot show are left out.
 async fn sizes(
     context: &Context,
     topic: &str,
     only: Option<&BTreeSet<i32>>,
 ) -> Vec<DescribeLogDirsPartition> {
-    let session = &context.session;
-    let mut sizes = Vec::new();
-    for (index, owner) in (0_i32..).zip(session.owners(topic).await.unwrap_or_default()) {
+    let mut wanted = Vec::new();
+    for (index, owner) in (0_i32..).zip(context.session.owners(topic).await.unwrap_or_default()) {
         let is_here = owner.is_some_and(|owner| *owner.member.id == *context.shared.broker.node_id());
-        if is_here
-            && only.is_none_or(|only| only.contains(&index))
-            && let Ok(description) = session.describe(topic, Some(partition_id(index)), None).await
-            && let Some(stats) = description.partitions.first().and_then(|report| report.stats.as_ref())
-        {
-            let size = i64::try_from(stats.bytes).unwrap_or(i64::MAX);
-            sizes.push(
-                DescribeLogDirsPartition::default().with_partition_index(index).with_partition_size(size),
-            );
+        if is_here && only.is_none_or(|only| only.contains(&index)) {
+            wanted.push(index);
         }
     }
+    let mut sizes = Vec::new();
+    for some in wanted.chunks(AT_ONCE) {
+        let described: Vec<_> = some.iter().map(|&index| size(context, topic, index)).collect();
+        sizes.extend(join_all(described).await.into_iter().flatten());
+    }
     sizes
+}
+
+async fn size(context: &Context, topic: &str, index: i32) -> Option<DescribeLogDirsPartition> {
+    let description = context.session.describe(topic, Some(partition_id(index)), None).await.ok()?;
+    let size = i64::try_from(description.partitions.first()?.stats.as_ref()?.bytes).unwrap_or(i64::MAX);
+    Some(DescribeLogDirsPartition::default().with_partition_index(index).with_partition_size(size))
 }
 
 /// Lists nothing. A partition has one replica at each moment, also while it moves.
