@@ -205,7 +205,7 @@ fn both_consumer_files_damaged_begin_at_the_first_record_and_not_at_the_last() {
 #[test]
 fn each_byte_of_a_consumer_file_overwritten_skips_nothing() {
     for name in ["consumer.offset", "consumer.ahead"] {
-        let len = if name == "consumer.offset" { 8 } else { AHEAD_SLOT_LEN.min(64) };
+        let len = if name == "consumer.offset" { 12 } else { AHEAD_SLOT_LEN.min(64) };
         for at in (0..len).chain(AHEAD_SLOT_LEN..AHEAD_SLOT_LEN + 64) {
             for value in [0u8, 0x80, 0xFF] {
                 let bench = used();
@@ -213,16 +213,12 @@ fn each_byte_of_a_consumer_file_overwritten_skips_nothing() {
                 if at >= bench.disk.contents(&path).unwrap().len() {
                     continue;
                 }
-                // A frontier in consumer.offset has no checksum, so every value is checked against the log.
                 bench.disk.alter(&path, |bytes| bytes[at] = value);
                 let store = bench.open();
                 assert_all_readable(&store, name);
                 let found = store.consumer_position(&topic("orders", 1), p(0)).unwrap();
                 let end = found.frontier.map_or(0, |offset| offset.get() + 1);
-                assert!(end <= RECORDS, "{name}[{at}] = {value}: {found:?}");
-                if name == "consumer.ahead" {
-                    assert_eq!(end, FRONTIER + 1, "{name}[{at}] = {value}");
-                }
+                assert_eq!(end, FRONTIER + 1, "{name}[{at}] = {value}");
             }
         }
     }

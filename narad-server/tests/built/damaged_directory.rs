@@ -168,8 +168,6 @@ fn state_files() -> Vec<Case> {
             fs::create_dir(path).unwrap();
         });
     }
-    // Exclude a consumer offset that is too high: the broker trusts it up to the end of the log.
-    cases.retain(|case| !(case.name.contains("consumer.offset") && case.name.ends_with("far ahead")));
     cases
 }
 

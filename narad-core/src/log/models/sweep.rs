@@ -49,8 +49,8 @@ fn read_on(rig: &Rig, from: u32) {
             Err(Error::NotYet { .. }) => assert_eq!(at, 3, "what was committed has been read or has expired"),
             Err(error) => panic!("{error}"),
         }
-        match rig.log.salvage(offset(at), 10, 1 << 20) {
-            // Records that a sweep deletes during a batch read count as unreadable, or end the batch.
+        match rig.log.read_batch(offset(at), 10, 1 << 20) {
+            // Records that a sweep deletes during a batch read end the batch. They are no damage.
             Ok(batch) => {
                 assert!(batch.records.iter().all(|record| record.payload == record.offset.to_string()));
             }

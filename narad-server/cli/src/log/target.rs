@@ -105,7 +105,8 @@ fn logs_of_shard(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
             let dir = topics.join(&topic.name);
             match disk.list(&dir) {
                 Ok(entries) => logs.extend(partitions(&dir, &entries).unwrap_or_default()),
-                Err(error) if error.kind() == io::ErrorKind::NotFound || is_foreign(&topic.name) => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied && is_foreign(&topic.name) => {}
                 // It may be a topic. Its check fails, and the others are still made.
                 Err(_) => logs.push(dir),
             }
@@ -235,7 +236,7 @@ mod tests {
             let disk = SimDisk::new(1);
             disk.plant("/data/topics/b/p00000/hwm", []);
             disk.plant(format!("/data/topics/{name}/file"), []);
-            disk.inject(Fault::fail(CallKind::List, Failure::Io).named(name).onwards());
+            disk.inject(Fault::fail(CallKind::List, Failure::AccessDenied).named(name).onwards());
 
             let found = find(&disk, Path::new("/data"), Path::new("/data")).unwrap();
 
