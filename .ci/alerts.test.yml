@@ -17,6 +17,19 @@ tests:
               summary: "a: the disk fails or has damaged messages"
               description: "Run `narad log verify` on the data directory; docs/operate/troubleshooting.md says what to do."
       - {eval_time: 40m, alertname: NaradDamage}
+  - name: damage that only a fetch or a replay has met is heard of
+    interval: 1m
+    input_series:
+      - series: narad_errors_total{instance="a", component="reader", kind="damage"}
+        values: "_x4 1x60"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: NaradDamage
+        exp_alerts:
+          - exp_labels: {instance: a, component: reader, kind: damage, severity: critical}
+            exp_annotations:
+              summary: "a: the disk fails or has damaged messages"
+              description: "Run `narad log verify` on the data directory; docs/operate/troubleshooting.md says what to do."
   - name: a broker that is down is heard of after a minute
     interval: 1m
     input_series:

@@ -81,9 +81,9 @@ groups:
       # A series starts with its first error, so `increase` does not see that one.
       - alert: NaradDamage
         expr: |
-          increase(narad_errors_total{component="storage",kind=~"damage|fsync_poisoned"}[15m]) > 0
-          or narad_errors_total{component="storage",kind=~"damage|fsync_poisoned"}
-            unless narad_errors_total{component="storage",kind=~"damage|fsync_poisoned"} offset 15m
+          increase(narad_errors_total{component=~"storage|reader",kind=~"damage|fsync_poisoned"}[15m]) > 0
+          or narad_errors_total{component=~"storage|reader",kind=~"damage|fsync_poisoned"}
+            unless narad_errors_total{component=~"storage|reader",kind=~"damage|fsync_poisoned"} offset 15m
           or increase(narad_consumer_corrupt_skipped_total[15m]) > 0
           or increase(narad_group_corrupt_skipped_total[15m]) > 0
         labels: {severity: critical}
