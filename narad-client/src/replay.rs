@@ -86,7 +86,8 @@ impl Replay {
     ///
     /// # Errors
     /// `Skipped` names offsets that retention has deleted, or that are damaged. Those that compaction has removed are no
-    /// error. `NotFound` if there is no such topic, and `Invalid` for an offset without a partition.
+    /// error. `NotFound` if there is no such topic, and `Invalid` for an offset without a partition. `Conflict` for an
+    /// offset beyond the end, as after the restore of a backup: new messages will get offsets that the caller has passed.
     pub async fn next(&mut self) -> Result<Option<Message>, Error> {
         if matches!(self.begin, Begin::Offset(_)) && self.partition.is_none() {
             return Err(Error::new(ErrorKind::Invalid, "offset needs a partition"));
@@ -135,6 +136,18 @@ async fn open(
     // Retention may have deleted messages while earlier partitions were read.
     let current = client.retry().run(|| current_stats(client, topic, stats.index)).await.0?;
     let end = end_of(stats).or_else(|| end_of(&current));
+    if let Begin::Offset(offset) = begin
+        && let Some(end) = end.filter(|end| *end < offset)
+    {
+        return Err(ClientError::Refused {
+            status: StatusCode::CONFLICT,
+            message: format!(
+                "offset {offset} lies beyond the end of partition {}, which is {end}",
+                stats.index
+            ),
+            retry_after: None,
+        });
+    }
     if end > current.high_watermark
         && let Some(last) = end.and_then(|end| end.checked_sub(1))
     {

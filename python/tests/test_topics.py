@@ -67,7 +67,9 @@ def test_a_replay_begins_at_an_offset(client: narad.Client, topic: str) -> None:
     fill(client, topic, range(1200))
 
     assert [message.json() for message in client.replay(topic, partition=0, offset=150)] == list(range(150, 1200))
-    assert list(client.replay(topic, partition=0, offset=5000)) == []
+    assert list(client.replay(topic, partition=0, offset=1200)) == []
+    with pytest.raises(narad.Refused, match="beyond the end"):
+        list(client.replay(topic, partition=0, offset=5000))
     with pytest.raises(ValueError, match="offset needs a partition"):
         client.replay(topic, offset=1)
 

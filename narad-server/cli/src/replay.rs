@@ -18,7 +18,8 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     after_help = "Ends at --to or at the end of the partition. Records that aged out or cannot be read are reported \
-        on standard error, each run of them on a line, and passed over, and make the exit status 1. Output is as with `narad sub`."
+        on standard error, each run of them on a line, and passed over, and make the exit status 1. So does a --from \
+        beyond the end. Output is as with `narad sub`."
 )]
 pub struct ReplayArgs {
     /// The topic
@@ -58,6 +59,12 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
         }
         if let Some(end) = stats.high_watermark.filter(|&end| args.from.is_some_and(|from| from >= end)) {
             let partition = stats.index;
+            if from > end {
+                out.complain(format_args!(
+                    "offset {from} lies beyond the end of partition {partition}, which is {end}"
+                ));
+                return Ok(Outcome::Incomplete);
+            }
             out.remark(format_args!(
                 "nothing is at offset {from} yet: the end of partition {partition} is {end}"
             ));

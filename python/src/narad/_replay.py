@@ -5,7 +5,7 @@ import datetime
 from typing import Any, Self
 
 from . import _topics
-from ._errors import MessagesMissing, Unavailable
+from ._errors import MessagesMissing, Refused, Unavailable
 from ._http import Http, Query, topic_path
 from ._message import Message
 from ._wire import read_messages, read_object, unix_ms
@@ -24,7 +24,7 @@ class Replay:
         self._since_ms = None if since is None else unix_ms("since", since)
         # The stats of the partitions that are left, from the start of the replay. `_at` is the next offset in the first of them.
         self._left: collections.deque[dict[str, Any]] | None = None
-        self._at = offset
+        self._at = self._offset = offset
         self.fetched = collections.deque[Message | MessagesMissing]()
 
     async def fetch(self) -> None:
@@ -37,7 +37,10 @@ class Replay:
                 self._left[0] = await self._stats(partition)
             if self._at is None:
                 self._at = await self._start(partition)
-            if self._at < (end := _end(self._left[0])):
+            end = _end(self._left[0])
+            if self._offset is not None and self._offset > end:
+                raise Refused(409, f"offset {self._offset} lies beyond the end of partition {partition}, which is {end}")
+            if self._at < end:
                 self._at = await self._read(partition, self._at, end)
             else:
                 self._left.popleft()

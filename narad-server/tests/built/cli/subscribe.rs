@@ -330,6 +330,10 @@ async fn a_replay_from_beyond_the_end_says_so() {
     let ran = stub.narad(&["replay", "t", "--partition", "1", "--from", "5"], b"").await;
     assert_eq!((ran.status, ran.stdout.as_slice()), (0, &b""[..]));
     assert_eq!(ran.stderr, "nothing is at offset 5 yet: the end of partition 1 is 5\n");
+
+    let ran = stub.narad(&["replay", "t", "--partition", "1", "--from", "6"], b"").await;
+    assert_eq!((ran.status, ran.stdout.as_slice()), (1, &b""[..]));
+    assert_eq!(ran.stderr, "narad: offset 6 lies beyond the end of partition 1, which is 5\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,7 +36,8 @@ async fn a_replay_begins_at_an_offset_or_a_time() {
 
     assert_eq!(read(replay()).await, ["a", "b", "c", "d"]);
     assert_eq!(read(replay().partition(0).offset(1)).await, ["b", "c"]);
-    assert_eq!(read(replay().partition(1).offset(9)).await, [""; 0]);
+    assert_eq!(read(replay().partition(1).offset(1)).await, [""; 0]);
+    assert_eq!(replay().partition(1).offset(9).next().await.unwrap_err().kind(), ErrorKind::Conflict);
     assert_eq!(read(replay().since(between)).await, ["c", "d"]);
     assert_eq!(read(replay().since(UNIX_EPOCH)).await, ["a", "b", "c", "d"]);
     assert!(between.duration_since(last.timestamp).unwrap() < super::DEADLINE);
