@@ -11,9 +11,14 @@ use narad_core::{
 use narad_meta::{Durability, GivenSettings, Group, GroupStart, Table, Topic, TopicSettings, UpTo};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use crate::hex;
 
 /// The name of the file.
 const FILE: &str = "restored.json";
+/// Begins the last field, which has the checksum of the text before it. Releases up to 388f939d wrote none.
+const CHECKSUM: &str = r#","record_sha256":"#;
 
 /// A topic's metadata, without its id and links.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -157,7 +162,7 @@ impl TopicRecord {
     /// Reads the record in a topic's directory, if there is one.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// The file cannot be read, or is damaged.
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
         let file = match disk.open(&dir.join(FILE), OpenMode::Read) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -165,6 +170,11 @@ impl TopicRecord {
         };
         let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
         file.read_exact_at(&mut bytes, 0)?;
+        let is_intact = |text: &str| text.rsplit_once(CHECKSUM).is_none_or(|(open, _)| sealed(open) == text);
+        if !str::from_utf8(&bytes).is_ok_and(is_intact) {
+            let reason = format!("{FILE} is damaged; restore the topic again");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+        }
         Ok(Some(serde_json::from_slice(&bytes)?))
     }
 
@@ -173,8 +183,10 @@ impl TopicRecord {
     /// # Errors
     /// The file exists, or cannot be written.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let mut open = serde_json::to_string(self)?;
+        open.pop();
         let file = disk.open(&dir.join(FILE), OpenMode::CreateNew)?;
-        file.write_all_at(&serde_json::to_vec(self)?, 0).map_err(|(_, error)| error)?;
+        file.write_all_at(sealed(&open).as_bytes(), 0).map_err(|(_, error)| error)?;
         file.sync_data()?;
         disk.sync_dir(dir)
     }
@@ -186,4 +198,9 @@ impl TopicRecord {
     pub fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         disk.remove_file(&dir.join(FILE))
     }
+}
+
+/// Ends a JSON object that lacks its closing brace with the field of its checksum.
+fn sealed(open: &str) -> String {
+    format!("{open}{CHECKSUM}\"{}\"}}", hex(&Sha256::digest(open)))
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod beside_a_pass;
+mod topic_record;
 
 use std::{
     io,
