@@ -205,7 +205,8 @@ async fn create(client: &Client, topic: &str, group: &Group, out: &Output) -> Re
         Err(ClientError::Refused { status: StatusCode::CONFLICT, .. }) if group.start.is_some() => {
             out.remark(format_args!("group {name} has begun elsewhere, so --start changes nothing"));
         }
-        Err(error) if error.is_lost() => return Err(error),
+        // The broker says only once that an expired group has lost messages.
+        Err(error) if error.is_lost() || error.status() == Some(StatusCode::GONE) => return Err(error),
         // For any other failure, the first consume reports the reason.
         _ => {}
     }

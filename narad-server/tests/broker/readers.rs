@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use narad_broker::internal::{Declarations, apply_at_start};
 use narad_server::broker::{
     Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Readiness,
+    internal::{Seek, SeekTo, seek},
 };
 use serde_json::json;
 
@@ -196,5 +198,44 @@ async fn ms_22_an_expired_group_can_be_deleted_and_gives_its_place_to_a_new_one(
     let refusal = consumer.create_group("more", GroupStart::Latest).await.unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::Conflict);
     drop(consumer);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_22_an_expired_group_can_be_moved_and_is_not_new() {
+    let narad = with_a_short_expiry().await;
+    narad.create("t", json!({})).await;
+    assert_eq!(narad.drain("t", "g").await, NOTHING);
+    narad.put("t", message("skipped")).await;
+    until_all_groups_expire(&narad).await;
+    let narad = narad.restart().await;
+
+    let to_the_end =
+        Seek { group: Some("g".to_owned()), partition: None, to: SeekTo::Latest, is_dry_run: false };
+    seek(&narad.session, "t", to_the_end).await.unwrap();
+    narad.put("t", message("next")).await;
+
+    let (_, is_new) = narad.consumer("t", "").create_group("g", GroupStart::Earliest).await.unwrap();
+    assert!(!is_new);
+    assert_eq!(narad.drain("t", "g").await, ["next"]);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_22_a_file_leaves_the_loss_of_an_expired_group_for_its_consumer_to_hear() {
+    let narad = with_a_short_expiry().await;
+    narad.create("t", json!({ "retention": "consumed" })).await;
+    assert_eq!(narad.drain("t", "g").await, NOTHING);
+    narad.put("t", message("lost")).await;
+    narad.drain("t", "").await;
+    until_all_groups_expire(&narad).await;
+    until_deleted(&narad, "t", &[1]).await;
+
+    let file = Declarations::parse(b"[topics.t.groups.g]").unwrap();
+    let applied = apply_at_start(&narad.session, &file).await.unwrap();
+
+    assert!(applied.changes.is_empty(), "{applied:?}");
+    let refusal = narad.consumer("t", "g").consume(Consume::default()).await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::Gone);
     narad.stop().await;
 }

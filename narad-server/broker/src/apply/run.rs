@@ -166,7 +166,11 @@ impl Run<'_> {
     async fn new_groups<'f>(&self, entry: &'f Entry) -> Result<Vec<&'f DeclaredGroup>, ApplyError> {
         let parts = self.session.parts();
         let present = match parts.topics.get(&entry.name).await {
-            Ok(topic) => parts.shards.groups(&topic.hosted),
+            // One that has expired is left to its next consumer, which must learn what it has lost.
+            Ok(topic) => {
+                let stored = parts.shards.meta.groups_of(topic.topic.id).await;
+                stored.map_err(|error| entry.refused(error.into()))?
+            }
             Err(BrokerError::NoTopic(_)) => Vec::new(),
             Err(error) => return Err(entry.refused(error)),
         };
@@ -177,7 +181,8 @@ impl Run<'_> {
                 .check(Action::Consume, &entry.name)
                 .map_err(|error| entry.refused_at(first.line, error))?;
         }
-        match new.get(MAX_GROUPS.saturating_sub(present.len())) {
+        let in_use = present.iter().filter(|group| !group.is_expired).count();
+        match new.get(MAX_GROUPS.saturating_sub(in_use)) {
             Some(extra) => {
                 Err(entry
                     .refused_at(extra.line, MetaError::TooManyGroups { topic: entry.name.clone() }.into()))
@@ -214,8 +219,6 @@ impl Run<'_> {
             match create.await {
                 Ok((_, true)) => changes.push(new_group(entry, group)),
                 Ok((_, false)) | Err(BrokerError::GroupExists { .. }) => {}
-                // It had expired, and is there again. The log says what it has lost.
-                Err(error) if error.kind() == ErrorKind::Gone => changes.push(new_group(entry, group)),
                 Err(error) => return Err(entry.refused_at(group.line, error)),
             }
         }

@@ -63,7 +63,7 @@ pub(crate) use self::{
     },
     leases::Outcomes,
     metadata::{Metadata, Seen},
-    offset_groups::{Census, Cut, Positions, Reaches, change_of, sweep_pause},
+    offset_groups::{Census, Cut, Positions, Reaches, change_of},
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
@@ -82,5 +82,5 @@ pub(crate) use self::{
     state::Shard,
     tables::{Scope, Tables},
     tails::{News, counted_bytes},
-    topics::hosted::Hosted,
+    topics::{group_expiry::sweep_pause, hosted::Hosted},
 };

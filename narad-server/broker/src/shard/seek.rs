@@ -53,10 +53,11 @@ impl Shard {
     /// reach a partition.
     pub(crate) async fn seek(&self, hosted: &Hosted, request: &Seek) -> Result<Vec<Sought>, BrokerError> {
         let (queue, _in_use) = match request.group.as_deref() {
-            // A dry run does not postpone the group's expiry.
-            Some(name) if request.is_dry_run => {
-                (Cow::Owned(self.groups.get(&hosted.topic, name)?.queue_of(hosted.queue()?)), None)
-            }
+            // A dry run does not postpone the group's expiry, and no seek ends it.
+            Some(name) if request.is_dry_run || self.groups.find(hosted.topic.id, name).is_none() => (
+                Cow::Owned(self.groups.get_even_expired(&hosted.topic, name)?.queue_of(hosted.queue()?)),
+                None,
+            ),
             group => queue_of(self, hosted, group)?,
         };
         if request.group.is_none() {

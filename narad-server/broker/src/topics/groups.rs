@@ -29,7 +29,7 @@ pub struct ConsumerGroup {
 
 impl Topics {
     /// Creates a group, unless there is one of this name. Returns it, with true if it is new. The group receives every
-    /// message that is acknowledged after this returns. One that has expired counts as new, and goes on where it was.
+    /// message that is acknowledged after this returns. One that has expired is not new, and goes on where it was.
     ///
     /// # Errors
     /// `Invalid` for the name, `Meta` if the topic has too many groups. Also fails if a partition cannot be opened,
@@ -61,7 +61,10 @@ impl Topics {
                 let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms, is_expired: false };
                 let group = topics.commit(&entry, topics.store_group(&entry, &wanted)).await?;
                 if group.is_expired {
-                    return Ok((topics.resume_group(&entry, Group { last_active_ms, ..group }).await?, true));
+                    return Ok((
+                        topics.resume_group(&entry, Group { last_active_ms, ..group }).await?,
+                        false,
+                    ));
                 }
                 topics.shards.catch_up(&entry.hosted).await?;
                 let is_new = Group { id: 0, ..group.clone() } == wanted;

@@ -92,3 +92,22 @@ async fn a_header_with_the_name_that_the_json_parser_reserves_is_shown() {
     assert!(line.contains(headers), "{line}");
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_22_sub_says_what_its_expired_group_has_lost() {
+    let broker = Narad::start_with(|config| config.topic.group_expiry_ms = 1000).await;
+    narad(&broker, "topic add t --partitions 1").await;
+    narad(&broker, "sub t --group g --wait 0").await;
+    broker.until("/v1/topics/t/groups", |answer| answer.json()["groups"] == json!([])).await;
+    for payload in ["lost", "kept"] {
+        narad(&broker, &format!("pub t {payload}")).await;
+    }
+    narad(&broker, "topic trim t --partition 0 --before 1").await;
+
+    let told = stub::narad(&broker.url(""), &["sub", "t", "--group", "g", "--wait", "0"], b"").await;
+
+    assert!(told.status == 1 && told.stderr.contains("has lost messages"), "{}", told.stderr);
+    let next = broker.until("/v1/topics/t/consume?group=g", |answer| answer.status == 200).await;
+    assert_eq!(next.json()["payload"], "kept");
+    broker.stop().await;
+}

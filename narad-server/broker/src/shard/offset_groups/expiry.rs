@@ -17,8 +17,6 @@ use crate::{
     },
 };
 
-/// The longest interval between two sweeps.
-const SWEEP: Duration = Duration::from_secs(30);
 /// The stored use of a group with members may be this old.
 const STORED_LAG: Duration = Duration::from_secs(3600);
 /// How long members have to come back to a shard that was closed. Its last owner may not have stored their use.
@@ -34,11 +32,6 @@ enum Step {
     Touch,
     Expire,
     Forget,
-}
-
-/// Returns the pause between two sweeps.
-pub(crate) fn sweep_pause(expiry: Duration) -> Duration {
-    if expiry.is_zero() { SWEEP } else { (expiry / 4).min(SWEEP) }
 }
 
 impl Tables {

@@ -14,7 +14,6 @@ pub(super) use self::index::Index;
 pub(crate) use self::{
     census::{Census, Reaches},
     corrections::Cut,
-    expiry::sweep_pause,
     members::Presence,
     positions::{Positions, change_of},
 };

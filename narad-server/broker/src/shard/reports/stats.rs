@@ -191,11 +191,7 @@ impl Shard {
         only: Option<PartitionId>,
         group: Option<&str>,
     ) -> Result<Vec<PartitionReport>, BrokerError> {
-        let find = |name| {
-            let found = self.groups.find_even_expired(hosted.topic.id, name);
-            found.ok_or_else(|| BrokerError::no_group(&hosted.topic, name))
-        };
-        let group = group.map(find).transpose()?;
+        let group = group.map(|name| self.groups.get_even_expired(&hosted.topic, name)).transpose()?;
         let wanted = match only {
             Some(partition) => vec![hosted.check_partition(partition)?],
             None => hosted.partitions_here().collect(),

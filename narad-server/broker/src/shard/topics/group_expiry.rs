@@ -23,9 +23,14 @@ const LEADER_WAIT: Duration = Duration::from_millis(300);
 /// The stored time of last use may lag by the expiry divided by this: one hour for an expiry of seven days.
 const STORED_PART: u32 = 168;
 
+/// Returns the pause between two sweeps, for groups of each kind.
+pub(crate) fn sweep_pause(expiry: Duration) -> Duration {
+    if expiry.is_zero() { SWEEP } else { (expiry / 4).min(SWEEP) }
+}
+
 /// Lets groups expire that were not used for `expiry`, until the shard is dropped. With zero, none expires.
 pub(in crate::shard) fn sweep_periodically(shard: &Arc<Shard>, expiry: Duration) {
-    let pause = if expiry.is_zero() { SWEEP } else { (expiry / 4).min(SWEEP) };
+    let pause = sweep_pause(expiry);
     periodically(shard, pause, pause, move |shard| sweep(shard, expiry));
 }
 

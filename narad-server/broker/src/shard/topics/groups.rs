@@ -170,15 +170,17 @@ impl Groups {
     }
 
     pub(in crate::shard) fn find(&self, topic: Incarnation, name: &str) -> Option<Arc<KnownGroup>> {
-        self.find_even_expired(topic, name).filter(|group| !group.record.is_expired)
+        self.0.get(&topic)?.get(name).filter(|group| !group.record.is_expired).cloned()
     }
 
-    pub(in crate::shard) fn find_even_expired(
+    /// Like [`get`](Self::get), also for a group that has expired.
+    pub(in crate::shard) fn get_even_expired(
         &self,
-        topic: Incarnation,
+        topic: &Topic,
         name: &str,
-    ) -> Option<Arc<KnownGroup>> {
-        self.0.get(&topic)?.get(name).cloned()
+    ) -> Result<Arc<KnownGroup>, BrokerError> {
+        let found = self.0.get(&topic.id).and_then(|groups| groups.get(name).cloned());
+        found.ok_or_else(|| BrokerError::no_group(topic, name))
     }
 
     /// Returns the groups of a topic, sorted by name.
