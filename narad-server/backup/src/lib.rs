@@ -35,5 +35,6 @@ pub mod internal {
     pub use crate::{
         linked::damaged_in_backup,
         restore::{UNFINISHED, restore_until},
+        write::{FROM_BACKUP, TABLES},
     };
 }

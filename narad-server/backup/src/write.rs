@@ -14,6 +14,11 @@ use sha2::{Digest, Sha256};
 
 use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, copy_side_by_side, hex};
 
+/// The file with the tables of a shard's coordinators.
+pub const TABLES: &str = "coordinators/tables";
+/// An empty file that a backup adds beside [`TABLES`]. The members in these tables have read on since the backup, so a
+/// broker that finds it forgets them.
+pub const FROM_BACKUP: &str = "coordinators/from-backup";
 /// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
 /// A copy skips all-zero blocks of this size, so that preallocated segments take no space.
@@ -102,6 +107,10 @@ pub fn write_part(
     let (sealed, changing): (Vec<_>, Vec<_>) = snapshot.files().iter().partition(|file| file.is_sealed());
     part.files = writer.files(&changing)?;
     part.files.extend(writer.files(&sealed)?);
+    let has = |path: &str| changing.iter().any(|file| file.path() == Path::new(path));
+    if has(TABLES) && !has(FROM_BACKUP) {
+        part.files.push(writer.empty_file(Path::new(FROM_BACKUP)).map_err(named(Path::new(FROM_BACKUP)))?);
+    }
     drop(snapshot);
     if *can_link {
         // Sync only now: while the snapshot exists, the broker keeps old content for it, and each sync takes
@@ -176,6 +185,13 @@ impl Writer<'_> {
         }
         let sha256 = Some(self.copy(file, &to)?);
         Ok(FileRecord { path, len, sha256 })
+    }
+
+    fn empty_file(&self, path: &Path) -> io::Result<FileRecord> {
+        let path = text(&self.place.join(path))?;
+        self.disk.open(&self.data.join(&path), OpenMode::CreateNew)?.sync_data()?;
+        self.progress.files.fetch_add(1, Relaxed);
+        Ok(FileRecord { path, len: 0, sha256: Some(hex(&Sha256::new().finalize())) })
     }
 
     /// Copies a file, and returns the checksum.

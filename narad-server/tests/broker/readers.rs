@@ -5,6 +5,7 @@ use std::time::Duration;
 use narad_broker::internal::{Declarations, apply_at_start};
 use narad_server::broker::{
     Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Readiness,
+    backup::BackupState,
     internal::{Seek, SeekTo, seek},
 };
 use serde_json::json;
@@ -138,6 +139,34 @@ async fn an_offset_group_gets_the_new_messages_at_the_offsets_of_lost_ones() {
         assert_eq!(committed(&narad).await, 1);
         narad.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_backup_has_the_offsets_of_a_group_but_not_its_members() {
+    let enter = async |narad: &Simulated, member: &str| {
+        let coordinator = narad.session.coordinate("test.g").await.unwrap();
+        coordinator.update_roster(vec![(member.to_owned(), Some(String::new()))]).await.unwrap();
+    };
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("read")).await;
+    commit(&narad, "t", 1).await;
+    enter(&narad, "old").await;
+    narad.session.begin_backup("/backup").await.unwrap();
+    until(async || matches!(narad.session.backups().unwrap()[0].state, BackupState::Done { .. })).await;
+    let start_on_backup = async |narad: Simulated| {
+        let (disk, clock) = narad.stop().await;
+        Simulated::start_with(disk, clock, |settings| settings.storage.data_dir = "/backup/data".into()).await
+    };
+
+    let narad = start_on_backup(narad).await;
+    enter(&narad, "new").await;
+    let narad = start_on_backup(narad).await;
+
+    let roster = narad.session.coordinate("test.g").await.unwrap().roster().await.unwrap();
+    assert_eq!(Vec::from_iter(roster.keys()), ["new"]);
+    assert_eq!(committed(&narad).await, 1);
+    narad.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -137,6 +137,7 @@ fn cl_32_a_restored_topic_has_its_offset_groups_and_a_copy_has_them_expired() {
         commit(&ahead, partition, 9).await;
         back_up(&cluster).await;
         commit(&behind, partition, 2).await;
+        behind.update_roster(vec![("member".to_owned(), Some(String::new()))]).await.unwrap();
         session.delete_topic(&topic).await.unwrap();
 
         for (new_name, listed) in [(None, 2), (Some("copy"), 0)] {
@@ -152,6 +153,8 @@ fn cl_32_a_restored_topic_has_its_offset_groups_and_a_copy_has_them_expired() {
             assert_eq!(behind.positions(name).await.unwrap()[&partition], at(1));
             assert_eq!(ahead.positions(name).await.unwrap()[&partition], at(2));
             assert_eq!(session.consumer(name).unwrap().offset_groups().await.unwrap().len(), listed);
+            assert_eq!(behind.is_rewound().await.unwrap(), new_name.is_none());
+            behind.end_rewind().await.unwrap();
         }
     });
 }

@@ -135,8 +135,8 @@ impl OtherShards for Shards {
         Box::pin(async move { self.has_offset_group(topic).await })
     }
 
-    fn cut(self: Arc<Self>, cut: Cut, can_wait: bool) -> BoxFuture<'static, Result<(), BrokerError>> {
-        Box::pin(self.cut_offset_groups(cut, can_wait))
+    fn cut(self: Arc<Self>, cut: Cut) -> BoxFuture<'static, Result<(), BrokerError>> {
+        Box::pin(self.cut_offset_groups(cut))
     }
 
     fn misses_leader(&self) -> bool {

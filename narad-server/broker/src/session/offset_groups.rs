@@ -105,6 +105,26 @@ impl Coordinator {
         Ok(self.tables.attend(&self.name, Arc::new(members)))
     }
 
+    /// Returns true if a partition of the group has lost its end, or was restored, while the group had a
+    /// [roster](Self::roster). Its members may then be ahead of the log. Ask before each request of a member. Make all
+    /// members start again from the stored positions, and then call [`end_rewind`](Self::end_rewind).
+    ///
+    /// # Errors
+    /// As [`roster`](Self::roster).
+    pub async fn is_rewound(&self) -> Result<bool, BrokerError> {
+        self.check()?;
+        self.tables.is_rewound(&self.name).await
+    }
+
+    /// Says that no member has a position from before the rewind. Until then, that survives a crash and a takeover.
+    ///
+    /// # Errors
+    /// As [`update_roster`](Self::update_roster).
+    pub async fn end_rewind(&self) -> Result<(), BrokerError> {
+        self.check()?;
+        self.tables.set_rewound(&self.name, false).await
+    }
+
     /// Returns true once [`left`](Self::left) no longer waits.
     pub fn has_left(&self) -> bool {
         self.tables.is_closed()

@@ -28,8 +28,8 @@ pub(crate) trait OtherShards: Send + Sync {
     /// Returns true if an offset group that has not expired has committed in `topic`. `None` if that is not known.
     fn is_read_by_offset(self: Arc<Self>, topic: &Topic) -> BoxFuture<'_, Option<bool>>;
 
-    /// Makes a cut at all coordinators. If that fails and `can_wait`, it is made later, and this succeeds.
-    fn cut(self: Arc<Self>, cut: Cut, can_wait: bool) -> BoxFuture<'static, Result<(), BrokerError>>;
+    /// Makes a cut at all coordinators. If that fails and the log knows of no loss, it is made later, and this succeeds.
+    fn cut(self: Arc<Self>, cut: Cut) -> BoxFuture<'static, Result<(), BrokerError>>;
 
     /// Returns true if this is a node that does not reach its leader.
     fn misses_leader(&self) -> bool;

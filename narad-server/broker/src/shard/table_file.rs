@@ -10,7 +10,8 @@ use std::{
     sync::Arc,
 };
 
-use narad_core::disk::{DiskExt, File, FileExt, OpenMode, parent_of};
+use narad_backup::internal::{FROM_BACKUP, TABLES};
+use narad_core::disk::{DiskExt, File, FileExt, OpenMode, if_there, parent_of};
 use narad_meta::Table;
 use serde::de::DeserializeOwned;
 
@@ -59,13 +60,13 @@ pub(super) struct TableFile {
 
 impl TableFile {
     /// Its path in a shard.
-    pub(super) const NAME: &str = "coordinators/tables";
+    pub(super) const NAME: &str = TABLES;
 
     pub(super) fn path(files: &ShardFiles) -> PathBuf {
         files.root.join(Self::NAME)
     }
 
-    /// Fails if both copies of a commit are damaged, unless it is the last one.
+    /// Fails if both copies of a commit are damaged, unless it is the last one. A file from a backup has no rosters.
     pub(super) fn read(files: &ShardFiles) -> io::Result<Contents> {
         let file = match files.disk.open(&Self::path(files), OpenMode::Read) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Contents::default()),
@@ -76,7 +77,10 @@ impl TableFile {
         let contents = bytes.strip_prefix(FIRST_LINE_1).map_or_else(|| parse(&bytes), parse_1);
         let damaged = || io::Error::new(ErrorKind::InvalidData, "it is damaged, or of a later version");
         let mut contents = contents.ok_or_else(damaged)?;
-        contents.tables.retain(|_, table| !table.is_empty());
+        let is_from_backup = if_there(files.disk.metadata(&files.root.join(FROM_BACKUP)))?.is_some();
+        contents
+            .tables
+            .retain(|(_, scope), table| !(table.is_empty() || (is_from_backup && scope.is_of_member())));
         Ok(contents)
     }
 
@@ -87,16 +91,16 @@ impl TableFile {
         disk.create_dir_all_durable(parent_of(&path))?;
         // An earlier attempt may have created the directory, and failed before this sync.
         disk.sync_dir(&files.root)?;
-        match disk.remove_file(&new) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        if_there(disk.remove_file(&new))?;
         let file = disk.open(&new, OpenMode::CreateNew)?;
         file.write_all_at(&bytes, 0).map_err(|(_, error)| error)?;
         file.sync_data()?;
         drop(file);
         disk.rename(&new, &path)?;
         disk.sync_dir(parent_of(&path))?;
+        if if_there(disk.remove_file(&files.root.join(FROM_BACKUP)))?.is_some() {
+            disk.sync_dir(parent_of(&path))?;
+        }
         let len = bytes.len() as u64;
         Ok(Self { file: disk.open(&path, OpenMode::ReadWrite)?, len, first_len: len, commits: 1 })
     }

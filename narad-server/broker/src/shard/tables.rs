@@ -61,6 +61,11 @@ impl Scope {
         Self(format!("#{:032x}", super::repeats::key::digest([key.as_bytes()])))
     }
 
+    /// The scope of what the broker has to tell the front end of a name. It has no topic.
+    pub(super) fn of_marks() -> Self {
+        Self("!".to_owned())
+    }
+
     pub(crate) fn is_of_member(&self) -> bool {
         self.0.starts_with('#')
     }

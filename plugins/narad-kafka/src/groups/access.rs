@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 use narad_broker::{Action, BrokerError, Coordinator, ErrorKind, TableRefusal};
 use tokio::time::timeout;
 
-use super::{live::Groups, member::Client, restore::restore};
+use super::{live::Groups, member::Client, protocol::Group, restore::restore};
 use crate::{
     context::Context,
     fault::{Fault, Result},
@@ -47,7 +47,22 @@ impl<'a> Access<'a> {
     pub(super) async fn unchecked(context: &'a Context, id: &'a str) -> Result<Self> {
         let coordinator = context.session.coordinate(&name_of(id)?).await.map_err(group_fault)?;
         restore(&context.shared, id, &coordinator).await?;
-        Ok(Self { context, id, coordinator })
+        let access = Self { context, id, coordinator };
+        if access.coordinator.is_rewound().await.map_err(group_fault)? {
+            Box::pin(access.dismiss_members()).await?;
+        }
+        Ok(access)
+    }
+
+    /// Removes all members that read by offset. Their clients then drop their positions, and fetch the stored ones.
+    async fn dismiss_members(&self) -> Result<()> {
+        self.groups().update(self.id, |group, _| {
+            if !matches!(group, Group::Share(_)) {
+                *group = Group::default();
+            }
+        });
+        self.store_members().await?;
+        self.coordinator.end_rewind().await.map_err(group_fault)
     }
 
     /// Waits until the next coordinator would know all that has happened to the members so far. Call it before an answer

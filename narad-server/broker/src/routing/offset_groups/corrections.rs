@@ -25,13 +25,9 @@ const AT_ONCE: usize = 64;
 
 impl Shards {
     /// See [`crate::shard::OtherShards::cut`].
-    pub(in crate::routing) async fn cut_offset_groups(
-        self: Arc<Self>,
-        cut: Cut,
-        can_wait: bool,
-    ) -> Result<(), BrokerError> {
+    pub(in crate::routing) async fn cut_offset_groups(self: Arc<Self>, cut: Cut) -> Result<(), BrokerError> {
         let outcome = self.try_cut(&cut).await;
-        if outcome.is_ok() || !can_wait {
+        if outcome.is_ok() || cut.has_lost {
             return outcome;
         }
         let cut = Cut { until_ms: self.runtime.clock().unix_ms(), ..cut };

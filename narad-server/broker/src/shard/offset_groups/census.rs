@@ -44,16 +44,13 @@ impl Census {
         self.0.values().flatten().filter_map(of_shard).min()
     }
 
-    /// Returns the shards with a known position that lies beyond the end of a partition.
+    /// Returns the shards with a known group that may be beyond the end of a partition.
     pub(crate) fn beyond(&self, cut: &Cut) -> Vec<u32> {
-        let highest = |reaches: &Option<Reaches>| {
-            reaches.as_ref()?.get(&cut.scope)?.highest.get(&cut.partition).copied()
+        let concerned = |(&shard, reaches): (&u32, &Option<Reaches>)| {
+            let reach = reaches.as_ref()?.get(&cut.scope)?;
+            (cut.has_lost || reach.highest.get(&cut.partition) > Some(&cut.end)).then_some(shard)
         };
-        self.0
-            .iter()
-            .filter(|(_, reaches)| highest(reaches) > Some(cut.end))
-            .map(|(&shard, _)| shard)
-            .collect()
+        self.0.iter().filter_map(concerned).collect()
     }
 }
 

@@ -1,4 +1,6 @@
 //! Changes positions because their partition has changed: it has lost its end, or was restored.
+//!
+//! A member that runs on has its own position in memory, so its group is also marked as rewound.
 
 use std::sync::Arc;
 
@@ -7,6 +9,7 @@ use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::{TableChange, TableRefusal};
 use serde::{Deserialize, Serialize};
 
+use super::Positions;
 use crate::{
     BrokerError,
     shard::{Scope, Tables},
@@ -18,6 +21,8 @@ pub(crate) struct Cut {
     pub(crate) scope: Scope,
     pub(crate) partition: PartitionId,
     pub(crate) end: Offset,
+    /// True if the log knows that it has lost records. A member may have read them without a commit.
+    pub(crate) has_lost: bool,
     /// Positions that were stored after this time stay, in Unix milliseconds. They may be those of new messages.
     pub(crate) until_ms: i64,
 }
@@ -26,10 +31,14 @@ impl Tables {
     /// Makes a cut durably. Fails if one of the positions is changed meanwhile.
     pub(crate) async fn cut(self: &Arc<Self>, cut: &Cut) -> Result<(), BrokerError> {
         let Cut { scope, partition, end, .. } = cut;
-        let all = self.positions(None).await?;
+        let mut groups = self.positions(None).await?;
+        groups
+            .retain(|(_, other, positions)| other == scope && (cut.has_lost || positions.cut(cut).is_some()));
+        // This comes first, so that no member stores its old position after the cut.
+        self.mark_rewound(groups.iter().map(|(name, ..)| name.as_str()).collect()).await?;
         let mut changes = Vec::new();
-        for (name, _, positions) in all.iter().filter(|(_, other, _)| other == scope) {
-            if let Some(change) = positions.cut(cut) {
+        for (name, ..) in &groups {
+            if let Some(change) = Positions(self.get(name, scope.clone()).await?).cut(cut) {
                 let topic = scope.topic().unwrap_or_default();
                 tracing::warn!(%topic, %partition, %end, group = %name, "an offset group was beyond the end of the log");
                 changes.push(self.change(name, scope.clone(), change));
@@ -44,11 +53,39 @@ impl Tables {
         scope: &Scope,
         changes: &[(String, TableChange)],
     ) -> Result<(), BrokerError> {
-        let changes: Vec<_> =
+        let made: Vec<_> =
             changes.iter().map(|(name, change)| self.change(name, scope.clone(), change.clone())).collect();
-        join_all(changes).await.into_iter().try_for_each(|changed| match changed {
-            Ok(_) | Err(BrokerError::Table(TableRefusal::Changed(_))) => Ok(()),
-            Err(error) => Err(error),
-        })
+        let mut rewound = Vec::new();
+        for ((name, _), made) in changes.iter().zip(join_all(made).await) {
+            match made {
+                Ok(table) => rewound.extend(Positions(table).is_live().then_some(name.as_str())),
+                Err(BrokerError::Table(TableRefusal::Changed(_))) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.mark_rewound(rewound).await
+    }
+
+    /// Returns true if the members of a group may be ahead of its positions.
+    pub(crate) async fn is_rewound(&self, name: &str) -> Result<bool, BrokerError> {
+        Ok(!self.get(name, Scope::of_marks()).await?.is_empty())
+    }
+
+    /// Sets or removes that mark durably.
+    pub(crate) async fn set_rewound(
+        self: &Arc<Self>,
+        name: &str,
+        is_rewound: bool,
+    ) -> Result<(), BrokerError> {
+        let mut change = TableChange::default();
+        change.set("rewound", is_rewound.then(String::new));
+        self.change(name, Scope::of_marks(), change).await.map(drop)
+    }
+
+    /// Marks those of the groups that have a roster.
+    async fn mark_rewound(self: &Arc<Self>, mut names: Vec<&str>) -> Result<(), BrokerError> {
+        names.retain(|name| self.of_name(name).iter().any(|((_, scope), _)| scope.is_of_member()));
+        let marks: Vec<_> = names.into_iter().map(|name| self.set_rewound(name, true)).collect();
+        join_all(marks).await.into_iter().collect()
     }
 }

@@ -152,8 +152,8 @@ impl Catalog {
                 let mut has_started = others.has_started.subscribe();
                 _ = timeout(STARTING, has_started.wait_for(|&has_started| has_started)).await;
             }
-            let cut = Cut { scope: Scope::of(&entry.topic), partition, end, until_ms: i64::MAX };
-            others.get()?.cut(cut, !has_lost).await
+            let cut = Cut { scope: Scope::of(&entry.topic), partition, end, has_lost, until_ms: i64::MAX };
+            others.get()?.cut(cut).await
         };
         state.offset_groups_cut.get_or_try_init(cut).await.copied()
     }

@@ -4,6 +4,7 @@ mod classic;
 mod consumer;
 mod costs;
 mod grants;
+mod losses;
 mod mixed;
 mod offsets;
 mod operators;
