@@ -32,7 +32,7 @@ pub fn apply<'a>(
     file: &'a Declarations,
     is_dry_run: bool,
 ) -> BoxFuture<'a, Result<Applied, ApplyError>> {
-    Box::pin(Run { session, is_dry_run, only_creates: false }.apply(file))
+    Box::pin(Run { session, is_dry_run, is_start: false }.apply(file))
 }
 
 /// Like [`apply`], but changes a topic that exists only where that protects its messages. So a restart with an old file
@@ -44,13 +44,13 @@ pub fn apply_at_start<'a>(
     session: &'a Session,
     file: &'a Declarations,
 ) -> BoxFuture<'a, Result<Applied, ApplyError>> {
-    Box::pin(Run { session, is_dry_run: false, only_creates: true }.apply(file))
+    Box::pin(Run { session, is_dry_run: false, is_start: true }.apply(file))
 }
 
 struct Run<'a> {
     session: &'a Session,
     is_dry_run: bool,
-    only_creates: bool,
+    is_start: bool,
 }
 
 impl Run<'_> {
@@ -111,9 +111,7 @@ impl Run<'_> {
     async fn difference(&self, entry: &Entry, planned: &Planned) -> Result<Difference, ApplyError> {
         // A file has thousands of entries, and most comparisons wait for nothing.
         tokio::task::coop::consume_budget().await;
-        Comparison { session: self.session, planned, entry, only_creates: self.only_creates }
-            .difference()
-            .await
+        Comparison { session: self.session, planned, entry, is_start: self.is_start }.difference().await
     }
 
     /// Returns true if the entry's topic is new.

@@ -43,7 +43,7 @@ pub(super) struct Comparison<'a> {
     pub(super) planned: &'a Planned,
     pub(super) entry: &'a Entry,
     /// True to change a topic that exists only where that protects its messages.
-    pub(super) only_creates: bool,
+    pub(super) is_start: bool,
 }
 
 impl Comparison<'_> {
@@ -54,7 +54,7 @@ impl Comparison<'_> {
             found => Some(found.map_err(|error| entry.refused(error))?),
         };
         match existing {
-            Some(topic) if self.only_creates => Box::pin(self.at_start(topic)).await,
+            Some(topic) if self.is_start => Box::pin(self.at_start(topic)).await,
             existing => self.with(existing).await,
         }
     }
