@@ -42,6 +42,9 @@ pub struct TopicRecord {
     /// What front ends keep of their own about it.
     #[serde(default)]
     pub table: Table,
+    /// The names of its children. They are not attached again, but have copies of its messages.
+    #[serde(default)]
+    pub children: Vec<Arc<str>>,
     groups: Vec<GroupRecord>,
     /// The positions of its offset groups, by their coordinated names.
     #[serde(default)]
@@ -88,6 +91,7 @@ impl TopicRecord {
             owner: topic.owner.clone(),
             created_at_ms: topic.created_at_ms,
             table: Table::clone(&topic.table),
+            children: topic.children.iter().map(|link| Arc::clone(&link.name)).collect(),
             groups: groups.collect(),
             starts: history.iter().map(|one| one.start.get()).collect(),
             limits: history.iter().map(|one| one.limit.map(Offset::get)).collect(),

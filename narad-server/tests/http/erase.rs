@@ -110,3 +110,50 @@ async fn cp_49_an_erase_finds_the_copies_of_former_links_and_of_redrives() {
     assert!(!has(&narad, "dead", ADDRESS).await);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_an_erase_finds_the_copies_behind_a_deleted_topic() {
+    let narad = Narad::start().await;
+    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
+    add(&narad, "orders", json!({"compaction": "tombstones"})).await;
+    add(&narad, "child", json!({"parent": "orders", "dead_letter": "dead"})).await;
+    produce(&narad, "orders", ADDRESS).await;
+    reject_next(&narad, "child").await;
+    narad.send(Method::DELETE, "/v1/topics/child", "").await.is(204);
+
+    let refusal = erase(&narad, "orders").await.error(409);
+    erase(&narad, "dead").await.is(200);
+
+    assert!(refusal.contains("topic dead "), "{refusal}");
+    erase(&narad, "orders").await.is(200);
+    narad.stop().await;
+}
+
+/// Starts a backup or a restore, and waits for its end.
+async fn run(narad: &Narad, path: &str, body: Value) {
+    let job = narad.post(path, body.to_string()).await.is(202).json();
+    let report = format!("{path}/{}", job["id"].as_str().unwrap());
+    let end = narad.until(&report, |got| got.json()["state"] != "running").await.json();
+    assert_eq!(end["state"], "done", "{end}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_49_an_erase_of_a_restored_topic_finds_the_copies_of_its_former_links() {
+    let backup = tempfile::tempdir().unwrap();
+    let narad = Narad::start().await;
+    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
+    add(&narad, "orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+    add(&narad, "child", json!({"parent": "orders"})).await;
+    produce(&narad, "orders", ADDRESS).await;
+    reject_next(&narad, "orders").await;
+    narad.until(&all_of("child"), |got| got.text.contains(ADDRESS)).await;
+    run(&narad, "/v1/backups", json!({"to": backup.path()})).await;
+    narad.send(Method::DELETE, "/v1/topics/orders", "").await.is(204);
+    run(&narad, "/v1/restores", json!({"from": backup.path(), "topic": "orders"})).await;
+
+    let refusal = erase(&narad, "orders").await.error(409);
+
+    assert!(refusal.contains("topic child "), "{refusal}");
+    assert!(!has(&narad, "dead", ADDRESS).await);
+    narad.stop().await;
+}

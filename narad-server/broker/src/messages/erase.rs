@@ -108,29 +108,35 @@ impl Messages {
                 let request =
                     ReadRun { partition, from, max: STEP, max_bytes: STEP_BYTES, wait: Duration::ZERO };
                 let run = self.shards.read_run(hosted, request).await?;
-                let found = run.records.iter().filter(|record| record.key == *key && !record.null_payload);
-                origins.extend(found.map(|record| family.origin(entry, record)));
+                for record in run.records.iter().filter(|record| record.key == *key && !record.null_payload) {
+                    origins.insert(self.origin_of_copy(family, entry, record).await);
+                    if origins.contains(&Origin::Unknown) {
+                        return Ok(origins);
+                    }
+                }
                 from = if run.records.is_empty() { end } else { run.next };
             }
         }
         Ok(origins)
     }
-}
 
-impl Family<'_> {
-    fn origin(&self, holder: &TopicEntry, record: &Record) -> Origin {
-        let source = &self.source.topic;
+    async fn origin_of_copy(&self, family: &Family<'_>, holder: &TopicEntry, record: &Record) -> Origin {
+        let source = &family.source.topic;
         if holder.topic.parent.as_ref().is_some_and(|link| link.id == source.id) {
             return Origin::Source;
         }
         let Some(last) = own(&record.headers, DEAD_TOPIC) else { return Origin::Unknown };
         let first = own(&record.headers, FIRST_TOPIC).unwrap_or(last);
-        if last == source.name.as_bytes() || self.names.contains(first) {
-            Origin::Source
-        } else if self.names.contains(last) {
-            Origin::Unknown
-        } else {
-            Origin::Other
+        if last == source.name.as_bytes() || family.names.contains(first) {
+            return Origin::Source;
+        }
+        if family.names.contains(last) {
+            return Origin::Unknown;
+        }
+        // A sender that was deleted may have had copies.
+        match self.topics.get(&String::from_utf8_lossy(last)).await {
+            Ok(sender) if sender.topic.created_at_ms <= record.committed_at_ms => Origin::Other,
+            _ => Origin::Unknown,
         }
     }
 }

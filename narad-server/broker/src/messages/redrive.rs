@@ -56,8 +56,7 @@ struct Load {
 struct Redrive<'a> {
     caller: &'a Caller,
     payer: &'a Payer,
-    from: &'a Hosted,
-    source: &'a TopicEntry,
+    from: &'a TopicEntry,
     to: Option<Arc<TopicEntry>>,
     /// Messages that were available before this time have expired.
     since_ms: Option<i64>,
@@ -103,13 +102,12 @@ impl Messages {
             let payer = if to.is_some() || !caller.is_admin() { payer } else { &Payer::Broker };
             entry.hosted.check_served()?;
             if let Some(to) = &to {
-                self.topics.note_copies(&entry, &to.topic.name).await?;
+                self.topics.note_copies(&entry.topic, &[Arc::clone(&to.topic.name)]).await?;
             }
             let mut redrive = Redrive {
                 caller,
                 payer,
-                from: &entry.hosted,
-                source: &entry,
+                from: &entry,
                 to,
                 since_ms,
                 moved: 0,
@@ -160,18 +158,18 @@ impl Messages {
             // An empty partition is asked too: that tells retention that the default group is in use.
             while redrive.moved < max && (next < end || next == Offset::ZERO) {
                 let most = BATCH.min(max - redrive.moved);
-                let mut waiting = self.shards.pick(redrive.from, partition, next, most).await?;
+                let mut waiting = self.shards.pick(&redrive.from.hosted, partition, next, most).await?;
                 let Some(last) = waiting.last() else { break };
                 next = last.record.offset.saturating_add(1);
                 let later =
                     waiting.extract_if(.., |one| one.record.offset >= end).map(|one| one.receipt).collect();
-                self.settle_all(redrive.from, later, Settle::Undelivered).await;
+                self.settle_all(&redrive.from.hosted, later, Settle::Undelivered).await;
                 if let Some(since_ms) = redrive.since_ms {
                     let expired = waiting
                         .extract_if(.., |one| available_at_ms(&one.record) < since_ms)
                         .map(|one| one.receipt)
                         .collect();
-                    self.settle_all(redrive.from, expired, Settle::Ack).await;
+                    self.settle_all(&redrive.from.hosted, expired, Settle::Ack).await;
                 }
                 self.redrive_batch(redrive, waiting).await?;
             }
@@ -205,7 +203,7 @@ impl Messages {
             }
             staying.extend(load.leases);
         }
-        self.settle_all(redrive.from, staying, Settle::Undelivered).await;
+        self.settle_all(&redrive.from.hosted, staying, Settle::Undelivered).await;
         outcome
     }
 
@@ -222,7 +220,7 @@ impl Messages {
             None => (self.origin(redrive, &record.headers).await?, first_death(&record.headers)),
         };
         if let Err(refusal) =
-            check_not_compacted(&topic).and_then(|()| check_redrive(redrive.source, &topic, &record))
+            check_not_compacted(&topic).and_then(|()| check_redrive(redrive.from, &topic, &record))
         {
             redrive.refusal = Some(refusal);
             return None;
@@ -281,7 +279,8 @@ impl Messages {
                 Ok(()) => {
                     self.store_copies(&load.topic, load.messages.drain(..count).collect()).await?;
                     redrive.moved += count;
-                    self.settle_all(redrive.from, load.leases.drain(..count).collect(), Settle::Ack).await;
+                    self.settle_all(&redrive.from.hosted, load.leases.drain(..count).collect(), Settle::Ack)
+                        .await;
                 }
                 Err(BrokerError::Quota(Exceeded::Storage { .. })) if count > 1 => most = count / 2,
                 Err(error) => {

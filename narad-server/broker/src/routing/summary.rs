@@ -81,6 +81,12 @@ impl Summary {
         self.senders.get(target).into_iter().flatten().cloned()
     }
 
+    /// Returns the names of the topics whose table has `key`. It looks at each topic.
+    pub(crate) fn with_table_key(&self, key: &str) -> Vec<Arc<str>> {
+        let found = self.topics.values().filter(|topic| topic.table.contains_key(key));
+        found.map(|topic| Arc::clone(&topic.name)).collect()
+    }
+
     /// Returns the topics that have moves, sorted by name.
     pub(crate) fn moving(&self) -> Vec<Arc<Topic>> {
         self.moving.values().cloned().collect()

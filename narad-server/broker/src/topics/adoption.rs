@@ -149,6 +149,7 @@ impl Topics {
         topic.former_codecs = record.former_codecs.clone();
         topic.record_version = record.record_version;
         topic.table = Arc::clone(&record.table);
+        self.note_restored_links(topic, record).await?;
         // A user created after the topic is not its owner, even if the name matches.
         if let Some(owner) = &record.owner
             && (narad_meta::internal::is_external(owner)

@@ -1,7 +1,7 @@
 //! Finds the topics to which the broker has copied the messages of a topic.
 //!
-//! Children and the dead-letter topic are in the topic's record. Its table has the ids of former ones, and of the targets of
-//! redrives.
+//! Children and the dead-letter topic are in the topic's record. Its table has the ids of former ones, of the targets of
+//! redrives, and of the topics behind one that was deleted.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -9,11 +9,12 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use narad_backup::TopicRecord;
 use narad_core::identity::Incarnation;
 use narad_meta::{TableChange, Topic, TopicChange};
 
 use super::{TopicEntry, Topics};
-use crate::BrokerError;
+use crate::{BrokerError, routing::TopicRef};
 
 /// The key of such a topic in the table is this and its id.
 const COPIED: &str = "narad.copied.";
@@ -84,20 +85,61 @@ impl Topics {
         Ok(())
     }
 
-    /// Stores that `target` has copies of a topic. Call it before the link ends, or before a copy without a link.
+    /// Stores that `targets` have copies of `topic`. Call it before the link ends, or before a copy without a link.
     pub(crate) fn note_copies<'a>(
         &'a self,
-        entry: &'a TopicEntry,
-        target: &'a str,
+        topic: &'a Topic,
+        targets: &'a [Arc<str>],
     ) -> BoxFuture<'a, Result<(), BrokerError>> {
         Box::pin(async move {
-            let topic = &entry.topic;
             let mut table = TableChange::default();
-            self.add_former_target(topic, target, &mut table).await?;
-            if !table.is_empty() {
-                self.meta.update_table(&topic.name, topic.id, table, TopicChange::default()).await??;
+            for target in targets {
+                self.add_former_target(topic, target, &mut table).await?;
             }
-            Ok(())
+            if table.is_empty() {
+                return Ok(());
+            }
+            let meta = self.meta.clone();
+            let TopicRef { name, id } = TopicRef::of(topic);
+            let store =
+                async move { Ok(meta.update_table(&name, id, table, TopicChange::default()).await??) };
+            self.shards.note(store).await.map(drop)
         })
+    }
+
+    /// Notes the targets of `topic` at each topic that has copied to it. Call it before `topic` is deleted.
+    pub(super) async fn pass_targets_on(&self, topic: &Topic) -> Result<(), BrokerError> {
+        let targets = self.targets(topic).await?;
+        if targets.is_empty() {
+            return Ok(());
+        }
+        let key = format!("{COPIED}{}", topic.id);
+        let mut sources = self.shards.summary(|all| all.with_table_key(&key)).await?;
+        sources.extend(self.dead_letter_senders(&topic.name).await?.iter().cloned());
+        sources.extend(topic.parent.as_ref().map(|link| Arc::clone(&link.name)));
+        for name in sources {
+            match async { self.note_copies(&self.get(&name).await?.topic, &targets).await }.await {
+                Ok(()) | Err(BrokerError::NoTopic(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the links that a restored topic had in its backup. Under another name, it has copied nothing.
+    pub(super) async fn note_restored_links(
+        &self,
+        topic: &mut Topic,
+        record: &TopicRecord,
+    ) -> Result<(), BrokerError> {
+        if record.name != *topic.name {
+            return Ok(());
+        }
+        let mut table = TableChange::default();
+        for target in record.children.iter().chain(&record.settings.dead_letter) {
+            self.add_former_target(topic, target, &mut table).await?;
+        }
+        topic.table = table.applied_to(&topic.table)?;
+        Ok(())
     }
 }

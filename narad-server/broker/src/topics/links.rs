@@ -105,8 +105,8 @@ impl Topics {
         let is_child = |link: &&ChildLink| &*link.name == child && id.is_none_or(|id| id == link.id);
         let link = parent.topic.children.iter().find(is_child).ok_or_else(no_child)?;
         let (parent, epoch, name) = (Arc::clone(parent), link.epoch, Arc::clone(&link.name));
+        self.note_copies(&parent.topic, &[Arc::clone(&name)]).await?;
         let detached = self.change(|topics| async move {
-            topics.note_copies(&parent, &name).await?;
             topics.commit(&parent, topics.meta.detach(&name, epoch)).await?;
             topics.shards.catch_up(&parent.hosted).await?;
             tracing::info!(parent = %parent.topic.name, child = %name, "child detached");

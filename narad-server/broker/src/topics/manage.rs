@@ -308,6 +308,7 @@ impl Topics {
     /// removed next. Anything that a crash leaves behind is never served again.
     pub(crate) fn delete(self: &Arc<Self>, entry: Arc<TopicEntry>) -> BoxFuture<'_, Result<(), BrokerError>> {
         Box::pin(async move {
+            self.pass_targets_on(&entry.topic).await?;
             self.change(|topics| async move {
                 let deleting = topics.deletes.begin(&entry.topic.name);
                 // This change may have waited for a move to another shard.
