@@ -117,6 +117,26 @@ async fn a_start_turns_encryption_on_and_never_off() {
     assert_eq!(narad.session.topic("t").await.unwrap().settings.codec.unwrap()["name"], "aead");
 }
 
+#[cfg(feature = "codec-aead")]
+#[tokio::test(flavor = "multi_thread")]
+async fn one_file_encrypts_a_topic_with_its_children_and_its_dead_letters() {
+    let narad = Simulated::start().await;
+    let keys = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&keys, format!("1:{}=", "A".repeat(43))).unwrap();
+    let codec = format!("codec = {{ name = 'aead', keys.file = {} }}", serde_json::json!(keys.path()));
+    let plain = "topics.t.dead_letter = 'dead'\ntopics.old.parent = 't'\n[topics.dead]";
+    apply(&narad.session, &file(plain), false).await.unwrap();
+    let encrypted = format!(
+        "[topics.new]\nparent = 't'\n[topics.t]\n{codec}\n[topics.old]\nparent = 't'\n{codec}\n[topics.dead]\n{codec}"
+    );
+
+    apply_at_start(&narad.session, &file(&encrypted)).await.unwrap();
+
+    for name in ["t", "old", "new", "dead"] {
+        assert_eq!(narad.session.topic(name).await.unwrap().settings.codec.unwrap()["name"], "aead");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_misses_nothing_of_a_topic_that_the_file_creates() {
     let narad = Simulated::start().await;

@@ -6,6 +6,7 @@
 
 mod error;
 mod file;
+mod order;
 mod report;
 mod run;
 mod steps;

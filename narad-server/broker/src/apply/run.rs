@@ -1,9 +1,6 @@
 //! Applies a file: rehearses all its changes, and then makes them one by one.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use narad_meta::{Action, GroupStart, MetaError, internal::MAX_GROUPS};
@@ -12,6 +9,7 @@ use narad_security::audit::Change;
 use super::{
     Applied, AppliedChange, ApplyError, Declarations,
     file::{DeclaredGroup, Entry},
+    order::in_order,
     steps::{Comparison, Difference, Step},
 };
 use crate::{
@@ -58,7 +56,7 @@ impl Run<'_> {
         // This node's copy of the topics may be old.
         let confirmed = Arc::clone(&self.session.parts().shards).confirm_metadata().await;
         confirmed.map_err(|error| ApplyError { message: error.to_string(), cause: Some(Box::new(error)) })?;
-        let entries = self.in_order(file).await?;
+        let entries = in_order(self.session, file).await?;
         let mut applied = Applied { dry_run: self.is_dry_run, changes: Vec::new(), left: Vec::new() };
         let mut planned = Planned::default();
         let mut are_new = Vec::new();
@@ -73,39 +71,6 @@ impl Run<'_> {
             }
         }
         Ok(applied)
-    }
-
-    /// Puts dead-letter topics and parents before the entries that name them.
-    async fn in_order<'f>(&self, file: &'f Declarations) -> Result<Vec<&'f Entry>, ApplyError> {
-        let mut waiting: BTreeMap<&str, &Entry> = file.0.iter().map(|entry| (&*entry.name, entry)).collect();
-        let needs = |entry: &'f Entry| [entry.dead_letter.as_deref(), entry.parent()].into_iter().flatten();
-        let mut ordered = Vec::new();
-        let mut unordered: BTreeSet<&str> = waiting.keys().copied().collect();
-        for first in &file.0 {
-            let mut path = Vec::from_iter(waiting.remove(&*first.name));
-            while let Some(&entry) = path.last() {
-                if let Some(needed) = needs(entry).find_map(|name| waiting.remove(name)) {
-                    path.push(needed);
-                    continue;
-                }
-                for name in needs(entry).filter(|name| unordered.contains(name)) {
-                    // The checks of routes decide about a topic that exists.
-                    if let Err(BrokerError::NoTopic(_)) = self.session.parts().topics.get(name).await {
-                        let key = if entry.parent() == Some(name) { "parent" } else { "dead_letter" };
-                        let reason = format!(
-                            "{} {}: {key}: {name} leads back to {}, so neither can be created first",
-                            entry.word(),
-                            entry.name,
-                            entry.name
-                        );
-                        return Err(ApplyError::at(entry.line_of(key), reason));
-                    }
-                }
-                unordered.remove(&*entry.name);
-                ordered.extend(path.pop());
-            }
-        }
-        Ok(ordered)
     }
 
     async fn difference(&self, entry: &Entry, planned: &Planned) -> Result<Difference, ApplyError> {

@@ -94,6 +94,24 @@ impl Topics {
         })
     }
 
+    /// Returns the topics that must encrypt before the topic `name` can get `codec`: those that it copies to, if it begins
+    /// to encrypt.
+    pub(crate) async fn encrypted_before(
+        &self,
+        caller: &Caller,
+        name: &str,
+        codec: &Value,
+    ) -> Option<Vec<Arc<str>>> {
+        let entry = self.get(name).await.ok()?;
+        let targets = linked(&entry.topic);
+        if targets.is_empty() || entry.hosted.is_encrypted() != Some(false) {
+            return None;
+        }
+        let given = GivenSettings { codec: Some(codec.clone()), ..GivenSettings::default() };
+        let wanted = self.settings_with(caller, &entry.topic, given).await.ok()?;
+        self.shards.encrypts(wanted.codec.as_ref()).await.ok()?.then_some(targets)
+    }
+
     /// Returns the topics that would store encrypted messages in clear, each with the codec that it needs. Such links come
     /// from an earlier release, or from a change of the default codec. A topic comes before those that copy to it.
     pub(crate) async fn copies_in_clear(&self) -> Result<Vec<(Topic, GivenSettings)>, BrokerError> {
