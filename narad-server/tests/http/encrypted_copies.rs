@@ -127,3 +127,26 @@ async fn a_start_encrypts_the_copies_that_another_default_codec_has_exposed() {
     narad.until("/v1/topics/dead/consume?partition=0&offset=0", |got| got.text.contains(CARD)).await;
     assert!(!has_card(narad.stop().await.path()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reason_of_a_reject_that_waits_is_in_no_file() {
+    let keys = tempfile::tempdir().unwrap();
+    let codec = aead(keys.path());
+    let dead_keys = tempfile::tempdir().unwrap();
+    let narad = Narad::start().await;
+    add(&narad, json!({"name": "dead", "codec": aead(dead_keys.path())})).await.is(201);
+    add(&narad, json!({"name": "cards", "codec": codec, "dead_letter": "dead"})).await.is(201);
+    narad.post("/v1/topics/cards/produce", CARD).await.is(202);
+    let dir = narad.stop().await;
+    // Without its keys, the dead-letter topic takes nothing.
+    dead_keys.close().unwrap();
+    let narad = Narad::start_in(dir, |_| ()).await;
+    let message = narad.until("/v1/topics/cards/consume?wait=5s", |got| got.status == 200).await.json();
+    let handle = message["receipt_handle"].as_str().unwrap();
+
+    let reason = CARD.replace(' ', "%20");
+    let reject = format!("/v1/topics/cards/ack?reject=true&reason={reason}&receipt_handle={handle}");
+    narad.post(&reject, "").await.error(503);
+
+    assert!(!has_card(narad.stop().await.path()));
+}

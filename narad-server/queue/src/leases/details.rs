@@ -123,7 +123,7 @@ impl State {
     /// Returns the state of a partition, or `None` if its position is enough.
     pub(super) fn save(&self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
         let queue = self.queue(partition)?;
-        let saved = queue.save(shared.is_closed(), shared.clocks())?;
+        let saved = self.storable(queue.save(shared.is_closed(), shared.clocks())?);
         Some(if shared.hands_over() { saved.with_leases_of(queue, shared.now()) } else { saved })
     }
 
@@ -137,7 +137,15 @@ impl State {
     /// Like [`store_whole`](Self::store_whole), but of a large state it returns only what has changed.
     fn store_changes(&mut self, partition: PartitionId, shared: &Shared) -> Option<SavedQueue> {
         let changes = self.cell(partition)?.queue.as_mut()?.save_changes(shared.clocks());
-        changes.or_else(|| self.store_whole(partition, shared))
+        changes.map(|changes| self.storable(changes)).or_else(|| self.store_whole(partition, shared))
+    }
+
+    /// The reason of a reject can quote its message, and no codec encrypts the details.
+    fn storable(&self, mut saved: SavedQueue) -> SavedQueue {
+        if self.topic.spec.codec.encrypts() {
+            saved.forget_reasons();
+        }
+        saved
     }
 }
 

@@ -13,6 +13,8 @@ use crate::leases::due::{Due, Now};
 pub(super) const EXPIRED: &str = "expired";
 /// Why a message goes to the dead-letter topic: its last consumer has given it back.
 pub(super) const RETURNED: &str = "returned";
+/// Stands for the reason of a reject that must not be stored.
+pub(super) const REJECTED: &str = "rejected";
 
 impl PartitionQueue {
     /// Returns how many messages wait for a time, for their key, or for the dead-letter topic.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     PartitionQueue, Recovery,
+    aside::{EXPIRED, REJECTED, RETURNED},
     bits::{Bits, Part},
     handed_over::SavedLease,
     unsettled::{Message, Wait},
@@ -67,6 +68,15 @@ impl SavedQueue {
         self.keys.retain(|(at, _)| *at < end);
         self.dead.retain(|(at, _)| *at < end);
         *self != before
+    }
+
+    /// Forgets the reasons that consumers have given for their rejects.
+    pub(in crate::leases) fn forget_reasons(&mut self) {
+        for (_, reason) in &mut self.dead {
+            if ![EXPIRED, RETURNED].contains(&&**reason) {
+                *reason = REJECTED.into();
+            }
+        }
     }
 
     /// Returns true if messages were delivered before and not acked, or are dead.
