@@ -5,6 +5,7 @@ import { h } from "./dom.js"
 
 // The first pattern that matches gives the advice. docs/operate/troubleshooting.md says more.
 const ADVICE = [
+  [/^a topic or a group has a problem/, "Ask an admin, who sees all problems here."],
   [/^produce log: /, "The broker accepts no messages while this lasts. Look at the disk and its free space. It goes on by itself."],
   [/^bucket: /, "New messages wait, and are refused after 10 seconds. Check the network to the object store. The broker goes on by itself."],
   [/^etcd: no write/, "Messages go on, but no shard can change its node. Free space in etcd and disarm its alarm, or let the role of the nodes write."],

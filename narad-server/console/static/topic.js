@@ -103,7 +103,7 @@ async function children(name) {
 }
 
 function facts(topic) {
-  const other = (name) => h("a", { href: link(name) }, name)
+  const other = (name) => name.startsWith("*") ? "a topic that you have no grant for" : h("a", { href: link(name) }, name)
   const facts = [
     ["Keeps messages", topic.retention ? "as its policy says" : topic.retention_ms === 0 ? "for ever" : `for ${duration(topic.retention_ms)}`],
     ["Lease", duration(topic.visibility_timeout_ms)],

@@ -85,7 +85,10 @@ async fn links_and_their_refusals_name_no_topic_of_others() {
     for path in ["/v1/topics", "/v1/topics/orders", "/v1/topics/orders/children"] {
         assert!(!get(&narad, "bob", path).await.contains("takeover"), "{path}");
     }
-    assert!(!get(&narad, "cy", "/v1/topics/takeover").await.contains("orders"));
+    for path in ["/v1/topics", "/v1/topics/takeover"] {
+        let text = get(&narad, "cy", path).await;
+        assert!(!text.contains("orders") && text.contains(r#""dead_letter":"********""#), "{text}");
+    }
     narad.stop().await;
 }
 

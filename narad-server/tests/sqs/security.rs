@@ -125,6 +125,24 @@ async fn sq_02_a_key_is_no_token_survives_a_restart_and_ends_when_it_is_deleted(
 }
 
 #[tokio::test]
+async fn a_redrive_policy_names_its_queue_only_to_a_user_with_a_grant_for_it() {
+    let bed = secured().await;
+    let owner = user(&bed, "owner", &[Action::Create]).await;
+    let worker = user_for(&bed.session, "worker", &[Action::Consume], "q").await;
+    let operator = user(&bed, "operator", &[Action::Create, Action::Produce]).await;
+    call(bed.addr, Some(&owner), "CreateQueue", json!({"QueueName": "takeover"})).await.unwrap();
+    let queue = json!({"QueueName": "q", "Attributes": {"RedrivePolicy": redrive("takeover", 3)}});
+    call(bed.addr, Some(&operator), "CreateQueue", queue).await.unwrap();
+
+    for (key, name) in [(&worker, ":********"), (&owner, ":takeover")] {
+        let asked = json!({"QueueUrl": "q", "AttributeNames": ["RedrivePolicy"]});
+        let answer = call(bed.addr, Some(key), "GetQueueAttributes", asked).await.unwrap();
+
+        assert!(answer["Attributes"]["RedrivePolicy"].as_str().unwrap().contains(name), "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn sq_02_each_action_needs_its_grant() {
     let bed = secured().await;
     let owner = user(&bed, "owner", &[Action::Create]).await;

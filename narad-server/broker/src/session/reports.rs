@@ -3,6 +3,7 @@
 use futures_util::future::BoxFuture;
 use narad_core::metrics::series::Families;
 use narad_meta::Topic;
+use narad_security::secrets::MASK;
 
 use super::Session;
 use crate::shard::Readiness;
@@ -30,10 +31,16 @@ impl Session {
         })
     }
 
-    /// Removes the parent and the children that the caller may not see. An owner keeps them, since it can end the links.
-    pub(super) async fn hide_links(&self, topic: &mut Topic) {
+    /// Removes the parent and the children that the caller may not see, and masks the name of such a dead-letter topic. An
+    /// owner keeps them, since it can end the links. Call it before you show a record of [`topic`](Self::topic) to a client.
+    pub async fn hide_links(&self, topic: &mut Topic) {
         if self.caller.owns(topic) {
             return;
+        }
+        if let Some(name) = &topic.settings.dead_letter
+            && self.visible(name).await.is_err()
+        {
+            topic.settings.dead_letter = Some(MASK.into());
         }
         if let Some(link) = &topic.parent
             && self.visible(&link.name).await.is_err()

@@ -1,6 +1,6 @@
 //! Creates, finds, changes, purges and deletes queues.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use narad_broker::{BrokerError, NewTopic, TopicEdit};
 use serde::Deserialize;
@@ -81,7 +81,10 @@ pub(super) async fn purge(context: &Context<'_>, request: Request) -> Result<Val
 }
 
 pub(super) async fn get_attributes(context: &Context<'_>, request: Request) -> Result<Value> {
-    let queue = context.queue(request.queue_url.as_deref()).await?;
+    let mut queue = context.queue(request.queue_url.as_deref()).await?;
+    if queue.topic.settings.dead_letter.is_some() {
+        context.session.hide_links(Arc::make_mut(&mut queue.topic)).await;
+    }
     let names = request.attribute_names.unwrap_or_default();
     names.iter().try_for_each(|name| check_attribute_name(name))?;
     let is_encrypted = context.session.is_encrypted(Some(&*queue.topic)).await;
