@@ -23,7 +23,7 @@ pub use self::{
     report::{BackupReport, BackupState},
     restore::{Restored, restore},
     side_by_side::copy_side_by_side,
-    target::{BackupDir, is_full_path, is_inside, without_password},
+    target::{BackupDir, is_full_path, is_inside},
     topic_record::TopicRecord,
     write::{Part, Progress, clean_up, finish, write, write_part},
 };

@@ -1,7 +1,6 @@
 //! The directory of a backup, on a disk or in an object store.
 
 use std::{
-    borrow::Cow,
     io,
     path::{Component, Path, PathBuf},
     sync::Arc,
@@ -76,12 +75,4 @@ pub fn is_inside(disk: &dyn Disk, dir: &Path, data_dir: &Path) -> bool {
         current = next;
     }
     true
-}
-
-/// Returns the target without the parts of a URL that can be secret: user, password and query.
-pub fn without_password(to: &str) -> Cow<'_, str> {
-    let Some((scheme, rest)) = to.split_once("://") else { return to.into() };
-    // Secret keys often contain a slash, so the `@` can come after one.
-    let rest = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
-    format!("{scheme}://{}", rest.split_once('?').map_or(rest, |(before, _)| before)).into()
 }

@@ -139,6 +139,7 @@ async fn what_is_in_the_way_of_a_backup_is_named() {
         ("s3://me:secret@bucket/b", "not in the URL"),
         ("s3://me:sec/ret@bucket/b", "not in the URL"),
         ("s3://bucket/b?key=secret", "not in the URL"),
+        ("s3://bucket/b?key=my@secret", "not in the URL"),
     ] {
         let refused = said(&narad(&broker, &["backup", to]).await, 1);
         assert!(refused.contains(reason), "{refused}");

@@ -15,12 +15,13 @@ use std::{
 
 use narad_backup::{
     BackupDir, BackupReport, BackupState, Manifest, Part, Progress, clean_up, finish, is_full_path,
-    is_inside, without_password, write,
+    is_inside, write,
 };
 use narad_core::{
     disk::{Disk, SnapshotAbort, named},
     runtime::Runtime,
 };
+use narad_security::secrets::masked_url;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
@@ -106,7 +107,7 @@ impl Job {
 /// Checks that this broker can use `to` as the place of a backup. The error names the argument `field`.
 pub(super) fn check_place(shards: &Shards, field: &'static str, to: &str) -> Result<(), BrokerError> {
     let is_url = to.contains("://");
-    let unfit = if without_password(to) != to {
+    let unfit = if is_url && masked_url(to) != to {
         Some("give the password in the broker's environment, not in the URL")
     } else if is_url {
         let none = "this broker takes only directories";

@@ -7,5 +7,4 @@ pub(crate) use self::{job::Backups, one_topic::Restores};
 pub use crate::shard::separate_topic;
 #[doc(hidden)]
 pub use narad_backup::copy_side_by_side;
-pub(crate) use narad_backup::without_password;
 pub use narad_backup::{BackupDir, BackupReport, BackupState, Manifest, Restored, damaged_segments, restore};

@@ -2,12 +2,12 @@
 
 use narad_core::store::TopicDirectory;
 use narad_meta::{GivenSettings, Topic};
-use narad_security::audit::Change;
+use narad_security::{audit::Change, secrets::masked_url};
 
 use super::{Session, requests::Request};
 use crate::{
     BrokerError,
-    backup::{BackupReport, without_password},
+    backup::BackupReport,
     routing::{NewRestore, RestoreReport},
 };
 
@@ -45,7 +45,7 @@ impl Session {
     /// answer. Later errors are in the report.
     pub async fn begin_backup(&self, to: &str) -> Result<BackupReport, BrokerError> {
         let target = to.to_owned();
-        self.audited(Change::new("backup.begin", &without_password(to)), |session| async move {
+        self.audited(Change::new("backup.begin", &masked_url(to)), |session| async move {
             session.check_admin_at_leader().await?;
             session.parts.backups.begin(&target)
         })
@@ -83,7 +83,7 @@ impl Session {
 /// Later errors are in the report.
 pub async fn begin_restore(session: &Session, new: NewRestore) -> Result<RestoreReport, BrokerError> {
     let change = Change::new("topic.restore", new.new_name.as_ref().unwrap_or(&new.topic));
-    let change = change.with("from", without_password(&new.from));
+    let change = change.with("from", masked_url(&new.from));
     session.change(change, Request::BeginRestore(new)).await
 }
 
