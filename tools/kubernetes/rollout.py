@@ -26,15 +26,15 @@ def seconds(duration: str) -> int:
 
 
 def namespace_for(name: str, servers: Rig, narad: pathlib.Path) -> Namespace:
-    """Does what the manual asks of an operator: creates the Secrets, and names the bucket and etcd in the manifest."""
+    """Does what the manual asks of an operator: creates the Secrets, trusts the network, and names the bucket and etcd."""
     manifest = Manifest(name)
     secret_name, keys = manifest.documented_secret()
     secret = {key: secrets.token_hex(16) for key in keys}
-    required = dict[str, str]()
+    required = {"NARAD_SECURITY_ALLOW_CLEARTEXT": "true"}
     if name == "cluster.yaml":
         store = {key: value for key, value in servers.env.items() if key.startswith("AWS_")}
         secret |= store
-        required = store | {"NARAD_BUCKET_URL": BUCKET, "NARAD_CLUSTER_ETCD": ",".join(servers.etcd_urls)}
+        required |= store | {"NARAD_BUCKET_URL": BUCKET, "NARAD_CLUSTER_ETCD": ",".join(servers.etcd_urls)}
     for variable in manifest.container["env"]:
         if variable["name"] in required:
             variable["value"] = required[variable["name"]]

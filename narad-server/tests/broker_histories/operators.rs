@@ -41,6 +41,9 @@ impl History {
             if topic.is_local {
                 json["durability"] = "local".into();
             }
+            if topic.is_encrypted {
+                self.encrypt_copies().await;
+            }
             json["dead_letter"] = DEAD.into();
             json["max_deliveries"] = topic.max_deliveries.into();
             json["codec"] = if topic.is_encrypted { self.machine.aead() } else { "none".into() };
@@ -52,6 +55,22 @@ impl History {
         self.model.topics.insert(name, topic);
         if needs_group {
             self.create_group(name, GROUPS[0], GroupStart::Earliest).await;
+        }
+    }
+
+    /// Encrypts the topics that get copies of `orders`. The broker demands that before it links them to an encrypted one.
+    async fn encrypt_copies(&mut self) {
+        let session = self.machine.session();
+        for name in [GRAVEYARD, DEAD, AUDIT] {
+            let topic = session.topic(name).await.unwrap();
+            if topic.settings.codec.is_none() {
+                self.note(format!("encrypt {name}"));
+                let edit = TopicEdit {
+                    settings: settings(json!({"codec": self.machine.aead()})),
+                    ..TopicEdit::default()
+                };
+                session.update_topic(&topic, edit).await.unwrap();
+            }
         }
     }
 
@@ -83,6 +102,9 @@ impl History {
             session.detach(ORDERS, AUDIT).await.unwrap();
             return self.unlink();
         }
+        if self.model.topics[ORDERS].is_encrypted {
+            self.encrypt_copies().await;
+        }
         let (parent, child) = (session.topic(ORDERS).await.unwrap(), session.topic(AUDIT).await.unwrap());
         let delay_ms = self.pick([0, 0, 0, 60_000, 86_400_000]);
         let answer = session.attach(&parent, &child, delay_ms).await.map(drop);
@@ -92,6 +114,10 @@ impl History {
     }
 
     pub(crate) async fn edit(&mut self, name: Name, json: Value) -> Result<(), BrokerError> {
+        if name == ORDERS && (json["codec"] == self.machine.aead() || self.model.topics[ORDERS].is_encrypted)
+        {
+            self.encrypt_copies().await;
+        }
         let session = self.machine.session();
         let edit = TopicEdit { settings: settings(json.clone()), ..TopicEdit::default() };
         let answer = session.update_topic(&session.topic(name).await.unwrap(), edit).await.map(drop);
