@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use narad_core::{format::Record, internal::trace::Scope};
 use narad_security::quotas::Identity;
 use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
 };
 
@@ -31,8 +31,10 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const KIB: usize = 1 << 10;
 /// Once this many callers are tracked, those that hold no memory are removed.
 const MANY: usize = 1024;
-/// The most threads that read requests at a time. What a reader needs only while it runs is not counted.
+/// The most threads that read requests at a time.
 const THREADS: usize = 8;
+/// What work may take only while it runs on one of them, in bytes. The budget does not count this.
+const THREAD_BYTES: usize = 50 << 20;
 
 /// The memory budget for all request bodies. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -147,14 +149,36 @@ impl Memory {
         caller: &Identity,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, BrokerError> {
-        let turn = self.0.threads.take(1, caller).await;
+        self.compute_large(caller, 0, work).await
+    }
+
+    /// Like [`compute`](Self::compute), for work that takes `bytes` while it runs. Less other work runs beside it.
+    pub(crate) async fn compute_large<T: Send + 'static>(
+        &self,
+        caller: &Identity,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, BrokerError> {
+        let (mut done, outcome) = oneshot::channel();
+        let threads = u32::try_from(bytes.div_ceil(THREAD_BYTES).clamp(1, THREADS / 2)).unwrap_or(1);
+        let inner = Arc::clone(&self.0);
+        let caller = caller.clone();
         let scope = Scope::current();
-        let work = move || {
-            // Held until the work is done, even if the client has gone.
-            let _turn = turn;
-            scope.call(work)
-        };
-        tokio::task::spawn_blocking(work).await.map_err(|_| BrokerError::Stopped)
+        // A task waits for the turn. This future would keep it unused while it is not polled: behind an answer that its
+        // client does not read, or between two steps, of which the second needs a turn too.
+        tokio::spawn(async move {
+            let turn = tokio::select! {
+                biased;
+                () = done.closed() => return,
+                turn = inner.threads.take(threads, &caller) => turn,
+            };
+            tokio::task::spawn_blocking(move || {
+                let outcome = scope.call(work);
+                drop(turn);
+                _ = done.send(outcome);
+            });
+        });
+        outcome.await.map_err(|_| BrokerError::Stopped)
     }
 
     /// Like [`compute`](Self::compute), for work that also waits. It has a thread only between its waits.
@@ -278,6 +302,8 @@ fn units(bytes: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -341,36 +367,60 @@ mod tests {
         assert_eq!(room(), [2 * MIB; 3]);
     }
 
+    /// Takes so many of Ann's threads until the result is dropped.
+    async fn occupy(memory: &Memory, threads: usize) -> std::sync::mpsc::Sender<()> {
+        let (release, released) = std::sync::mpsc::channel();
+        let (begun, has_begun) = oneshot::channel();
+        let memory = memory.clone();
+        let work = move || (begun.send(()), released.recv());
+        tokio::spawn(async move { memory.compute_large(&ann(), threads * THREAD_BYTES, work).await });
+        has_begun.await.unwrap();
+        release
+    }
+
     #[tokio::test]
     async fn one_caller_gets_half_of_the_threads() {
         let memory = memory(4);
-        let (begun, mut running) = tokio::sync::mpsc::unbounded_channel();
-        let gate = Arc::new(parking_lot::RwLock::new(()));
-        let (open, opened) = std::sync::mpsc::channel::<()>();
-        let (closed, is_closed) = tokio::sync::oneshot::channel();
-        let keeper = Arc::clone(&gate);
-        std::thread::spawn(move || {
-            let _closed = keeper.write();
-            _ = closed.send(());
-            _ = opened.recv();
+        let ann = ann();
+        let busy = occupy(&memory, THREADS / 2).await;
+        let mut more = Box::pin(memory.compute(&ann, || 1));
+        assert!(more.as_mut().now_or_never().is_none());
+
+        for _ in 0..20 {
+            assert_eq!(memory.compute(&bob(), || 2).await.unwrap(), 2);
+        }
+
+        assert!(more.as_mut().now_or_never().is_none());
+        drop(busy);
+        assert_eq!(more.await.unwrap(), 1);
+    }
+
+    #[tokio::test]
+    async fn work_whose_future_is_not_polled_keeps_no_thread() {
+        let memory = memory(4);
+        let ann = ann();
+        let busy = occupy(&memory, THREADS / 2).await;
+        let mut unpolled = Vec::from_iter((0..THREADS).map(|_| Box::pin(memory.compute(&ann, || ()))));
+        assert!(unpolled.iter_mut().all(|work| work.as_mut().now_or_never().is_none()));
+
+        drop(busy);
+
+        timeout(Duration::from_secs(60), memory.compute(&ann, || ())).await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn steps_can_compute_while_all_threads_are_taken() {
+        let memory = memory(4);
+        let ann = ann();
+        let all = (0..4 * THREADS).map(|_| {
+            let inner = memory.clone();
+            let caller = ann.clone();
+            memory.compute_steps(&ann, Box::pin(async move { inner.compute(&caller, || 1).await.unwrap() }))
         });
-        is_closed.await.unwrap();
-        for _ in 0..THREADS {
-            let (memory, begun, gate) = (memory.clone(), begun.clone(), Arc::clone(&gate));
-            let work = move || drop((begun.send(()), gate.read()));
-            tokio::spawn(async move { memory.compute(&ann(), work).await });
-        }
-        for _ in 0..THREADS / 2 {
-            running.recv().await;
-        }
 
-        assert_eq!(memory.compute(&bob(), || 7).await.unwrap(), 7);
+        let all = timeout(Duration::from_secs(60), futures_util::future::try_join_all(all)).await;
 
-        assert!(running.is_empty());
-        drop(open);
-        for _ in 0..THREADS / 2 {
-            running.recv().await;
-        }
+        assert_eq!(all.unwrap().unwrap(), [1; 4 * THREADS]);
     }
 
     #[tokio::test]
