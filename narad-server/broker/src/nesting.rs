@@ -150,7 +150,7 @@ pub fn check_json(json: &[u8]) -> Result<(), String> {
 }
 
 /// Returns about how many bytes `json` takes as a `Value`.
-fn tree_bytes(json: &[u8]) -> usize {
+pub(crate) fn tree_bytes(json: &[u8]) -> usize {
     let mut bytes = json.iter();
     let mut is_in_string = false;
     let mut is_first_field = false;

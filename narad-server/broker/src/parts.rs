@@ -66,7 +66,9 @@ impl Parts {
             };
             keep_a_blocking_thread(&shards);
             shards.expire_offset_groups();
-            let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), &settings));
+            let body_bytes = settings.max_request_memory_bytes.unwrap_or(256 << 20);
+            let memory = Memory::new(body_bytes);
+            let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), memory.clone(), &settings));
             if shards.is_node() {
                 topics.follow_deletes();
             }
@@ -79,14 +81,13 @@ impl Parts {
             );
             let messages = Arc::new(messages);
             shards.start(Arc::new(Copies(Arc::downgrade(&messages))));
-            let body_bytes = settings.max_request_memory_bytes.unwrap_or(256 << 20);
             Ok(Self {
                 node_id: settings.node.id,
                 backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
                 restores: Restores::start(Arc::clone(&shards), Arc::clone(&topics)),
                 observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
                 audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
-                memory: Memory::new(body_bytes),
+                memory,
                 response_memory: Memory::new(body_bytes),
                 queue_rules: OnceLock::new(),
                 runtime,

@@ -17,6 +17,8 @@ mod apply;
 mod audit;
 mod auth;
 mod binary;
+#[path = "../busy/mod.rs"]
+mod busy;
 mod children;
 mod children_users;
 mod cleartext;

@@ -1,9 +1,15 @@
 //! Schemas of topics: versions, compatibility, and refused messages.
 
+use std::{pin::pin, time::Duration};
+
+use narad_broker::security::Caller;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::http_support::{Answer, Narad};
+use crate::{
+    busy::occupy_threads,
+    http_support::{Answer, Narad},
+};
 
 fn order() -> Value {
     json!({"type": "object", "properties": {"id": {"type": "integer"}}, "required": ["id"]})
@@ -326,5 +332,25 @@ async fn no_field_name_hides_a_document_in_a_string() {
         .await
         .is(201);
     narad.post("/v1/topics/objects/produce/batch", batch).await.is(202);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_of_a_payload_with_a_huge_tree_takes_several_threads_of_its_producer() {
+    let narad = Narad::start().await;
+    create(&narad, &json!({"type": "array"})).await;
+    let broker = narad.server.broker();
+    let client = broker.session(Caller::anybody()).at([127, 0, 0, 1].into());
+    let busy = occupy_threads(broker, &client, 3).await;
+    let nested = format!("{}1{},", r#"{"":"#.repeat(20), "}".repeat(20));
+
+    produce(&narad, json!(["x".repeat(500_000)]).to_string()).await.is(202);
+    {
+        let mut huge = pin!(produce(&narad, format!("[{}1]", nested.repeat(4000))));
+        assert!(tokio::time::timeout(Duration::from_millis(500), &mut huge).await.is_err());
+        drop(busy);
+        huge.await.is(202);
+    }
+
     narad.stop().await;
 }

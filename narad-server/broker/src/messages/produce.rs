@@ -186,11 +186,11 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let present = self.shards.check_present(&entry.hosted, staged).await;
         present.inspect_err(|_| entry.life.reject("unserved", staged.len() as u64))?;
-        if let Some((index, refusal)) = self.topics.schemas.refusal(entry, staged).await? {
+        if let Some((index, refusal)) = self.topics.schemas.refusal(entry, staged, payer.identity()).await? {
             return Err(refusal.at(index));
         }
         // After the schema: SQS sends a batch again without a message that the schema refuses.
-        if let (Payer::Caller(_, Some(caller)), Some(fits)) = (payer, fits) {
+        if let (Payer::Caller(_, Some(caller), _), Some(fits)) = (payer, fits) {
             self.run_check(entry, staged, caller, fits)?;
         }
         self.shards.check_room_to_wait(&entry.hosted, staged)?;

@@ -3,14 +3,18 @@
 //! The broker's own copies, for child topics and dead letters, count against no quota: their messages were already
 //! accepted.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use narad_core::internal::trace::step;
 use narad_produce_log::Staged;
 use narad_security::{
     Caller,
-    quotas::{Amount, Exceeded, Owner, RateLimits, Scope},
+    quotas::{Amount, Exceeded, Identity, Owner, RateLimits, Scope},
 };
 use tokio::time::timeout;
 use tracing::Instrument;
@@ -28,7 +32,19 @@ pub(crate) enum Payer {
     Broker,
     /// The caller of a session, with its rate limits if it has any. The caller itself comes along only if the broker
     /// has a check for messages.
-    Caller(Option<Arc<RateLimits>>, Option<Box<Caller>>),
+    Caller(Option<Arc<RateLimits>>, Option<Box<Caller>>, Identity),
+}
+
+impl Payer {
+    /// Returns whose share of the threads checks the messages.
+    pub(super) fn identity(&self) -> &Identity {
+        /// No client has this address.
+        static BROKER: Identity = Identity::Address(IpAddr::V4(Ipv4Addr::BROADCAST));
+        match self {
+            Self::Broker => &BROKER,
+            Self::Caller(.., identity) => identity,
+        }
+    }
 }
 
 /// Waits for the requests that have just filled a topic. The refused one may be the repeat of one of them.
@@ -58,7 +74,7 @@ impl Messages {
         staged: &[Staged],
         payer: &Payer,
     ) -> Result<(), BrokerError> {
-        let Payer::Caller(caller, _) = payer else { return Ok(()) };
+        let Payer::Caller(caller, ..) = payer else { return Ok(()) };
         let owner = self.users.quotas.owner(entry.topic.owner.as_ref());
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {

@@ -238,7 +238,9 @@ impl Messages {
         // Only the origin is known to take a null payload. The schema of another topic sees an empty one.
         let checked = Staged { null_payload: staged.null_payload && redrive.to.is_none(), ..staged.clone() };
         // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
-        if let Ok(Some((_, refusal))) = self.topics.schemas.refusal(&topic, &[checked]).await {
+        if let Ok(Some((_, refusal))) =
+            self.topics.schemas.refusal(&topic, &[checked], redrive.payer.identity()).await
+        {
             redrive.refusal.get_or_insert(refusal);
             return None;
         }

@@ -78,7 +78,11 @@ impl Session {
     /// Returns whose quotas the caller's produces count against.
     pub(super) fn payer(&self) -> Payer {
         let rates = self.parts.users.quotas.rates_of(&self.caller).map(|rates| rates.produced);
-        Payer::Caller(rates, self.parts.messages.has_check().then(|| Box::new(self.caller.clone())))
+        Payer::Caller(
+            rates,
+            self.parts.messages.has_check().then(|| Box::new(self.caller.clone())),
+            self.identity(),
+        )
     }
 
     pub(crate) fn parts(&self) -> &Parts {

@@ -1,7 +1,7 @@
 //! Schemas of topics: checks new versions, and checks payloads.
 //!
-//! Long work runs on the runtime's workers. All work on schemas together gets at most half of them. Compiled schemas
-//! are kept in bounded memory.
+//! Schemas are compiled on the runtime's workers, with at most half of them, and kept in bounded memory. A long check of
+//! payloads runs on the threads that their producer gets for its requests.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -10,25 +10,29 @@ use narad_core::{identity::Incarnation, internal::trace::step, runtime::Runtime}
 use narad_meta::{SchemaChange, SchemaVersion, Topic, TopicChange};
 use narad_produce_log::Staged;
 use narad_schema::{Checker, Checkers, Schema};
+use narad_security::quotas::Identity;
 
 use super::TopicEntry;
-use crate::{BrokerError, shard::Metadata};
+use crate::{BrokerError, memory::Memory, nesting::tree_bytes, shard::Metadata};
 
 /// The maximum number of versions of a topic's schema.
 pub const MAX_SCHEMA_VERSIONS: u32 = 100;
 /// The name of the worker group that runs schema work.
 const GROUP: &str = "schemas";
+/// The tree of a payload of this size fits into the memory of one thread.
+const SMALL_TREE_BYTES: usize = 256 << 10;
 
 /// The schemas of all topics.
 pub(crate) struct Schemas {
     runtime: Runtime,
     meta: Metadata,
+    memory: Memory,
     checkers: Checkers,
 }
 
 impl Schemas {
-    pub(super) fn new(runtime: Runtime, meta: Metadata) -> Self {
-        Self { runtime, meta, checkers: Checkers::default() }
+    pub(super) fn new(runtime: Runtime, meta: Metadata, memory: Memory) -> Self {
+        Self { runtime, meta, memory, checkers: Checkers::default() }
     }
 
     /// Parses and checks a schema, if there is one.
@@ -147,6 +151,7 @@ impl Schemas {
         &self,
         entry: &TopicEntry,
         staged: &[Staged],
+        producer: &Identity,
     ) -> Result<Option<(usize, BrokerError)>, BrokerError> {
         if entry.topic.schema_version == 0 {
             return Ok(None);
@@ -157,10 +162,8 @@ impl Schemas {
         let refused = if checker.are_quick(staged.len(), payloads.clone().flatten().map(Bytes::len).sum()) {
             first_refused(&checker, payloads)
         } else {
-            let payloads: Vec<Option<Bytes>> = payloads.map(Option::<&Bytes>::cloned).collect();
-            self.runtime
-                .run_blocking(GROUP, move || first_refused(&checker, payloads.iter().map(Option::as_ref)))
-                .await
+            let payloads = payloads.map(Option::<&Bytes>::cloned).collect();
+            Box::pin(self.first_refused_apart(checker, payloads, producer)).await?
         };
         Ok(refused.map(|(index, reason)| {
             entry.life.reject("schema", staged.len() as u64);
@@ -168,6 +171,23 @@ impl Schemas {
             let reason = format!("not what version {version} of the schema asks for: {reason}");
             (index, BrokerError::invalid("payload", reason))
         }))
+    }
+
+    async fn first_refused_apart(
+        &self,
+        checker: Arc<Checker>,
+        payloads: Vec<Option<Bytes>>,
+        producer: &Identity,
+    ) -> Result<Option<(usize, String)>, BrokerError> {
+        let large = payloads.iter().flatten().filter(|payload| payload.len() > SMALL_TREE_BYTES);
+        let large: Vec<Bytes> = large.cloned().collect();
+        let mut tree = None;
+        if !large.is_empty() {
+            let largest = move || large.iter().map(|payload| tree_bytes(payload)).max();
+            tree = self.memory.compute(producer, largest).await?;
+        }
+        let check = move || first_refused(&checker, payloads.iter().map(Option::as_ref));
+        self.memory.compute_large(producer, tree.unwrap_or(0), check).await
     }
 
     async fn checker(&self, entry: &TopicEntry) -> Result<Option<Arc<Checker>>, BrokerError> {

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     BrokerError,
+    memory::Memory,
     routing::Shards,
     settings::BrokerSettings,
     shard::{Hosted, Metadata},
@@ -83,10 +84,15 @@ impl TopicEntry {
 }
 
 impl Topics {
-    pub(crate) fn new(runtime: &Runtime, shards: Arc<Shards>, settings: &BrokerSettings) -> Self {
+    pub(crate) fn new(
+        runtime: &Runtime,
+        shards: Arc<Shards>,
+        memory: Memory,
+        settings: &BrokerSettings,
+    ) -> Self {
         let meta = shards.meta.clone();
         Self {
-            schemas: Schemas::new(runtime.clone(), meta.clone()),
+            schemas: Schemas::new(runtime.clone(), meta.clone(), memory),
             runtime: runtime.clone(),
             meta,
             shards,
