@@ -33,4 +33,9 @@ pub use tls::{Tls, TlsError, TlsStream};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{request_span::RequestSpan, tls::reload_certificates};
+
+    /// Decompresses within limits on the size and on the work.
+    pub mod decompress {
+        pub use crate::requests::decompress::{Failure, MAX_BLOCKS, fitted, gzip, zstd};
+    }
 }

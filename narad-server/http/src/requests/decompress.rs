@@ -2,7 +2,6 @@
 //!
 //! Each block of a body costs microseconds to set up, even if it yields nothing. So the number of blocks has a limit too.
 
-use axum::http::StatusCode;
 use flate2::{Crc, bufread::GzDecoder};
 use miniz_oxide::inflate::{
     TINFLStatus,
@@ -13,32 +12,43 @@ use miniz_oxide::inflate::{
 };
 use zstd::zstd_safe::{self, DCtx, zstd_sys::ZSTD_ErrorCode};
 
-use crate::ApiError;
-
 /// The most blocks in a body. Encoders make a few hundred of the largest batch, or one more for each message.
-const MAX_BLOCKS: usize = 16_384;
+pub const MAX_BLOCKS: usize = 16_384;
+
+/// Why there is no result.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// It would have more bytes than the limit.
+    AboveLimit,
+    /// The body has more blocks than it may.
+    TooManyBlocks,
+    /// The body is malformed, cut off, or followed by something else.
+    Corrupt(String),
+}
 
 /// Decodes the body in one step, so that zstd needs memory only for the result. In a stream, a frame may claim a window
 /// of gigabytes.
-pub(super) fn zstd(body: &[u8], limit: usize) -> Result<Vec<u8>, ApiError> {
+pub fn zstd(body: &[u8], limit: usize, max_blocks: usize) -> Result<Vec<u8>, Failure> {
     let (mut rest, mut blocks) = (Some(body), 0);
     while let Some(frames) = rest {
         // The decoder reports what is malformed.
         rest = skip_zstd_frame(frames, &mut blocks);
-        if blocks > MAX_BLOCKS {
-            return Err(too_many_blocks());
+        if blocks > max_blocks {
+            return Err(Failure::TooManyBlocks);
         }
     }
     let mut out = Vec::with_capacity(limit);
     match DCtx::create().decompress(&mut out, body) {
         Ok(_) => Ok(fitted(out)),
-        Err(code) if code == zstd_code(ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall) => Err(too_large(limit)),
-        Err(code) => Err(malformed("zstd", zstd_safe::get_error_name(code))),
+        Err(code) if code == zstd_code(ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall) => {
+            Err(Failure::AboveLimit)
+        }
+        Err(code) => Err(corrupt(zstd_safe::get_error_name(code))),
     }
 }
 
 /// Frees what a result has not used of its buffer, if that is most of it. The memory budget counts the length.
-fn fitted(mut out: Vec<u8>) -> Vec<u8> {
+pub fn fitted(mut out: Vec<u8>) -> Vec<u8> {
     if out.len() < out.capacity() / 2 {
         out.shrink_to_fit();
     }
@@ -78,20 +88,19 @@ fn skip_zstd_frame<'a>(body: &'a [u8], blocks: &mut usize) -> Option<&'a [u8]> {
 }
 
 /// Decodes all members of a gzip body.
-pub(super) fn gzip(mut body: &[u8], limit: usize) -> Result<Vec<u8>, ApiError> {
-    let mut inflater = Inflater { state: Box::default(), out: Vec::new(), len: 0, blocks: 0, limit };
+pub fn gzip(mut body: &[u8], limit: usize, max_blocks: usize) -> Result<Vec<u8>, Failure> {
+    let mut inflater =
+        Inflater { state: Box::default(), out: Vec::new(), len: 0, blocks: 0, max_blocks, limit };
     loop {
         // This reads only the member's header.
         let member = GzDecoder::new(body);
-        member.header().ok_or_else(|| malformed("gzip", "invalid header"))?;
+        member.header().ok_or_else(|| corrupt("invalid header"))?;
         let start = inflater.len;
         let trailer = inflater.member(member.into_inner())?;
         let mut crc = Crc::new();
         crc.update(inflater.out.get(start..inflater.len).unwrap_or_default());
         let expected = [crc.sum().to_le_bytes(), crc.amount().to_le_bytes()];
-        body = trailer
-            .strip_prefix(expected.as_flattened())
-            .ok_or_else(|| malformed("gzip", "wrong checksum"))?;
+        body = trailer.strip_prefix(expected.as_flattened()).ok_or_else(|| corrupt("wrong checksum"))?;
         if body.is_empty() {
             inflater.out.truncate(inflater.len);
             return Ok(fitted(inflater.out));
@@ -106,12 +115,13 @@ struct Inflater {
     /// How much of `out` is filled.
     len: usize,
     blocks: usize,
+    max_blocks: usize,
     limit: usize,
 }
 
 impl Inflater {
     /// Appends the content of one member to the output. Returns what follows its last block.
-    fn member<'a>(&mut self, mut input: &'a [u8]) -> Result<&'a [u8], ApiError> {
+    fn member<'a>(&mut self, mut input: &'a [u8]) -> Result<&'a [u8], Failure> {
         const FLAGS: u32 = TINFL_FLAG_STOP_ON_BLOCK_BOUNDARY | TINFL_FLAG_USING_NON_WRAPPING_OUTPUT_BUF;
         self.state.init();
         let start = self.len;
@@ -124,28 +134,19 @@ impl Inflater {
             self.blocks += usize::from(matches!(status, TINFLStatus::BlockBoundary | TINFLStatus::Done));
             let most = self.limit.saturating_add(1);
             match status {
-                _ if self.len > self.limit => return Err(too_large(self.limit)),
-                _ if self.blocks > MAX_BLOCKS => return Err(too_many_blocks()),
+                _ if self.len > self.limit => return Err(Failure::AboveLimit),
+                _ if self.blocks > self.max_blocks => return Err(Failure::TooManyBlocks),
                 TINFLStatus::Done => return Ok(input),
                 TINFLStatus::BlockBoundary => {}
                 TINFLStatus::HasMoreOutput if self.out.len() < most => {
                     self.out.resize((2 * self.out.len()).max(64 << 10).min(most), 0);
                 }
-                _ => return Err(malformed("gzip", "invalid or incomplete block")),
+                _ => return Err(corrupt("invalid or incomplete block")),
             }
         }
     }
 }
 
-fn too_many_blocks() -> ApiError {
-    let message = format!("the compressed body has more than {MAX_BLOCKS} blocks; compress it in one piece");
-    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
-}
-
-fn malformed(encoding: &str, why: impl std::fmt::Display) -> ApiError {
-    ApiError::bad_request(format!("body: not {encoding}, cut off, or followed by something else: {why}"))
-}
-
-fn too_large(limit: usize) -> ApiError {
-    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the decoded body has more than {limit} bytes"))
+fn corrupt(why: &str) -> Failure {
+    Failure::Corrupt(why.to_owned())
 }

@@ -11,7 +11,7 @@ use narad_broker::{
     front_end::{Held, Memory},
 };
 
-use super::decompress;
+use super::decompress::{self, Failure, MAX_BLOCKS};
 use crate::ApiError;
 
 /// The largest plain body that is parsed on the async thread, in bytes. A full batch of small messages fits, and so
@@ -51,11 +51,21 @@ impl Encoding {
 
     /// Decodes the body to at most `limit` bytes. Blocks.
     fn undo(self, body: Bytes, limit: usize) -> Result<Bytes, ApiError> {
-        match self {
-            Self::Plain => Ok(body),
-            Self::Zstd => decompress::zstd(&body, limit).map(Bytes::from),
-            Self::Gzip => decompress::gzip(&body, limit).map(Bytes::from),
-        }
+        let (name, decoded) = match self {
+            Self::Plain => return Ok(body),
+            Self::Zstd => ("zstd", decompress::zstd(&body, limit, MAX_BLOCKS)),
+            Self::Gzip => ("gzip", decompress::gzip(&body, limit, MAX_BLOCKS)),
+        };
+        let too_large = |message: String| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message);
+        decoded.map(Bytes::from).map_err(|failure| match failure {
+            Failure::AboveLimit => too_large(format!("the decoded body has more than {limit} bytes")),
+            Failure::TooManyBlocks => too_large(format!(
+                "the compressed body has more than {MAX_BLOCKS} blocks; compress it in one piece"
+            )),
+            Failure::Corrupt(why) => ApiError::bad_request(format!(
+                "body: not {name}, cut off, or followed by something else: {why}"
+            )),
+        })
     }
 }
 

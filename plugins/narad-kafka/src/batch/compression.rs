@@ -3,15 +3,13 @@
 use std::{fmt::Display, io::Read};
 
 use kafka_protocol::ResponseError;
-use zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
+use narad_http::internal::decompress::{Failure, fitted, gzip, zstd};
 
 use super::records::Refusal;
 
 /// How Java's framing of snappy begins. Two version numbers follow.
 const JAVA_SNAPPY: &[u8] = b"\x82SNAPPY\0";
 const JAVA_SNAPPY_HEADER_BYTES: usize = 16;
-/// So many bytes of gzip or zstd have too few blocks to take a millisecond.
-const FEW_BLOCKS_BYTES: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compression {
@@ -19,13 +17,6 @@ pub(super) enum Compression {
     Snappy,
     Lz4,
     Zstd,
-}
-
-/// Why there is no result.
-#[derive(Debug)]
-pub(super) enum Failure {
-    AboveLimit,
-    Corrupt(String),
 }
 
 impl Compression {
@@ -44,35 +35,25 @@ impl Compression {
         }
     }
 
-    /// Returns true if decompressing `bytes` takes no more time than their result needs.
-    ///
-    /// A block of gzip or zstd costs microseconds to set up, and a frame of lz4 costs its buffers, even if they are empty.
-    pub(super) fn has_little_setup(self, bytes: &[u8]) -> bool {
-        match self {
-            Self::Gzip | Self::Zstd => bytes.len() <= FEW_BLOCKS_BYTES,
-            // The magic number, the flags, and blocks of 64 KiB.
-            Self::Lz4 => matches!(bytes, [0x04, 0x22, 0x4D, 0x18, _, 0x40, ..]),
-            Self::Snappy => true,
-        }
+    /// Returns true if the decoder sets up megabytes for `bytes`, however few they are.
+    pub(super) fn has_large_buffers(self, bytes: &[u8]) -> bool {
+        // The magic number, the flags, and blocks of 64 KiB.
+        self == Self::Lz4 && !matches!(bytes, [0x04, 0x22, 0x4D, 0x18, _, 0x40, ..])
     }
 
-    /// Decompresses `bytes` to at most `limit` bytes.
-    pub(super) fn decompress(self, bytes: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
-        let mut out = match self {
-            Self::Gzip => read_all(flate2::bufread::MultiGzDecoder::new(bytes), limit),
+    /// Decompresses `bytes` to at most `limit` bytes. Only the blocks of gzip and zstd cost time if they are empty.
+    pub(super) fn decompress(
+        self,
+        bytes: &[u8],
+        limit: usize,
+        max_blocks: usize,
+    ) -> Result<Vec<u8>, Failure> {
+        match self {
+            Self::Gzip => gzip(bytes, limit, max_blocks),
             Self::Snappy => snappy(bytes, limit),
-            // The decoder's own buffers hold a few blocks, and the format limits a block to 8 MiB.
-            Self::Lz4 => read_all(lz4_flex::frame::FrameDecoder::new(bytes), limit),
-            Self::Zstd => zstd(bytes, limit),
-        }?;
-        if out.len() > limit {
-            return Err(Failure::AboveLimit);
+            Self::Lz4 => lz4(bytes, limit),
+            Self::Zstd => zstd(bytes, limit, max_blocks),
         }
-        // The memory budget counts the length.
-        if out.len() < out.capacity() / 2 {
-            out.shrink_to_fit();
-        }
-        Ok(out)
     }
 }
 
@@ -80,24 +61,12 @@ fn corrupt(error: impl Display) -> Failure {
     Failure::Corrupt(error.to_string())
 }
 
-/// Reads one byte more than `limit`, if there is one.
-fn read_all(decoder: impl Read, limit: usize) -> Result<Vec<u8>, Failure> {
+/// The decoder's own buffers hold a few blocks, and the format limits a block to 8 MiB.
+fn lz4(bytes: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
     let most = limit.saturating_add(1);
     let mut out = Vec::with_capacity(most);
-    decoder.take(most as u64).read_to_end(&mut out).map_err(corrupt)?;
-    Ok(out)
-}
-
-/// Decompresses in one call, because that uses the output as its window.
-fn zstd(bytes: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
-    let mut out = Vec::with_capacity(limit);
-    match zstd_safe::decompress(&mut out, bytes) {
-        Ok(_) => Ok(out),
-        Err(code) if code.wrapping_neg() == ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize => {
-            Err(Failure::AboveLimit)
-        }
-        Err(code) => Err(corrupt(zstd_safe::get_error_name(code))),
-    }
+    lz4_flex::frame::FrameDecoder::new(bytes).take(most as u64).read_to_end(&mut out).map_err(corrupt)?;
+    if out.len() > limit { Err(Failure::AboveLimit) } else { Ok(fitted(out)) }
 }
 
 fn snappy(bytes: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {

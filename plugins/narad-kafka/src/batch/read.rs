@@ -8,10 +8,11 @@ use narad_broker::{
     NewRecord,
     front_end::{Held, Memory},
 };
+use narad_http::internal::decompress::{Failure, MAX_BLOCKS};
 use tokio::time::Instant;
 
 use super::{
-    compression::{Compression, Failure},
+    compression::Compression,
     header::{self, Received},
     records::{self, Refusal},
 };
@@ -21,6 +22,8 @@ use crate::{admin::max_batch_bytes, context::Context};
 const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
 /// Decompressing so many bytes takes about a millisecond at most. More is done on a thread that may block.
 const QUICK_BYTES: usize = 256 << 10;
+/// So do so many blocks, if they are empty. A usual batch of that size has a few.
+const QUICK_BLOCKS: usize = 64;
 /// After work of this length, other connections get the thread.
 const SLICE: Duration = Duration::from_micros(100);
 /// The first attempt expects at most this ratio of compression, and each further one so much more.
@@ -68,14 +71,22 @@ pub(crate) async fn read(context: &Context, topic: &str, batch: Bytes) -> Result
 /// Decompresses with growing limits, so that a usual batch does not reserve the memory of the largest one.
 async fn decompress(context: &Context, compression: Compression, sent: Bytes) -> Result<Vec<u8>, Refusal> {
     let mut limit = sent.len().saturating_mul(RATIO).clamp(QUICK_BYTES, MAX_DECOMPRESSED_BYTES);
+    let mut is_quick = limit <= QUICK_BYTES && !compression.has_large_buffers(&sent);
     loop {
         let _held = reserve(context, limit).await?;
         let sent = sent.clone();
-        let is_quick = limit <= QUICK_BYTES && compression.has_little_setup(&sent);
-        match run(context, is_quick, move || compression.decompress(&sent, limit)).await? {
+        let blocks = if is_quick { QUICK_BLOCKS } else { MAX_BLOCKS };
+        match run(context, is_quick, move || compression.decompress(&sent, limit, blocks)).await? {
             Ok(bytes) => return Ok(bytes),
+            Err(Failure::TooManyBlocks) if is_quick => is_quick = false,
             Err(Failure::AboveLimit) if limit < MAX_DECOMPRESSED_BYTES => {
                 limit = (limit * RATIO).min(MAX_DECOMPRESSED_BYTES);
+                is_quick = false;
+            }
+            Err(Failure::TooManyBlocks) => {
+                return Err(Refusal::too_large(format!(
+                    "the batch has more than {blocks} compressed blocks"
+                )));
             }
             Err(Failure::AboveLimit) => {
                 return Err(Refusal::too_large(format!("the batch decompresses to more than {limit} bytes")));

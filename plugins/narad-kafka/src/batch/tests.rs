@@ -5,11 +5,12 @@ use std::io::Write;
 use bytes::{Buf, Bytes};
 use narad_broker::{Headers, Offset, Record};
 use narad_core::testkit::{SeedGuard, seed};
+use narad_http::internal::decompress::{Failure, MAX_BLOCKS};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
     Writer,
-    compression::{Compression, Failure},
+    compression::Compression,
     header::{self, Received},
     records, varint,
 };
@@ -157,8 +158,11 @@ fn ka_14_each_compression_stops_exactly_at_its_limit() {
     let bytes = vec![7; 100_000];
 
     for (compression, compressed) in compressed(&bytes) {
-        assert!(compression.decompress(&compressed, 100_000).unwrap() == bytes, "{compression:?}");
-        let above = compression.decompress(&compressed, 99_999);
+        assert!(
+            compression.decompress(&compressed, 100_000, MAX_BLOCKS).unwrap() == bytes,
+            "{compression:?}"
+        );
+        let above = compression.decompress(&compressed, 99_999, MAX_BLOCKS);
         assert!(matches!(above, Err(Failure::AboveLimit)), "{compression:?}");
     }
 }
@@ -173,7 +177,9 @@ fn ka_14_damaged_bytes_never_decompress_beyond_the_limit_or_take_much_memory() {
                 damage(&mut bytes, &mut rng);
 
                 let used = allocation_counter::measure(|| {
-                    assert!(compression.decompress(&bytes, 4096).map_or(0, |out| out.len()) <= 4096);
+                    assert!(
+                        compression.decompress(&bytes, 4096, MAX_BLOCKS).map_or(0, |out| out.len()) <= 4096
+                    );
                 });
 
                 let most = if compression == Compression::Lz4 { 20 << 20 } else { 256 << 10 };

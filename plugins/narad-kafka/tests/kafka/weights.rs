@@ -78,15 +78,20 @@ fn ka_14_a_few_bytes_that_are_much_work_block_no_other_connection() {
         bed.create_topic("t", 1).await;
         let mut client = bed.client().await;
         let mut other = bed.client().await;
-        // It is refused, so it needs no thread once the topic is looked up.
-        let small = Batch { attributes: 4, ..Batch::of_values(&["not zstd"]) };
-        other.put("t", small.clone()).await.unwrap_err();
+        // It is refused after its decompression, so it needs no thread once the topic is looked up.
+        let numbers = Vec::from_iter((0..5000_u32).flat_map(|n| n.wrapping_mul(2_654_435_761).to_be_bytes()));
+        let usual = Batch {
+            attributes: 4,
+            body: zstd::bulk::compress(&numbers, 1).unwrap(),
+            ..Batch::of_values(&["x"])
+        };
+        other.put("t", usual.clone()).await.unwrap_err();
 
         for (what, request) in requests {
             let busy = occupy_a_blocking_thread();
             client.send(9, request).await;
             for _ in 0..20 {
-                assert_eq!(other.put("t", small.clone()).await, Err(CorruptMessage.code()));
+                assert_eq!(other.put("t", usual.clone()).await, Err(InvalidRecord.code()));
             }
 
             let mut answer = pin!(client.put_answer());
@@ -99,6 +104,25 @@ fn ka_14_a_few_bytes_that_are_much_work_block_no_other_connection() {
             assert!(answer.await.is_err(), "{what}");
         }
     });
+}
+
+#[tokio::test]
+async fn ka_14_a_batch_has_at_most_16_384_compressed_blocks() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    let after_empty = |frames| {
+        let batch = Batch::of_values(&["x"]);
+        let empty = zstd::bulk::compress(b"", 1).unwrap().repeat(frames);
+        Batch {
+            attributes: 4,
+            body: [empty, zstd::bulk::compress(&batch.body, 1).unwrap()].concat(),
+            ..batch
+        }
+    };
+
+    assert_eq!(client.put("t", after_empty(16_383)).await, Ok(0));
+    assert_eq!(client.put("t", after_empty(16_384)).await, Err(MessageTooLarge.code()));
 }
 
 #[tokio::test]
