@@ -29,18 +29,3 @@ async fn a_small_body_with_many_messages_needs_memory() {
     narad.post("/v1/topics/t/produce/batch", batch(1000)).await.is(202);
     narad.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replay_reads_only_the_messages_that_its_budget_holds() {
-    let (narad, client) = start().await;
-    narad.post("/v1/topics/t/produce/batch", batch(1000)).await.is(202);
-    let replay = "/v1/topics/t/consume?partition=0&offset=0&max=1000&wait=1s";
-    narad.until(replay, |answer| answer.json()["next_offset"] == 1000).await;
-
-    let _unsent = client.count_response(vec![0; BUDGET]);
-    let run = narad.get(replay).await.is(200).json();
-
-    let count = run["messages"].as_array().unwrap().len();
-    assert!((100..=256).contains(&count) && run["next_offset"] == count, "{count}");
-    narad.stop().await;
-}

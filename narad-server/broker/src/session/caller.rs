@@ -12,7 +12,7 @@ use narad_security::{
     quotas::{Identity, InFlightLimit},
 };
 
-use crate::{BrokerError, memory::Held, messages::Payer, parts::Parts};
+use crate::{BrokerError, messages::Payer, parts::Parts};
 
 /// One caller's handle to the broker. Cheap to clone.
 ///
@@ -59,14 +59,6 @@ impl Session {
     #[doc(hidden)]
     pub fn response_room(&self) -> usize {
         self.parts.response_memory.room(&self.identity())
-    }
-
-    /// Reserves up to `bytes` for the records of a response while they are read. Returns how many it has got.
-    #[doc(hidden)]
-    pub fn reserve_response(&self, bytes: usize) -> (Held, usize) {
-        let mut held = Held::default();
-        let covered = self.parts.response_memory.cover(&mut held, bytes, &self.identity());
-        (held, covered)
     }
 
     /// Counts `body` as an unsent response until the result is dropped.

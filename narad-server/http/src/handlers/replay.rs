@@ -7,9 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use narad_broker::{
-    Consumer, OffsetAt, PartitionId, ReadRun, Replayed, Run, Session, front_end::Memory, internal,
-};
+use narad_broker::{Consumer, OffsetAt, PartitionId, ReadRun, Replayed, Session, internal};
 use narad_core::format::Offset;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -68,33 +66,17 @@ async fn read_run(
     request: ReadRun,
     form: Form,
 ) -> Result<Response, ApiError> {
-    let (mut run, mut is_compacted) = read_now(session, consumer, request).await?;
-    if run.records.is_empty() && run.next <= request.from && !request.wait.is_zero() {
-        // A wait holds no memory. New messages come from the frames that all readers share.
-        (run, is_compacted) = tokio::select! {
-            run = internal::read_run(consumer, request) => run?,
-            // The client has closed its side, but may still wait for the response. Return what is available now.
-            () = link.left() => read_now(session, consumer, request).await?,
-        };
-    }
+    let (run, is_compacted) = tokio::select! {
+        run = internal::read_run(consumer, request) => run?,
+        // The client has closed its side, but may still wait for the response. Return what is available now.
+        () = link.left() => internal::read_run(consumer, ReadRun { wait: Duration::ZERO, ..request }).await?,
+    };
     let objects =
         run.records.iter().map(|record| Object { topic, partition: request.partition, record, lease: None });
     let list = List::new(session, form, objects)?;
     // The next read begins with the first message that did not fit.
     let next = run.records.get(list.taken).map_or(run.next, |record| record.offset);
     Ok(list.into_response(session, Some(RunEnd { next, is_compacted })))
-}
-
-/// Reads what is there, as far as the caller's memory for responses has room for it.
-async fn read_now(
-    session: &Session,
-    consumer: &Consumer<'_>,
-    request: ReadRun,
-) -> Result<(Run, bool), ApiError> {
-    let (_held, room) = session.reserve_response(request.max_bytes + request.max * Memory::RECORD);
-    let max = request.max.min(room / Memory::RECORD).max(1);
-    let request = ReadRun { max, max_bytes: request.max_bytes.min(room), wait: Duration::ZERO, ..request };
-    Ok(internal::read_run(consumer, request).await?)
 }
 
 /// The place of the first message since a time, or the end of the partition.
