@@ -146,6 +146,7 @@ impl Inner {
                 Ok(Some(At::Lost(..))) | Err(_) if !batch.records.is_empty() => break,
                 Ok(Some(At::Lost(_, error))) | Err(error) => return Err(error),
             };
+            batch.frame_bytes += frame.memory();
             let frame_end = frame.end().min(end);
             let left = usize::try_from(frame_end.since(batch.next)).unwrap_or(usize::MAX);
             batch.records.reserve(left.min(max_records - batch.records.len()).min(MOST_RESERVED));

@@ -24,6 +24,8 @@ pub struct ReadBatch {
     pub records: Vec<Record>,
     /// Where the next read should begin.
     pub next: Offset,
+    /// The memory that the records keep alive, in bytes. Each shares the buffer of its whole frame.
+    pub frame_bytes: usize,
 }
 
 /// The result of [`Log::salvage`](super::Log::salvage).
@@ -36,12 +38,14 @@ pub struct Salvaged {
     pub next: Offset,
     /// Ranges below `next` that could not be read: damaged, missing, or of an unknown codec.
     pub unreadable: Vec<Range<Offset>>,
+    /// See [`ReadBatch::frame_bytes`].
+    pub frame_bytes: usize,
 }
 
 impl Salvaged {
     /// Converts the result of a read that has stopped at damage.
     pub(super) fn into_whole(self) -> ReadBatch {
-        ReadBatch { records: self.records, next: self.next }
+        ReadBatch { records: self.records, next: self.next, frame_bytes: self.frame_bytes }
     }
 }
 

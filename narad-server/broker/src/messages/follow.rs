@@ -20,12 +20,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     Messages,
     headers::hide_own,
-    room::{Room, Taken, detach},
+    room::{Room, Taken},
     traced,
 };
 use crate::{
     BrokerError,
-    memory::Memory,
     shard::{Created, CreatedAt, News, PartitionRun, Shard},
     topics::TopicEntry,
 };
@@ -125,7 +124,7 @@ impl Messages {
                     let wanted = one.rest.max_bytes;
                     let allowed = wanted.min(limits.max_bytes.saturating_sub(taken.bytes));
                     let room = taken.room(allowed, one.unread(), &mut reserve);
-                    let is_cut = self.read_more(one, &mut taken, room, limits.min_bytes).await;
+                    let is_cut = self.read_more(one, &mut taken, room).await;
                     if is_cut && taken.has_filled_step(room) {
                         continue;
                     }
@@ -208,13 +207,7 @@ impl Messages {
     }
 
     /// Reads what a partition has, and adds it to `taken`. Returns true if it has more than fits into `room`.
-    async fn read_more(
-        &self,
-        one: &mut Followed<'_>,
-        taken: &mut Taken,
-        room: Room,
-        min_bytes: usize,
-    ) -> bool {
+    async fn read_more(&self, one: &mut Followed<'_>, taken: &mut Taken, room: Room) -> bool {
         let Ok((entry, run)) = &mut one.found else { return false };
         if room.bytes == 0 && taken.bytes > 0 {
             return true;
@@ -246,10 +239,6 @@ impl Messages {
             return true;
         }
         let Some(size) = taken.add(&mut more, room) else { return true };
-        // A few records of each of many partitions, or records that wait for more.
-        if size < Memory::FREE || taken.bytes < min_bytes {
-            detach(&mut more.records);
-        }
         let is_full = size > 0 && more.next < run.high_watermark && one.due_at.is_none();
         one.rest.max_bytes = one.rest.max_bytes.saturating_sub(size);
         if !run.records.is_empty() {

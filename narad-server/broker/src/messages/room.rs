@@ -11,6 +11,8 @@ use crate::{
 
 /// The most records of one step. Their memory is reserved before their number is known.
 const STEP_RECORDS: usize = 4096;
+/// Records may keep frames of so many times their own memory. A usual step begins and ends inside a frame of its size.
+const FRAME_FACTOR: usize = 3;
 
 /// What a read has taken so far.
 #[derive(Debug, Default)]
@@ -74,6 +76,9 @@ impl Taken {
             run.records.truncate(count);
         }
         run.records.shrink_to(2 * count);
+        if run.frame_bytes > FRAME_FACTOR * memory {
+            detach(&mut run.records);
+        }
         self.bytes += bytes;
         self.memory += memory;
         self.records += count;
@@ -87,7 +92,7 @@ impl Taken {
 }
 
 /// Copies `records` out of their frames. One record keeps its whole frame in memory, which can have megabytes.
-pub(super) fn detach(records: &mut [Record]) {
+fn detach(records: &mut [Record]) {
     let mut buffer =
         BytesMut::with_capacity(records.iter().map(|one| one.key.len() + one.payload.len()).sum());
     let mut copy = |bytes: &Bytes| {
@@ -110,16 +115,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_detached_record_is_the_same_and_keeps_no_frame() {
-        let frame = Bytes::from(b"key and payload".to_vec());
-        let mut record = Record::new(Offset::default(), 1, frame.slice(..3), frame.slice(8..));
-        record.headers = Headers::new([("a", None), ("b", Some(&b"c"[..]))]).unwrap();
-        let mut records = [record.clone()];
+    fn a_record_is_copied_only_if_it_would_keep_a_much_larger_frame() {
+        for (frame_bytes, is_copied) in [(500, false), (1 << 20, true)] {
+            let frame = Bytes::from(vec![7; frame_bytes]);
+            let mut record = Record::new(Offset::default(), 1, frame.slice(..3), frame.slice(8..100));
+            record.headers = Headers::new([("a", None), ("b", Some(&b"c"[..]))]).unwrap();
+            let mut run =
+                PartitionRun { records: vec![record.clone()], frame_bytes, ..PartitionRun::default() };
+            let mut taken = Taken::default();
 
-        detach(&mut records);
+            taken.add(&mut run, taken.room(1000, 1, |needed| needed));
 
-        assert_eq!(records[0], record);
-        drop(record);
-        assert!(frame.is_unique());
+            assert_eq!(run.records, [record]);
+            assert_eq!(frame.is_unique(), is_copied);
+        }
     }
 }

@@ -34,6 +34,8 @@ pub struct PartitionRun {
     pub high_watermark: Offset,
     /// True if the read was to begin below `oldest` or above `high_watermark`. It has no records then.
     pub is_out_of_range: bool,
+    /// The memory that the records of the last step keep alive, in bytes.
+    pub(crate) frame_bytes: usize,
 }
 
 /// Why the wait for a partition has ended.
@@ -123,13 +125,16 @@ async fn read_past_gaps(
     let mut run = PartitionRun { next: from, ..PartitionRun::default() };
     while run.records.is_empty() && run.next < log.high_watermark() {
         let read = match log.read_batch_async(run.next, max_records, max_bytes).await {
-            Err(error) if skips_damage && error.is_unreadable_record() => {
-                log.salvage_async(run.next, 1, max_bytes).await.map(|batch| (batch.records, batch.next))
-            }
-            read => read.map(|batch| (batch.records, batch.next)),
+            Err(error) if skips_damage && error.is_unreadable_record() => log
+                .salvage_async(run.next, 1, max_bytes)
+                .await
+                .map(|batch| (batch.records, batch.next, batch.frame_bytes)),
+            read => read.map(|batch| (batch.records, batch.next, batch.frame_bytes)),
         };
         match read {
-            Ok((records, next)) if next > run.next => (run.records, run.next) = (records, next),
+            Ok((records, next, frame_bytes)) if next > run.next => {
+                run = PartitionRun { records, next, frame_bytes, ..run }
+            }
             Ok(_) => break,
             Err(Error::Expired { .. }) => {
                 run = PartitionRun { next: from, is_out_of_range: true, ..run };
