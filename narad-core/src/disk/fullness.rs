@@ -1,6 +1,11 @@
 //! Notes when a disk refuses a change because it is full, whoever has asked for the change.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{clock::Clock, error::is_disk_full, sync::Mutex};
 
@@ -13,8 +18,9 @@ pub(crate) struct Fullness {
     last: Mutex<Option<Refusal>>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Refusal {
+    path: PathBuf,
     at: Duration,
     logged_at: Duration,
 }
@@ -24,30 +30,31 @@ impl Fullness {
         Self { clock, last: Mutex::new(None) }
     }
 
-    /// Looks at the outcome of a change, and returns it.
+    /// Looks at the outcome of a change of `path`, and returns it.
     #[inline]
-    pub(crate) fn watch<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
-        outcome.inspect_err(|error| self.note(error))
+    pub(crate) fn watch<T>(&self, path: &Path, outcome: io::Result<T>) -> io::Result<T> {
+        outcome.inspect_err(|error| self.note(path, error))
     }
 
     #[cold]
-    fn note(&self, error: &io::Error) {
+    fn note(&self, path: &Path, error: &io::Error) {
         if !is_disk_full(error) {
             return;
         }
         let now = self.clock.monotonic();
         let mut last = self.last.lock();
-        let recent = last.map(|last| last.logged_at).filter(|at| now.saturating_sub(*at) < LOG_EVERY);
-        *last = Some(Refusal { at: now, logged_at: recent.unwrap_or(now) });
+        let recent =
+            last.as_ref().map(|last| last.logged_at).filter(|at| now.saturating_sub(*at) < LOG_EVERY);
+        *last = Some(Refusal { path: path.to_owned(), at: now, logged_at: recent.unwrap_or(now) });
         drop(last);
         if recent.is_none() {
-            tracing::error!(%error, "the disk is full, and refuses writes");
+            tracing::error!(%error, path = %path.display(), "the disk is full, and refuses writes");
         }
     }
 
-    /// Returns the time since the last refusal.
-    pub(crate) fn since_refusal(&self) -> Option<Duration> {
-        let last = (*self.last.lock())?;
-        Some(self.clock.monotonic().saturating_sub(last.at))
+    /// Returns the time since the last refusal, if it was in `dir`.
+    pub(crate) fn since_refusal(&self, dir: &Path) -> Option<Duration> {
+        let at = self.last.lock().as_ref().filter(|last| last.path.starts_with(dir))?.at;
+        Some(self.clock.monotonic().saturating_sub(at))
     }
 }

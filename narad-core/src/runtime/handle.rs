@@ -120,10 +120,11 @@ impl Runtime {
         self.0.snapshots.take(dir, skips, &*self.0.clock, &self.0.read_throttle)
     }
 
-    /// Returns the time since the disk has last refused a change because it was full, or `None` if it never has. This
-    /// covers every file that is written through [`disk`](Self::disk).
-    pub fn since_disk_was_full(&self) -> Option<Duration> {
-        self.0.snapshots.since_full()
+    /// Returns the time since the disk has last refused a change because it was full. This covers every file that is
+    /// written through [`disk`](Self::disk). `None` if it never has, or if that change was outside of `dir`, which can
+    /// be on another volume.
+    pub fn since_disk_was_full(&self, dir: &Path) -> Option<Duration> {
+        self.0.snapshots.since_full(dir)
     }
 
     /// Returns how many fsyncs have begun on the disk.

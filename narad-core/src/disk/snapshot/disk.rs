@@ -86,9 +86,9 @@ impl SnapshotDisk {
         }
     }
 
-    /// Returns the time since the disk has last refused a change because it was full.
-    pub(crate) fn since_full(&self) -> Option<Duration> {
-        self.fullness.since_refusal()
+    /// See [`Fullness::since_refusal`].
+    pub(crate) fn since_full(&self, dir: &Path) -> Option<Duration> {
+        self.fullness.since_refusal(dir)
     }
 
     /// Returns how many fsyncs of files and directories have begun.
@@ -129,9 +129,10 @@ impl SnapshotDisk {
         Ok(Snapshot { taken, beside, dirs, files, others, paused })
     }
 
-    fn watched(&self, file: Box<dyn File>) -> Box<dyn File> {
+    fn watched(&self, path: &Path, file: Box<dyn File>) -> Box<dyn File> {
         Box::new(WatchedFile::new(
             file,
+            path.into(),
             Arc::clone(&self.latest),
             Arc::clone(&self.fsyncs),
             Arc::clone(&self.fullness),
@@ -139,8 +140,8 @@ impl SnapshotDisk {
     }
 
     /// Runs a disk change that destroys no existing data.
-    fn add<T>(&self, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        self.fullness.watch(self.latest.change(|_| {}, work))
+    fn add<T>(&self, path: &Path, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        self.fullness.watch(path, self.latest.change(|_| {}, work))
     }
 }
 
@@ -148,7 +149,7 @@ impl Disk for SnapshotDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let file = match mode {
             OpenMode::Read => self.disk.open(path, mode)?,
-            OpenMode::CreateNew => self.add(|| self.disk.open(path, mode))?,
+            OpenMode::CreateNew => self.add(path, || self.disk.open(path, mode))?,
             OpenMode::ReadWrite => {
                 let latest = self.latest.0.read();
                 let file = self.disk.open(path, mode)?;
@@ -158,11 +159,11 @@ impl Disk for SnapshotDisk {
                 file
             }
         };
-        Ok(self.watched(file))
+        Ok(self.watched(path, file))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.add(|| self.disk.create_dir(path))
+        self.add(path, || self.disk.create_dir(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -175,7 +176,7 @@ impl Disk for SnapshotDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let latest = self.latest.0.read();
-        let rename = || self.fullness.watch(self.disk.rename(from, to));
+        let rename = || self.fullness.watch(to, self.disk.rename(from, to));
         match active(&latest) {
             Some(taken) => taken.rename(from, to, rename),
             None => rename(),
@@ -183,7 +184,7 @@ impl Disk for SnapshotDisk {
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.add(|| self.disk.link(from, to))
+        self.add(to, || self.disk.link(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -196,16 +197,16 @@ impl Disk for SnapshotDisk {
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.add(|| self.disk.remove_dir(path))
+        self.add(path, || self.disk.remove_dir(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.fsyncs.fetch_add(1, Ordering::Relaxed);
-        self.fullness.watch(self.disk.sync_dir(path))
+        self.fullness.watch(path, self.disk.sync_dir(path))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        self.add(|| self.disk.lock(path)).map(|file| self.watched(file))
+        self.add(path, || self.disk.lock(path)).map(|file| self.watched(path, file))
     }
 
     fn available_bytes(&self, path: &Path) -> io::Result<u64> {

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -14,6 +15,7 @@ use crate::disk::{Access, File, FileId, fullness::Fullness};
 #[derive(Debug)]
 pub(super) struct WatchedFile {
     file: Box<dyn File>,
+    path: Box<Path>,
     latest: Arc<CurrentSnapshot>,
     fsyncs: Arc<AtomicU64>,
     fullness: Arc<Fullness>,
@@ -22,11 +24,12 @@ pub(super) struct WatchedFile {
 impl WatchedFile {
     pub(super) fn new(
         file: Box<dyn File>,
+        path: Box<Path>,
         latest: Arc<CurrentSnapshot>,
         fsyncs: Arc<AtomicU64>,
         fullness: Arc<Fullness>,
     ) -> Self {
-        Self { file, latest, fsyncs, fullness }
+        Self { file, path, latest, fsyncs, fullness }
     }
 }
 
@@ -38,17 +41,19 @@ impl File for WatchedFile {
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
         let range = offset..offset.saturating_add(buf.len() as u64);
         let write = || self.file.write_at(buf, offset);
-        self.fullness.watch(self.latest.change(|taken| taken.keep_bytes(&*self.file, range), write))
+        self.fullness
+            .watch(&self.path, self.latest.change(|taken| taken.keep_bytes(&*self.file, range), write))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.fsyncs.fetch_add(1, Ordering::Relaxed);
-        self.fullness.watch(self.file.sync_data())
+        self.fullness.watch(&self.path, self.file.sync_data())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let set = || self.file.set_len(len);
-        self.fullness.watch(self.latest.change(|taken| taken.keep_bytes(&*self.file, len..u64::MAX), set))
+        self.fullness
+            .watch(&self.path, self.latest.change(|taken| taken.keep_bytes(&*self.file, len..u64::MAX), set))
     }
 
     fn advise(&self, access: Access) {

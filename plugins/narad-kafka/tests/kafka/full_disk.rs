@@ -70,3 +70,15 @@ async fn a_disk_stays_full_until_it_has_room() {
     bed.disk.set_capacity(None);
     until_it_has_room(&bed).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_fills_its_target_does_not_make_the_disk_of_the_broker_full() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    bed.disk.inject(Fault::fail(CallKind::CreateDir, Failure::NoSpace).named("backup").onwards());
+
+    bed.session.begin_backup("/backup").await.unwrap();
+    until(async || format!("{:?}", bed.session.backups().unwrap()).contains("space")).await;
+
+    assert!(!looks_full(&bed).await);
+}

@@ -39,8 +39,11 @@ pub enum Readiness {
 impl Shard {
     /// Returns true if the disk has refused a write of any kind for lack of space, and has got no room since.
     pub(super) async fn is_disk_full(&self) -> bool {
-        let Some(since) = self.runtime.since_disk_was_full() else { return false };
-        // A quota, or another volume, does not show in the free space.
+        let meta = self.store.meta_dir();
+        let Some(since) = meta.parent().and_then(|data| self.runtime.since_disk_was_full(data)) else {
+            return false;
+        };
+        // A quota, or a second volume, does not show in the free space.
         since < FULL_FOR || available_bytes(self).await.is_some_and(|bytes| bytes < SOME_ROOM)
     }
 
