@@ -9,6 +9,9 @@ use narad_broker::{BrokerError, ErrorKind, front_end::NoMemory, internal::ApplyE
 use schemars::JsonSchema;
 use serde::Serialize;
 
+/// How much of each end of a long error a client gets, in bytes.
+const END_BYTES: usize = 4 << 10;
+
 /// An error, as the client sees it.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Error")]
@@ -111,7 +114,7 @@ fn status_of(kind: ErrorKind) -> StatusCode {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let body = ErrorObject { error: self.message, next_offset: self.next_offset };
+        let body = ErrorObject { error: shortened(self.message), next_offset: self.next_offset };
         let mut response = (self.status, Json(body)).into_response();
         if let Some(seconds) = self.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
@@ -121,6 +124,16 @@ impl IntoResponse for ApiError {
         }
         response
     }
+}
+
+/// Leaves out the middle of a long error. It can quote megabytes of a request, which escapes make larger still.
+pub fn shortened(message: String) -> String {
+    if message.len() <= 2 * END_BYTES {
+        return message;
+    }
+    let (start, _) = message.split_at(message.floor_char_boundary(END_BYTES));
+    let (_, end) = message.split_at(message.floor_char_boundary(message.len() - END_BYTES));
+    format!("{start}…{end}")
 }
 
 /// Answers 404 for a path that has no route.

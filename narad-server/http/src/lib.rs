@@ -32,7 +32,7 @@ pub use tls::{Tls, TlsError, TlsStream};
 /// For Narad's own crates. Not promised: any release can change or remove these items.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::{request_span::RequestSpan, tls::reload_certificates};
+    pub use crate::{error::shortened, request_span::RequestSpan, tls::reload_certificates};
 
     /// Decompresses within limits on the size and on the work.
     pub mod decompress {

@@ -24,7 +24,7 @@ use tower_service::Service;
 
 use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
-    gate::{Admitted, counting::Counted, prepare},
+    gate::{Admitted, admit::is_open, counting::Counted, prepare, unsent},
     handlers::{messages, settle},
     requests::{form::Form, params::NamePath},
     shortcut::Shortcut,
@@ -159,8 +159,15 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
     let answer = async {
         let Admitted { session, body, held: _held, .. } =
             prepare(&app, access, path, peer, &mut request, None).await?;
-        request.extensions_mut().insert(session);
-        Ok(next.run(request.map(|_| Body::from(body))).await)
+        request.extensions_mut().insert(session.clone());
+        let is_read = request.method() == Method::GET;
+        let response = next.run(request.map(|_| Body::from(body))).await;
+        // The routes of a custom broker may stream. Those without a login have short or static answers.
+        let is_counted = |_: &usize| path.is_some_and(|path| path != CONSUME && !is_open(path));
+        Ok(match unsent::large_size(&response).filter(is_counted) {
+            Some(size) => Box::pin(unsent::count(response, size, &session, is_read)).await,
+            None => response,
+        })
     };
     counted.run(pin!(answer)).await
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::{
     body::{Body, to_bytes},
     http::Request,
+    response::Response,
 };
 use bytes::Bytes;
 use narad_server::{
@@ -38,10 +39,13 @@ impl Bed {
         self.narad.post("/v1/topics/t/produce/batch", batch.to_string()).await.is(202);
     }
 
+    async fn get(&self, path: &str) -> Response {
+        let request = Request::get(path).header("host", "localhost").body(Body::empty()).unwrap();
+        self.routes.answer(request, Peer::default(), Link::default()).await
+    }
+
     async fn consume(&self, query: &str) -> Body {
-        let request = Request::get(format!("/v1/topics/t/consume?partition=0&wait=10s&{query}"));
-        let request = request.header("host", "localhost").body(Body::empty()).unwrap();
-        self.routes.answer(request, Peer::default(), Link::default()).await.into_body()
+        self.get(&format!("/v1/topics/t/consume?partition=0&wait=10s&{query}")).await.into_body()
     }
 
     async fn list(&self, query: &str) -> Value {
@@ -100,4 +104,30 @@ async fn a_consume_that_began_with_room_gives_back_what_no_longer_fits() {
     drop(unsent);
     let rest = bed.list("max=10").await;
     assert_eq!((each(&rest, "offset"), each(&rest, "deliveries")), (vec![1, 2, 3], vec![1; 3]));
+}
+
+#[tokio::test]
+async fn a_large_response_of_another_route_takes_room_too_and_is_refused_without() {
+    let bed = Bed::start().await;
+    for version in 0..20 {
+        let edit = json!({"schema": {"title": format!("{version:060000}")}});
+        bed.narad.send(reqwest::Method::PATCH, "/v1/topics/t", edit.to_string()).await.is(200);
+    }
+    let all = bed.session.response_room();
+
+    let unread = bed.get("/v1/topics/t/schema").await;
+    assert!(unread.status() == 200 && bed.session.response_room() < all - (1 << 20));
+
+    let _unsent = bed.use_up_room();
+    assert_eq!(bed.get("/v1/topics/t/schema").await.status(), 503);
+    assert_eq!(bed.get("/v1/topics/t").await.status(), 200);
+}
+
+#[tokio::test]
+async fn an_error_quotes_only_the_ends_of_a_long_input() {
+    let bed = Bed::start().await;
+
+    let error = bed.narad.post("/v1/topics", json!({"é".repeat(400_000): 1}).to_string()).await.error(400);
+
+    assert!(error.len() < 9000 && error.starts_with("body: ") && error.contains("column"), "{error:.200}");
 }

@@ -69,3 +69,12 @@ async fn a_long_poll_keeps_what_it_cannot_give_back() {
         assert_eq!(receive_while_room_runs_out(&Bed::start().await, parameters).await.len(), 3);
     }
 }
+
+#[tokio::test]
+async fn an_error_quotes_only_the_ends_of_a_long_input() {
+    let bed = Bed::start().await;
+
+    let refused = bed.call("ListQueues", json!({ "MaxResults": "x".repeat(400_000) })).await.unwrap_err();
+
+    assert!((8000..9000).contains(&refused.message.len()), "{:.200}", refused.message);
+}

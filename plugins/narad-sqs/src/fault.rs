@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use narad_broker::{BrokerError, ErrorKind};
-use narad_http::ApiError;
+use narad_http::{ApiError, internal::shortened};
 
 /// A kind of error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub(crate) type Result<T> = std::result::Result<T, Fault>;
 
 impl Code {
     pub(crate) fn says(self, message: impl Into<String>) -> Fault {
-        Fault { code: self, message: message.into() }
+        Fault { code: self, message: shortened(message.into()) }
     }
 
     /// Returns true if the client has caused the error.

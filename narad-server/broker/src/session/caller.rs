@@ -12,7 +12,12 @@ use narad_security::{
     quotas::{Identity, InFlightLimit},
 };
 
-use crate::{BrokerError, messages::Payer, parts::Parts};
+use crate::{
+    BrokerError,
+    memory::{Memory, NoMemory},
+    messages::{MAX_PAYLOAD_BYTES, Payer},
+    parts::Parts,
+};
 
 /// One caller's handle to the broker. Cheap to clone.
 ///
@@ -59,6 +64,15 @@ impl Session {
     #[doc(hidden)]
     pub fn response_room(&self) -> usize {
         self.parts.response_memory.room(&self.identity())
+    }
+
+    /// Checks that a response of `bytes`, which cannot be made shorter, may be sent.
+    ///
+    /// # Errors
+    /// It has more than 1 MiB, and the caller's unsent responses have used up their memory.
+    #[doc(hidden)]
+    pub fn check_response(&self, bytes: usize) -> Result<(), NoMemory> {
+        if bytes <= MAX_PAYLOAD_BYTES || self.response_room() > Memory::FREE { Ok(()) } else { Err(NoMemory) }
     }
 
     /// Counts `body` as an unsent response until the result is dropped.

@@ -7,5 +7,6 @@ pub(crate) mod counting;
 pub(crate) mod guard;
 mod head;
 mod query;
+pub(crate) mod unsent;
 
 pub(crate) use checks::{Admitted, Repeat, prepare};

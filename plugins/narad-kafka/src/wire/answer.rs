@@ -11,9 +11,6 @@ use narad_broker::Session;
 
 use super::FirstError;
 
-/// An answer of this size needs no room in the budget. One record of a fetch can be as large.
-const ALWAYS_SENT_BYTES: usize = 1 << 20;
-
 /// The rest of a request that has taken its place. The connection reads on while it runs.
 pub(crate) type Later<R> = BoxFuture<'static, Reply<R>>;
 
@@ -51,7 +48,7 @@ impl Answer {
         // These two keep to the room themselves.
         let is_fetch = matches!(key, ApiKey::Fetch | ApiKey::ShareFetch);
         let bytes = self.bytes.len();
-        if !is_fetch && bytes > ALWAYS_SENT_BYTES && bytes > session.response_room() {
+        if !is_fetch && session.check_response(bytes).is_err() {
             let caller = session.identity();
             tracing::warn!(
                 ?caller,
