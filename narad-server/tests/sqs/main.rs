@@ -2,6 +2,8 @@
 #![cfg(all(feature = "sqs", feature = "cluster"))]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
+#[path = "../busy/mod.rs"]
+mod busy;
 #[path = "../clean_env/mod.rs"]
 mod clean_env;
 mod cluster;
@@ -10,6 +12,7 @@ mod dead_letters;
 mod endpoints;
 mod fifo;
 mod histories;
+mod large_bodies;
 mod message_check;
 mod messages;
 mod moves;

@@ -38,6 +38,8 @@ use crate::{
 
 /// The largest body. Escapes make text three times as long, and bytes four times.
 const MAX_BODY: usize = 4 * MAX_BYTES + (256 << 10);
+/// Reading a body of this size takes some milliseconds at most. A larger one is read off the async threads.
+const QUICK_BODY: usize = 512 << 10;
 const REQUESTS: Metric = Metric {
     name: "narad_sqs_requests_total",
     kind: Kind::Counter,
@@ -50,7 +52,7 @@ type Counts = Mutex<BTreeMap<(&'static str, &'static str), u64>>;
 /// Answers the requests of SQS clients.
 pub(crate) struct Service {
     state: Arc<State>,
-    endpoints: Endpoints,
+    endpoints: Arc<Endpoints>,
     limits: Http,
     counts: Arc<Counts>,
 }
@@ -71,7 +73,7 @@ impl Service {
                 out.add(REQUESTS, &Labels::new([("action", action), ("code", code)]), count);
             }
         });
-        Self { state, endpoints, limits: Http::default(), counts }
+        Self { state, endpoints: Arc::new(endpoints), limits: Http::default(), counts }
     }
 
     /// Returns the caller if the request needs no signature.
@@ -117,8 +119,8 @@ impl Service {
         Ok(Admitted { body, session: session.with_caller(caller), _held })
     }
 
-    /// Runs a request. Tells its action as soon as that is known.
-    async fn run(
+    /// Like [`run`], on the threads that the caller gets for its requests.
+    async fn run_apart(
         &self,
         parts: &Parts,
         admitted: Admitted,
@@ -126,19 +128,39 @@ impl Service {
         link: Link,
         action: &mut Option<Action>,
     ) -> Result<Output> {
-        let Admitted { body, session, _held } = admitted;
-        if !matches!(parts.method, Method::GET | Method::POST) {
-            return Err(
-                BAD_ACTION.says(format!("The method {} is not valid for this endpoint.", parts.method))
-            );
-        }
-        let (name, input) = wire::read(parts, body)?;
-        let known = *action.insert(Action::named(&name)?);
-        spans::routed(&Span::current(), method_name(&parts.method), known.name());
-        let context =
-            Context { state: &self.state, session, request: parts, link, peer, endpoints: &self.endpoints };
-        actions::run(known, &context, input).await
+        let caller = admitted.session.identity();
+        let state = Arc::clone(&self.state);
+        let endpoints = Arc::clone(&self.endpoints);
+        let parts = parts.clone();
+        let work = Box::pin(async move {
+            let mut action = None;
+            let outcome = run(&state, &endpoints, &parts, admitted, peer, link, &mut action).await;
+            (action, outcome)
+        });
+        let (known, outcome) = self.state.broker.memory().compute_steps(&caller, work).await?;
+        *action = known;
+        outcome
     }
+}
+
+/// Runs a request. Tells its action as soon as that is known.
+async fn run(
+    state: &State,
+    endpoints: &Endpoints,
+    parts: &Parts,
+    admitted: Admitted,
+    peer: Peer,
+    link: Link,
+    action: &mut Option<Action>,
+) -> Result<Output> {
+    let Admitted { body, session, _held } = admitted;
+    if !matches!(parts.method, Method::GET | Method::POST) {
+        return Err(BAD_ACTION.says(format!("The method {} is not valid for this endpoint.", parts.method)));
+    }
+    let (name, input) = wire::read(parts, body)?;
+    let known = *action.insert(Action::named(&name)?);
+    spans::routed(&Span::current(), method_name(&parts.method), known.name());
+    actions::run(known, &Context { state, session, request: parts, link, peer, endpoints }, input).await
 }
 
 /// Returns the fault of a request whose body was not read. Only the JSON protocol names its action before the body.
@@ -180,7 +202,10 @@ impl Protocol for Service {
                 let admitted = self.admit(&parts, body, guest?, peer).await?;
                 session = Some(admitted.session.clone());
                 dialect = Some(Dialect::of(&parts, Some(&admitted.body)));
-                self.run(&parts, admitted, peer, link, &mut action).await
+                if admitted.body.len() > QUICK_BODY {
+                    return Box::pin(self.run_apart(&parts, admitted, peer, link, &mut action)).await;
+                }
+                run(&self.state, &self.endpoints, &parts, admitted, peer, link, &mut action).await
             }))
             .await;
         if let Err(fault) = &outcome {
