@@ -10,7 +10,10 @@ use kafka_protocol::{
         metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
     },
 };
-use narad_broker::{Action, BrokerError, NewTopic, Topic};
+use narad_broker::{
+    Action, BrokerError, NewTopic, Topic,
+    front_end::{Held, Memory},
+};
 use uuid::Uuid;
 
 use super::{
@@ -29,6 +32,8 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__sha
 const BY_ID: i16 = 12;
 /// The most topics that one request creates. Each costs an fsync, and the client asks again for the others.
 const MAX_CREATED: usize = 100;
+/// What a partition takes in an answer until that is encoded, in bytes.
+const PARTITION_BYTES: usize = 256;
 
 /// The field that names a topic. The other field of the request does not make it another topic.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -48,42 +53,30 @@ impl<'a> Wanted<'a> {
 
 pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> MetadataResponse {
     let nodes = Nodes::of(context);
-    let describe = async |topic: &Topic| {
-        let mut described = describe(context, &nodes, topic).await?;
-        if request.include_topic_authorized_operations {
-            described.topic_authorized_operations = topic_operations(context.session.caller(), topic);
-        }
-        Ok::<_, Fault>(described)
-    };
     let mut response = MetadataResponse::default().with_cluster_id(cluster_id(context).await.ok());
-    // Version 0 has no null, and asks for all topics with an empty list.
-    match request.topics.as_ref().filter(|topics| !topics.is_empty() || context.version > 0) {
-        Some(topics) => {
-            let mut seen = HashSet::new();
-            let mut created = 0;
-            for asked in topics {
-                let wanted = Wanted::of(asked, context.version);
-                if !seen.insert(wanted) {
-                    continue;
-                }
-                let may_create = request.allow_auto_topic_creation;
-                let described = match find(context, wanted, may_create, &mut created).await {
-                    Ok(topic) => describe(&topic).await,
-                    Err(fault) => Err(fault),
-                };
-                response
-                    .topics
-                    .push(described.unwrap_or_else(|fault| refuse(asked, &fault, context.version)));
+    // These versions have no error for the whole answer. Clients ignore one without brokers, and ask again.
+    let Ok(found) = find_all(context, &request).await else { return response };
+    let partitions =
+        found.iter().flat_map(|(_, topic)| topic).map(|topic| topic.settings.partitions as usize);
+    let bytes = partitions.sum::<usize>() * PARTITION_BYTES;
+    let held = if bytes > Memory::FREE { context.reserve(bytes).await } else { Ok(Held::default()) };
+    let Ok(_held) = held else { return response };
+    for (asked, topic) in found {
+        // A description waits for nothing, and there can be thousands.
+        tokio::task::coop::consume_budget().await;
+        let described = async {
+            let topic = topic?;
+            let mut described = describe(context, &nodes, &topic).await?;
+            if request.include_topic_authorized_operations {
+                described.topic_authorized_operations = topic_operations(context.session.caller(), &topic);
             }
-        }
-        None => {
-            // These versions have no error for the whole answer. Clients ignore one without brokers, and ask again.
-            let Ok(topics) = all_topics(&context.session).await else { return response };
-            for topic in &topics {
-                // A topic that was deleted meanwhile is left out.
-                response.topics.extend(describe(topic).await.ok());
-            }
-        }
+            Ok::<_, Fault>(described)
+        };
+        response.topics.extend(match described.await {
+            Ok(described) => Some(described),
+            // A list of all topics leaves out one that was deleted meanwhile.
+            Err(fault) => asked.map(|asked| refuse(asked, &fault, context.version)),
+        });
     }
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = cluster_operations(context.session.caller());
@@ -92,6 +85,31 @@ pub(crate) async fn metadata(context: &Context, request: MetadataRequest) -> Met
         MetadataResponseBroker::default().with_node_id(node.id).with_host(node.host).with_port(node.port)
     };
     response.with_controller_id(nodes.controller).with_brokers(nodes.all.into_iter().map(broker).collect())
+}
+
+/// Returns each topic of a request once, with the place that names it.
+async fn find_all<'a>(
+    context: &Context,
+    request: &'a MetadataRequest,
+) -> Result<Vec<(Option<&'a MetadataRequestTopic>, Result<Topic>)>> {
+    // Version 0 has no null, and asks for all topics with an empty list.
+    let Some(topics) = request.topics.as_ref().filter(|topics| !topics.is_empty() || context.version > 0)
+    else {
+        return Ok(all_topics(&context.session).await?.into_iter().map(|topic| (None, Ok(topic))).collect());
+    };
+    let mut found = Vec::new();
+    let mut seen = HashSet::new();
+    let mut created = 0;
+    for asked in topics {
+        let wanted = Wanted::of(asked, context.version);
+        if seen.insert(wanted) {
+            found.push((
+                Some(asked),
+                find(context, wanted, request.allow_auto_topic_creation, &mut created).await,
+            ));
+        }
+    }
+    Ok(found)
 }
 
 /// Returns a topic, or creates it. `created` counts the topics that the request has created.

@@ -6,10 +6,11 @@ use futures_util::FutureExt;
 use kafka_protocol::{
     ResponseError::*,
     messages::{
-        FetchRequest, ProduceRequest,
+        FetchRequest, MetadataRequest, ProduceRequest,
         produce_request::{PartitionProduceData, TopicProduceData},
     },
 };
+use narad_broker::front_end::Memory;
 use narad_core::testkit::{CallKind, Fault, Gate};
 
 use crate::{
@@ -158,4 +159,22 @@ async fn ka_05_a_fetch_does_not_wait_with_more_small_records_than_its_budget_hol
     let offsets = fetched(&answer.responses[0].partitions[0].records).offsets;
     assert!((3000..5000).contains(&offsets.len()), "{}", offsets.len());
     assert_eq!(offsets, Vec::from_iter(0..offsets.len() as i64));
+}
+
+#[tokio::test]
+async fn ka_05_metadata_of_many_partitions_needs_memory() {
+    let bed = with_small_budgets().await;
+    for topic in ["a", "b", "c"] {
+        bed.create_topic(topic, 100).await;
+    }
+    let mut client = bed.client().await;
+    let all = || MetadataRequest::default().with_topics(None);
+
+    let held = bed.broker.memory().hold(Memory::FREE + (1 << 20), &as_client(&bed).identity()).unwrap();
+    let without = client.call(12, all()).await;
+    drop(held);
+    let with = client.call(12, all()).await;
+
+    assert_eq!((without.brokers.len(), without.topics.len()), (0, 0));
+    assert_eq!((with.brokers.len(), with.topics.len()), (1, 3));
 }

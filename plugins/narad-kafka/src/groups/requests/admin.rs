@@ -8,7 +8,6 @@ use kafka_protocol::{
         DeleteGroupsRequest, DeleteGroupsResponse, GroupId, ListGroupsRequest, ListGroupsResponse,
         delete_groups_response::DeletableGroupResult, list_groups_response::ListedGroup,
     },
-    protocol::StrBytes,
 };
 
 use crate::{
@@ -22,15 +21,15 @@ use crate::{
 
 /// Lists the groups that this node coordinates. Clients ask each node.
 pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -> ListGroupsResponse {
-    let passes = |filter: &[StrBytes], value: &str| {
-        filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
+    // Sets, because a filter can be as long as the list of groups.
+    let [states, types] = [&request.states_filter, &request.types_filter]
+        .map(|filter| BTreeSet::from_iter(filter.iter().map(|wanted| wanted.trim().to_ascii_lowercase())));
+    let passes = |filter: &BTreeSet<String>, value: &str| {
+        filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     match list(context).await {
         Ok(mut groups) => {
-            groups.retain(|one| {
-                passes(&request.states_filter, &one.group_state)
-                    && passes(&request.types_filter, &one.group_type)
-            });
+            groups.retain(|one| passes(&states, &one.group_state) && passes(&types, &one.group_type));
             ListGroupsResponse::default().with_groups(groups)
         }
         Err(error) => ListGroupsResponse::default().with_error_code(error.code()),
