@@ -151,11 +151,13 @@ impl Tables {
         Ok(keys.take_while(|(name, _)| only.is_none_or(|only| only == name)).cloned().collect())
     }
 
-    /// Returns the tables of a name, in order. Finds none before the file is read.
+    /// Returns the tables that a name has for topics, in order. Finds none before the file is read.
     pub(super) fn of_name(&self, name: &str) -> Vec<(Key, Table)> {
         let Some(all) = self.all.get() else { return Vec::new() };
         let all = all.lock();
-        let tables = all.range((name.to_owned(), Scope::default())..).take_while(|(key, _)| key.0 == name);
+        // This lies behind the scopes of the name's members, and before that of any topic.
+        let first = (name.to_owned(), Scope("$".to_owned()));
+        let tables = all.range(first..).take_while(|(key, _)| key.0 == name);
         tables.map(|(key, table)| (key.clone(), Arc::clone(table))).collect()
     }
 

@@ -313,11 +313,7 @@ fn run(seed: u64) {
             4 if clients.len() > 1 => drop(clients.swap_remove(some)),
             5 | 6 if clients.len() > 1 => {
                 let client = clients.swap_remove(some);
-                _ = at.change(|group, now| match group {
-                    Group::Classic(group) => group.leave(now, &client.id, None),
-                    Group::Consumer(group) => group.classic_leave(&client.id, None),
-                    Group::Share(_) => unreachable!(),
-                });
+                _ = at.change(|group, now| group.leave(now, &[client.sender()]));
             }
             _ => {}
         }

@@ -15,6 +15,9 @@ use super::{
     share,
 };
 
+/// These assignors need no user data in an assignment, but librdkafka copies that of the subscription there.
+const STICKY: [&str; 2] = ["sticky", "cooperative-sticky"];
+
 #[derive(Debug)]
 pub(super) enum Group {
     Classic(classic::Group),
@@ -53,7 +56,9 @@ impl Group {
             if beat.sender.epoch != 0 {
                 return Err(ResponseError::UnknownMemberId);
             }
-            if !has_consumers || group.members.values().any(|one| embedded::has_user_data(&one.assignment)) {
+            let has_own_data = !STICKY.contains(&&*group.protocol)
+                && group.members.values().any(|one| embedded::has_user_data(&one.assignment));
+            if !has_consumers || has_own_data {
                 return Err(ResponseError::GroupIdNotFound);
             }
             if !group.members.is_empty() {
@@ -71,6 +76,17 @@ impl Group {
         match self {
             Self::Consumer(group) => group.heartbeat(now, beat),
             _ => Err(ResponseError::GroupIdNotFound),
+        }
+    }
+
+    /// Takes a LeaveGroup, and returns the outcome for each of its members.
+    pub(super) fn leave(&mut self, now: Instant, all: &[Sender<'_>]) -> Vec<Result<(), ResponseError>> {
+        match self {
+            Self::Classic(group) => {
+                all.iter().map(|one| group.leave(now, one.member_id, one.instance_id)).collect()
+            }
+            Self::Consumer(group) => group.classic_leave(all),
+            Self::Share(_) => vec![Err(ResponseError::UnknownMemberId); all.len()],
         }
     }
 

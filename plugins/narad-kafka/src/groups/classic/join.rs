@@ -114,7 +114,8 @@ impl Group {
             sync_by: former.as_ref().and_then(|former| former.sync_by),
             waiting: Waiting::No,
             was_assigned: former.as_ref().is_some_and(|former| former.was_assigned),
-            is_stored: false,
+            // A rebalance is stored at its end. Until then, the last assignment says what each member may be reading.
+            is_stored: !is_restart && former.as_ref().is_some_and(|former| former.is_stored),
             size,
             charge,
         };
@@ -214,7 +215,6 @@ impl Group {
         for (member, joined) in self.members.values_mut().zip(answers) {
             member.assignment = Bytes::new();
             member.generation = self.generation;
-            member.is_stored = false;
             member.sync_by = Some(sync_by);
             if let Waiting::Join(answer) = member.end_wait(now) {
                 _ = answer.send(Ok(joined));

@@ -81,7 +81,7 @@ pub(in crate::groups) struct Member {
     pub(super) waiting: Waiting,
     /// True once a leader has given it an assignment.
     pub(super) was_assigned: bool,
-    /// False if it has changed since its record was taken.
+    /// False if it has got an id or an assignment since its record was taken.
     pub(super) is_stored: bool,
     /// About how many bytes its texts and lists take, without its assignment.
     pub(super) size: usize,

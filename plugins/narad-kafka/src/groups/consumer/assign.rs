@@ -162,10 +162,17 @@ impl Targets {
     fn even_out(&mut self, wishes: &[Wish<'_>]) -> bool {
         let mut by_load: BTreeSet<_> = (0..self.0.len()).map(|member| (self.load(member), member)).collect();
         let mut has_moved = false;
+        // For each pair of members, true if the second has wanted nothing of the first. It is asked again in the next call.
+        let mut has_declined = vec![false; wishes.len() * wishes.len()];
         while let Some((load, from)) = by_load.pop_last() {
             let mut lighter = by_load.iter().take_while(|(other, _)| other + 2 <= load);
-            let found =
-                lighter.find_map(|&(_, to)| Some((to, self.topic_to_move(from, to, wishes.get(to)?)?)));
+            let found = lighter.find_map(|&(_, to)| {
+                let declined =
+                    has_declined.get_mut(from * wishes.len() + to).filter(|declined| !**declined)?;
+                let topic = self.topic_to_move(from, to, wishes.get(to)?);
+                *declined = topic.is_none();
+                Some((to, topic?))
+            });
             let Some((to, topic)) = found else { continue };
             let Some(donor) = self.0.get_mut(from) else { continue };
             let Some(partition) = donor.topics.get_mut(&topic).and_then(Vec::pop) else { continue };

@@ -106,17 +106,21 @@ impl Group {
         if must_join { Err(ResponseError::RebalanceInProgress) } else { Ok(()) }
     }
 
-    /// Takes a LeaveGroup. Tools name a static member of either protocol by its instance id alone.
-    pub(in crate::groups) fn classic_leave(
-        &mut self,
-        member_id: &str,
-        instance_id: Option<&str>,
-    ) -> Result<(), ResponseError> {
-        let named = self.of_instance(Sender::new(member_id, instance_id, 0)).filter(|_| member_id.is_empty());
-        let id = named.map_or(member_id, |(id, _)| id).to_owned();
-        self.known(Sender::new(&id, instance_id, 0))?;
+    /// Takes a LeaveGroup, and returns the outcome for each of its members.
+    pub(in crate::groups) fn classic_leave(&mut self, all: &[Sender<'_>]) -> Vec<Result<(), ResponseError>> {
+        let outcomes: Vec<_> = all.iter().map(|&one| self.remove_named(one)).collect();
+        if outcomes.iter().any(Result::is_ok) {
+            self.assign();
+        }
+        outcomes
+    }
+
+    /// Tools name a static member of either protocol by its instance id alone.
+    fn remove_named(&mut self, one: Sender<'_>) -> Result<(), ResponseError> {
+        let named = self.of_instance(one).filter(|_| one.member_id.is_empty());
+        let id = named.map_or(one.member_id, |(id, _)| id).to_owned();
+        self.known(Sender::new(&id, one.instance_id, 0))?;
         self.remove(&id);
-        self.assign();
         Ok(())
     }
 

@@ -186,3 +186,17 @@ fn ka_90_uniform_evens_out_members_with_different_topics() {
     );
     assert!(targets.iter().all(|target| (3..=5).contains(&target.len())), "{targets:?}");
 }
+
+#[test]
+fn ka_90_uniform_moves_many_partitions_beside_many_members_that_want_none_of_them() {
+    // If each move asked each idle member about each topic, this would take two billion steps.
+    let many = topics((0..1000).map(|id| (id, 4)));
+    let mut wanted = vec![Topics::new(); MAX_MEMBERS];
+    wanted[0] = many.clone();
+    let former = assign(Assignor::Uniform, &wanted, &[]);
+    wanted[MAX_MEMBERS - 1] = many;
+
+    let targets = assign(Assignor::Uniform, &wanted, &former);
+
+    assert_eq!([targets[0].len(), targets[MAX_MEMBERS - 1].len()], [2000, 2000]);
+}

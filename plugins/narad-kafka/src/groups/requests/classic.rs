@@ -24,7 +24,7 @@ use crate::{
         classic::{Answer, Join, JoinRefusal, Joined, Protocol, Synced, ready},
         consumer::{Interest, Partitions, Subscription},
         embedded,
-        member::{MAX_MEMBER_BYTES, MAX_NAME_BYTES, Sender, new_id},
+        member::{MAX_MEMBER_BYTES, MAX_MEMBERS, MAX_NAME_BYTES, Sender, new_id},
         protocol::Group,
     },
     ids::text,
@@ -83,8 +83,12 @@ async fn join(context: &Context, request: &JoinGroupRequest) -> Result<Joined, J
         (Group::Consumer(_), None) => ready(Err(ResponseError::RebalanceInProgress.into())),
         (Group::Share(_), _) => ready(Err(ResponseError::InconsistentGroupProtocol.into())),
     });
-    // The answer gives no partition, so only the SyncGroup after it waits until the members are stored.
-    wait(context, joined.await.map_err(ResponseError::from)?).await
+    let joined = wait(context, joined.await.map_err(ResponseError::from)?).await?;
+    // The answer gives no partition. But a coordinator that knew only the predecessor would fence a static member.
+    if request.group_instance_id.is_some() {
+        access.store_members().await.map_err(ResponseError::from)?;
+    }
+    Ok(joined)
 }
 
 /// Returns what a group of KIP-848 must know of a classic member: its topics, and the partitions that it still reads.
@@ -211,25 +215,25 @@ pub(crate) async fn leave_group(context: &Context, request: LeaveGroupRequest) -
 
 async fn leave(context: &Context, request: LeaveGroupRequest) -> Result<LeaveGroupResponse, ResponseError> {
     let access = Access::open(context, &request.group_id).await?;
-    let leave = |member_id: &str, instance_id: Option<&str>| {
-        code_of(&access.groups().update(access.id, |group, now| match group {
-            Group::Classic(group) => group.leave(now, member_id, instance_id),
-            Group::Consumer(group) => group.classic_leave(member_id, instance_id),
-            Group::Share(_) => Err(ResponseError::UnknownMemberId),
-        }))
-    };
-    let members = request.members.into_iter().map(|member| {
+    if request.members.len() > MAX_MEMBERS {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let listed =
+        request.members.iter().map(|one| Sender::new(&one.member_id, one.group_instance_id.as_deref(), 0));
+    let is_list = context.version >= 3;
+    let leaving = if is_list { listed.collect() } else { vec![Sender::new(&request.member_id, None, 0)] };
+    let outcomes = access.groups().update(access.id, |group, now| group.leave(now, &leaving));
+    access.store_members().await?;
+    if !is_list {
+        return outcomes.into_iter().collect::<Result<(), _>>().map(|()| LeaveGroupResponse::default());
+    }
+    let members = request.members.into_iter().zip(outcomes).map(|(member, outcome)| {
         MemberResponse::default()
-            .with_error_code(leave(&member.member_id, member.group_instance_id.as_deref()))
+            .with_error_code(code_of(&outcome))
             .with_member_id(member.member_id)
             .with_group_instance_id(member.group_instance_id)
     });
-    let answer = match context.version {
-        ..3 => LeaveGroupResponse::default().with_error_code(leave(&request.member_id, None)),
-        3.. => LeaveGroupResponse::default().with_members(members.collect()),
-    };
-    access.store_members().await?;
-    Ok(answer)
+    Ok(LeaveGroupResponse::default().with_members(members.collect()))
 }
 
 /// Waits for the other members. If the shard leaves or the shutdown begins, the client must look for its coordinator.

@@ -1,6 +1,9 @@
 //! What groups cost: memory, and new assignments.
 
-use kafka_protocol::{ResponseError::*, messages::ShareGroupHeartbeatRequest};
+use kafka_protocol::{
+    ResponseError::*,
+    messages::{LeaveGroupRequest, ShareGroupHeartbeatRequest, leave_group_request::MemberIdentity},
+};
 use narad_broker::Action::Consume;
 
 use super::requests::{assigning, beat, enter, error, id, join};
@@ -82,4 +85,40 @@ async fn ka_90_a_new_topic_causes_one_assignment_whatever_the_members_ask_for() 
         *epoch = users[number % 2].call(1, beat).await.member_epoch;
     }
     assert_eq!(epochs, [before + 1; 12]);
+}
+
+#[tokio::test]
+async fn ka_55_a_classic_rebalance_is_stored_only_at_its_end() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let member = client.lead(join("g", "t"), "t").await;
+    let coordinator = bed.session.coordinate("kafka.g").await.unwrap();
+    let before = coordinator.roster().await.unwrap();
+
+    let again = client.call(3, join("g", "t").with_member_id(text(&member))).await;
+    // A refusal waits until all changes are stored.
+    assert_eq!(client.heartbeat("g", "stranger", 1).await, Some(UnknownMemberId));
+
+    assert_eq!((again.generation_id, coordinator.roster().await.unwrap()), (2, before));
+}
+
+#[tokio::test]
+async fn ka_90_a_request_that_removes_many_members_causes_one_assignment() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    for number in 0..5 {
+        client.call(1, enter("g", &number.to_string(), "t")).await;
+    }
+    let removing = |count: usize| {
+        let named =
+            (0..count).map(|number| MemberIdentity::default().with_member_id(text(&number.to_string())));
+        LeaveGroupRequest::default().with_group_id(id("g")).with_members(named.collect())
+    };
+
+    let too_many = client.call(3, removing(1001)).await;
+    let removed = client.call(3, removing(4)).await;
+
+    assert_eq!(error(too_many.error_code), Some(InvalidRequest));
+    assert_eq!(Vec::from_iter(removed.members.iter().map(|one| one.error_code)), [0; 4]);
+    assert_eq!(client.call(1, beat("g", "4", 5)).await.member_epoch, 6);
 }

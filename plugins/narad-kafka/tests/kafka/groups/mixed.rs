@@ -9,6 +9,9 @@ use kafka_protocol::{
 use super::requests::{assigned, assigning, beat, commit_of, embedded, enter, error, id, join, sync};
 use crate::rig::{Bed, Client, text};
 
+/// An assignment without partitions.
+const WITH_USER_DATA: &[u8] = b"\0\0\0\0\0\0\0\0\0\x01x";
+
 /// A JoinGroup of a member that goes on reading `owned` of the topic `t`.
 fn rejoin(member: &str, owned: &[i32]) -> JoinGroupRequest {
     let mut metadata = embedded("t", None).to_vec();
@@ -114,7 +117,7 @@ async fn ka_93_a_group_that_the_coordinator_cannot_assign_for_keeps_its_protocol
     let worker = client.lead(join("connect", "t").with_protocol_type(text("connect")), "t").await;
     let task = client.call(3, join("streams", "t")).await.member_id;
     let mut with_data = assigning("streams", &task, "t");
-    with_data.assignments[0].assignment = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\x01x");
+    with_data.assignments[0].assignment = Bytes::from_static(WITH_USER_DATA);
     client.call(3, with_data).await;
     client.call(1, enter("g", "m", "t")).await;
 
@@ -124,4 +127,20 @@ async fn ka_93_a_group_that_the_coordinator_cannot_assign_for_keeps_its_protocol
     }
     let of_connect = join("g", "t").with_protocol_type(text("connect"));
     assert_eq!(error(client.call(3, of_connect).await.error_code), Some(InconsistentGroupProtocol));
+}
+
+#[tokio::test]
+async fn ka_93_the_user_data_of_a_sticky_assignor_do_not_keep_a_group_classic() {
+    let bed = Bed::start().await;
+    let mut client = bed.client().await;
+    let mut sticky = join("g", "t");
+    sticky.protocols[0].name = text("cooperative-sticky");
+    let old = client.call(3, sticky).await.member_id;
+    let mut with_data = assigning("g", &old, "t");
+    with_data.assignments[0].assignment = Bytes::from_static(WITH_USER_DATA);
+    client.call(3, with_data).await;
+
+    let new = client.call(1, enter("g", "new", "t")).await;
+
+    assert_eq!(error(new.error_code), None);
 }

@@ -183,3 +183,21 @@ async fn ka_71_a_restored_group_stays_closed_to_other_users_and_its_pattern_keep
     let same = ann.call(1, beat("g", "a", 1)).await;
     assert_eq!((same.member_epoch, same.assignment), (1, first.assignment));
 }
+
+#[tokio::test]
+async fn ka_55_a_static_member_learns_its_new_id_only_when_that_is_stored() {
+    let bed = start().await;
+    let mut client = bed.client().await;
+    let of_instance = || join("g", "t").with_group_instance_id(Some(text("one")));
+    let old = client.call(5, of_instance()).await.member_id;
+    client.call(3, assigning("g", &old, "t")).await;
+    bed.disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named("coordinators/tables*").onwards());
+
+    let refused = client.call(5, of_instance()).await;
+    bed.disk.clear_faults();
+    let new = client.call(5, of_instance()).await.member_id;
+    let bed = bed.crash().await;
+
+    assert_eq!((error(refused.error_code), &*refused.member_id), (Some(NotCoordinator), ""));
+    assert_eq!(bed.client().await.heartbeat("g", &new, 1).await, None);
+}
