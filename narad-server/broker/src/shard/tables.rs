@@ -6,6 +6,7 @@ use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet},
     io, mem,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -44,6 +45,8 @@ const SWEEP_RETRY: Duration = Duration::from_secs(30);
 const CLOSING: Duration = Duration::from_secs(5);
 /// How long a readiness check waits for the file.
 const READING: Duration = Duration::from_secs(1);
+/// Where the scopes of a name's members lie. Only those of topics come after them.
+const MEMBERS: Range<&str> = "#".."$";
 const DAMAGED: &str = "it was damaged, and the second copies of its lines were used: check the disk";
 
 /// Tells the tables of one name apart: by their topic, or not at all for the name's own table.
@@ -151,12 +154,18 @@ impl Tables {
         Ok(keys.take_while(|(name, _)| only.is_none_or(|only| only == name)).cloned().collect())
     }
 
+    /// Returns true if a name has stored members. Finds none before the file is read.
+    pub(super) fn has_roster(&self, name: &str) -> bool {
+        let members = (name.to_owned(), Scope(MEMBERS.start.to_owned()))
+            ..(name.to_owned(), Scope(MEMBERS.end.to_owned()));
+        self.all.get().is_some_and(|all| all.lock().range(members).next().is_some())
+    }
+
     /// Returns the tables that a name has for topics, in order. Finds none before the file is read.
     pub(super) fn of_name(&self, name: &str) -> Vec<(Key, Table)> {
         let Some(all) = self.all.get() else { return Vec::new() };
         let all = all.lock();
-        // This lies behind the scopes of the name's members, and before that of any topic.
-        let first = (name.to_owned(), Scope("$".to_owned()));
+        let first = (name.to_owned(), Scope(MEMBERS.end.to_owned()));
         let tables = all.range(first..).take_while(|(key, _)| key.0 == name);
         tables.map(|(key, table)| (key.clone(), Arc::clone(table))).collect()
     }

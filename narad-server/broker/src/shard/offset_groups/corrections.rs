@@ -84,7 +84,7 @@ impl Tables {
 
     /// Marks those of the groups that have a roster.
     async fn mark_rewound(self: &Arc<Self>, mut names: Vec<&str>) -> Result<(), BrokerError> {
-        names.retain(|name| self.of_name(name).iter().any(|((_, scope), _)| scope.is_of_member()));
+        names.retain(|name| self.has_roster(name));
         let marks: Vec<_> = names.into_iter().map(|name| self.set_rewound(name, true)).collect();
         join_all(marks).await.into_iter().collect()
     }

@@ -1,9 +1,13 @@
 //! A member that runs on while its partition loses its end must not skip the new records at the lost offsets.
 
 use kafka_protocol::ResponseError::UnknownMemberId;
+use narad_broker::{
+    backup::BackupState,
+    internal::{NewRestore, begin_restore, restore_report},
+};
 
 use super::requests::{beat, commit, commit_of, enter, error, join};
-use crate::rig::{Batch, Bed};
+use crate::rig::{Batch, Bed, until};
 
 const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
 
@@ -37,4 +41,24 @@ async fn the_members_of_both_protocols_start_again_at_their_offsets_after_a_lost
     assert_eq!(client.committed("ahead", "t").await, Ok(1));
     let again = client.lead(join("ahead", "t"), "t").await;
     assert_eq!(client.heartbeat("ahead", &again, 1).await, None);
+}
+
+#[tokio::test]
+async fn a_member_that_reads_on_through_the_restore_of_its_topic_starts_again() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    client.commit(commit("g", &[("t", 0, 0)])).await;
+    let member = client.lead(join("g", "t"), "t").await;
+    bed.session.begin_backup("/backup").await.unwrap();
+    until(async || matches!(bed.session.backups().unwrap()[0].state, BackupState::Done { .. })).await;
+    bed.session.delete_topic(&bed.session.topic("t").await.unwrap()).await.unwrap();
+
+    let restore = NewRestore { from: "/backup".to_owned(), topic: "t".to_owned(), new_name: None };
+    let id = begin_restore(&bed.session, restore).await.unwrap().id;
+    let outcome = async || restore_report(&bed.session, id.clone()).await.unwrap().outcome;
+    until(async || outcome().await.is_some()).await;
+
+    outcome().await.unwrap().unwrap();
+    assert_eq!(client.heartbeat("g", &member, 1).await, Some(UnknownMemberId));
 }
