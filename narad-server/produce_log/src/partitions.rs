@@ -26,6 +26,12 @@ pub trait Partitions: Send + Sync + 'static {
     /// The log of a partition, open and ready for a commit.
     async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log>;
 
+    /// The log of a partition, only to see its offsets. The produce log asks while it opens, so this must wait for
+    /// nothing that starts later.
+    async fn found_at_open(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log> {
+        self.partition(topic, id, partition).await
+    }
+
     /// The log of a partition, if it is open now. Waits for nothing and opens nothing. May be called while a commit of
     /// the partition runs. If this returns `None`, the message goes through the produce log, and its commit can wait
     /// for other logs to open.

@@ -93,7 +93,7 @@ impl Note {
 
     /// Returns true if the messages are in their partition. Returns false if that is not confirmed before `deadline`.
     async fn is_in_partition(&self, partitions: &dyn Partitions, deadline: Instant) -> bool {
-        let found = partitions.partition(&self.topic, self.id, self.partition);
+        let found = partitions.found_at_open(&self.topic, self.id, self.partition);
         match timeout_at(deadline, found).await {
             Ok(Lookup::Here(log)) => {
                 let end = self.at.saturating_add(self.len());

@@ -82,6 +82,20 @@ impl Partitions for Catalog {
         }
     }
 
+    async fn found_at_open(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log> {
+        if id == note_logs::ID {
+            return self.partition(topic, id, partition).await;
+        }
+        // The readers are cut before the first commit. Their coordinators may lie in this very shard.
+        match Partitions::topic(self, topic, id).await {
+            Lookup::Here(spec) => {
+                self.store.log_async(&spec, partition).await.map_or_else(Lookup::Unavailable, Lookup::Here)
+            }
+            Lookup::Gone => Lookup::Gone,
+            Lookup::Unavailable(error) => Lookup::Unavailable(error),
+        }
+    }
+
     fn open_log(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Option<Log> {
         let entry = self.cached(topic, id).filter(|entry| entry.has_cut_readers(partition))?;
         let log = self.store.opened(entry.spec().ok()?, partition)?;
