@@ -120,7 +120,11 @@ impl Shard {
         let trim = |log: Log| async move {
             self.sum_up_before_trim(&log, before).await?;
             let oldest = log.trim_async(before).await.map(|_| log.oldest_offset())?;
-            self.queues.trimmed(hosted.topic.id, partition, oldest);
+            // An expired group keeps its position, so that it learns what it has lost.
+            let groups = self.groups.with_expired(hosted.topic.id).into_iter();
+            let expired: Vec<_> =
+                groups.filter(|group| group.record.is_expired).map(|group| group.queue().id).collect();
+            self.queues.trimmed(hosted.topic.id, partition, oldest, &expired);
             Ok::<_, Error>(oldest)
         };
         let trimmed = with_open_log(|_| self.store.log_async(spec, partition), trim);

@@ -216,8 +216,9 @@ impl Queues {
     }
 
     /// Makes all groups give up the messages of a partition below `oldest`, and ends their leases. Call it after a trim.
-    pub fn trimmed(&self, id: Incarnation, partition: PartitionId, oldest: Offset) {
-        for queue in self.shared.queues_of(id) {
+    /// The groups with an id in `spared` notice the trim at their next use.
+    pub fn trimmed(&self, id: Incarnation, partition: PartitionId, oldest: Offset, spared: &[u64]) {
+        for queue in self.shared.queues_of(id).into_iter().filter(|queue| !spared.contains(&queue.id.group)) {
             queue.with(|state| state.jump(partition, oldest, &self.shared.store));
         }
     }

@@ -1,5 +1,7 @@
 //! The members of share groups, and what the admin's requests show.
 
+use std::time::Duration;
+
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -11,9 +13,9 @@ use kafka_protocol::{
         share_group_describe_response::DescribedGroup,
     },
 };
-use narad_broker::Action;
+use narad_broker::{Action, Offset, PartitionId};
 
-use super::reader::{ACCEPT, Reader, append, heartbeat, join};
+use super::reader::{ACCEPT, Reader, append, consume_in_v1, heartbeat, join};
 use crate::rig::{Bed, Client, name, text, until};
 
 async fn describe(client: &mut Client, group: &str) -> DescribedGroup {
@@ -158,4 +160,25 @@ async fn ka_71_a_share_group_needs_the_grant_for_all_its_topics() {
     ann.assigned = insider.assigned;
     let fetched = ann.fetch_with(|request| request).await;
     assert_eq!(fetched.responses[0].partitions[0].error_code, ResponseError::TopicAuthorizationFailed.code());
+}
+
+#[tokio::test]
+async fn ms_22_an_expired_share_group_hears_once_what_it_has_lost_and_goes_on() {
+    let bed = Bed::start_with(|broker, _| broker.topic.group_expiry_ms = 1000).await;
+    bed.create_topic("t", 1).await;
+    assert!(consume_in_v1(&bed, "t", "g").await.is_empty());
+    append(&bed, "t", 0, &["lost", "kept"]).await;
+    until(async || {
+        bed.clock.advance(Duration::from_millis(10));
+        bed.session.consumer("t").unwrap().groups().await.unwrap().is_empty()
+    })
+    .await;
+    let topic = bed.session.topic("t").await.unwrap();
+    bed.session.trim(&topic, PartitionId(0), Offset::new(1).unwrap()).await.unwrap();
+
+    let told = bed.client().await.call(1, join("g", "m", &["t"])).await;
+
+    assert_eq!(told.error_code, ResponseError::InvalidRequest.code());
+    assert!(told.error_message.unwrap().contains("offsets 0 to 0 of partition 0"));
+    assert_eq!(Reader::join(&bed, "g", &["t"]).await.wait().await, ["kept#1"]);
 }
