@@ -18,7 +18,8 @@ pub(crate) const GRAVEYARD: &str = "graveyard";
 
 impl History {
     pub(crate) async fn create_graveyard(&self) {
-        let settings = settings(json!({"partitions": 1, "retention": "forever"}));
+        let settings =
+            settings(json!({"partitions": 1, "retention": "forever", "codec": self.machine.aead()}));
         let new = NewTopic { name: GRAVEYARD.to_owned(), settings, ..NewTopic::default() };
         self.machine.session().create_spread_topic(new).await.unwrap();
     }

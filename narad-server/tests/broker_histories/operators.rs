@@ -27,6 +27,8 @@ impl History {
         let mut json = json!({
             "partitions": self.pick([1, 2]), "ordered": topic.is_ordered, "retention": "forever",
             "visibility_timeout_ms": LEASE_MS,
+            // `orders` can be encrypted at any time only if the topics with its copies are.
+            "codec": self.machine.aead(),
         });
         topic.uses_default_group = name != DEAD && self.rng.random_bool(0.8);
         if name == DEAD {
