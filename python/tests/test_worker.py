@@ -258,6 +258,30 @@ def test_jobs_do_not_wait_behind_a_slow_one(client: narad.Client, topic: str, mo
     assert {message.deliveries for message in others} == {1}
 
 
+def test_a_crash_on_a_repeat_would_hit_no_more_repeats_than_there_are_handlers(
+    client: narad.Client, broker: brokers.Broker, topic: str
+) -> None:
+    def leased() -> int:
+        return int(brokers.request(broker.port, "GET", f"/v1/topics/{topic}")["partition_stats"][0]["leased_messages"])
+
+    def handle(message: narad.Message) -> None:
+        at_risk.append((message.deliveries, leased() if message.deliveries > 1 else 0))
+
+    fill(client, topic, range(80))
+    until(lambda: len(stored(client, topic)) == 80)
+    taken = brokers.request(broker.port, "GET", f"/v1/topics/{topic}/consume?max=30&visibility=1h")["messages"]
+    at_risk = list[tuple[int, int]]()
+
+    with running(client.worker(topic, handle, concurrency=2)):
+        # Quick jobs make the worker take messages ahead.
+        until(lambda: len(at_risk) == 50 and leased() == 30)
+        handles = [message["receipt_handle"] for message in taken]
+        brokers.request(broker.port, "POST", f"/v1/topics/{topic}/ack?extend=0", {"receipt_handles": handles})
+        until(lambda: len(at_risk) == 80)
+
+    assert set(at_risk[50:]) <= {(2, 1), (2, 2)}
+
+
 def test_a_handler_that_outlasts_the_grace_loses_its_message(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
     def handle(_: narad.Message) -> None:
         worker.stop()

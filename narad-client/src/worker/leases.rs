@@ -47,6 +47,8 @@ pub(super) struct Leases {
 
 struct Lease {
     renewed: Instant,
+    /// True if the message was delivered before.
+    is_repeat: bool,
     /// How to settle the lease, and the earliest time to send that.
     verdict: Option<(Settle, Instant)>,
 }
@@ -72,8 +74,8 @@ impl Leases {
     }
 
     /// Begins to renew a lease that began at `since`.
-    pub(super) fn hold(&self, receipt: Receipt, since: Instant) {
-        self.held.lock().insert(receipt, Lease { renewed: since, verdict: None });
+    pub(super) fn hold(&self, receipt: Receipt, since: Instant, is_repeat: bool) {
+        self.held.lock().insert(receipt, Lease { renewed: since, is_repeat, verdict: None });
     }
 
     /// Returns false if the lease is known to be lost.
@@ -83,6 +85,11 @@ impl Leases {
 
     pub(super) fn count(&self) -> usize {
         self.held.lock().len()
+    }
+
+    /// Returns how many leases are those of messages that were delivered before.
+    pub(super) fn repeats(&self) -> usize {
+        self.held.lock().values().filter(|lease| lease.is_repeat).count()
     }
 
     /// Settles a lease with the next batch.

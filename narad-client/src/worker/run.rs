@@ -1,4 +1,7 @@
 //! The loop of a worker: takes messages, starts handlers, and stops in order.
+//!
+//! A repeat is a message that was delivered before. It may have crashed a worker, and each crash uses up a delivery of
+//! all that the worker holds. So a repeat begins only while the worker holds no more repeats than it has handlers.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -53,12 +56,20 @@ struct Jobs<'a> {
     tasks: JoinSet<Result<(), Failure>>,
     running: HashMap<Id, Running>,
     intake: Intake,
+    /// True if the last answer suggests that the next messages are repeats.
+    expects_repeats: bool,
 }
 
 struct Waiting {
     receipt: Receipt,
     message: Message,
     since: Instant,
+}
+
+impl Waiting {
+    fn is_repeat(&self) -> bool {
+        self.message.deliveries > 1
+    }
 }
 
 struct Running {
@@ -105,7 +116,7 @@ pub(super) async fn until(
             biased;
             () = &mut stop => break Ok(()),
             taken = &mut taking => match taken {
-                Ok(leased) => jobs.waiting.extend(hold(&leases, leased)),
+                Ok(leased) => jobs.take_in(leased),
                 Err(error) => break Err(Error::of_read(error)),
             },
             Some(ended) = jobs.tasks.join_next_with_id() => jobs.finish(ended),
@@ -168,8 +179,9 @@ fn hold(leases: &Leases, Leased { batch, since }: Leased) -> impl Iterator<Item 
     let arrived = Instant::now();
     batch.into_iter().map(move |mut message| {
         let receipt = Receipt::from(message.receipt.take().unwrap_or_default());
-        leases.hold(Arc::clone(&receipt), since);
-        Waiting { receipt, message: Message::of(message), since: arrived }
+        let waiting = Waiting { receipt, message: Message::of(message), since: arrived };
+        leases.hold(Arc::clone(&waiting.receipt), since, waiting.is_repeat());
+        waiting
     })
 }
 
@@ -182,6 +194,7 @@ impl<'a> Jobs<'a> {
             tasks: JoinSet::new(),
             running: HashMap::new(),
             intake: Intake::default(),
+            expects_repeats: false,
         }
     }
 
@@ -192,14 +205,37 @@ impl<'a> Jobs<'a> {
     /// Returns how many messages to ask for, if any.
     fn wanted(&mut self) -> Option<usize> {
         let unsettled = self.leases.count().saturating_sub(self.running.len() + self.waiting.len());
-        self.intake
-            .wanted(Instant::now(), self.free(), self.waiting.len())
-            .filter(|_| unsettled < MOST_UNSETTLED)
+        let wanted = self.intake.wanted(Instant::now(), self.free(), self.waiting.len())?;
+        let wanted = if self.expects_repeats { wanted.min(self.room_for_repeats()) } else { wanted };
+        (wanted > 0 && unsettled < MOST_UNSETTLED).then_some(wanted)
+    }
+
+    fn room_for_repeats(&self) -> usize {
+        self.worker.concurrency.saturating_sub(self.leases.repeats())
+    }
+
+    /// Lets the messages of an answer wait for a handler. Gives back the repeats for which there is no room.
+    fn take_in(&mut self, leased: Leased) {
+        let room = self.room_for_repeats();
+        let count = leased.batch.len();
+        let mut repeats = 0;
+        for waiting in hold(self.leases, leased) {
+            repeats += usize::from(waiting.is_repeat());
+            if waiting.is_repeat() && repeats > room {
+                self.leases.settle(&waiting.receipt, Settle::Untouched);
+            } else {
+                self.waiting.push_back(waiting);
+            }
+        }
+        self.expects_repeats = repeats > room || repeats == count.max(1);
     }
 
     fn start_handlers(&mut self) {
+        let leases = self.leases;
+        let concurrency = self.worker.concurrency;
+        let may_begin = |next: &mut Waiting| !next.is_repeat() || leases.repeats() <= concurrency;
         while self.free() > 0
-            && let Some(Waiting { receipt, message, .. }) = self.waiting.pop_front()
+            && let Some(Waiting { receipt, message, .. }) = self.waiting.pop_front_if(may_begin)
         {
             if !self.leases.is_held(&receipt) {
                 continue;

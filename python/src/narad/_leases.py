@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+from collections.abc import Callable
 
 from ._errors import NaradError
 from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, is_transient, json_body, log, now, topic_path
@@ -38,6 +39,10 @@ class Job:
     is_lost: bool = False
     is_decided: bool = False
 
+    @property
+    def is_repeat(self) -> bool:
+        return self.message.deliveries > 1
+
     def __str__(self) -> str:
         return f"{self.message.topic}/{self.message.partition} offset {self.message.offset}"
 
@@ -67,9 +72,13 @@ class Leases:
         self.held.discard(job)
         self._has_released.set()
 
-    async def settled(self) -> None:
-        """Waits until no lease is held."""
-        while self.held:
+    def repeats(self) -> int:
+        """Returns how many leases are those of messages that were delivered before."""
+        return sum(job.is_repeat for job in self.held)
+
+    async def until(self, holds: Callable[[], object]) -> None:
+        """Waits until so many leases have ended that the condition holds."""
+        while not holds():
             self._has_released.clear()
             await self._has_released.wait()
 

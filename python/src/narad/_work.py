@@ -1,4 +1,8 @@
-"""The worker of both forms: it takes messages, hands them to a pool, and decides what becomes of each lease."""
+"""The worker of both forms: it takes messages, hands them to a pool, and decides what becomes of each lease.
+
+A repeat is a message that was delivered before. It may have crashed a worker, and each crash uses up a delivery of all that the worker
+holds. So a repeat begins only while the worker holds no more repeats than it has handlers.
+"""
 
 import asyncio
 import contextlib
@@ -67,6 +71,8 @@ class Work:
         self._in_pool = dict[Job, None]()
         # A moving average of the seconds that a handler takes.
         self._job_seconds: float | None = None
+        # True if the last answer suggests that the next messages are repeats.
+        self._expects_repeats = False
         self._changed = asyncio.Event()
         self._stopping = asyncio.Event()
 
@@ -116,7 +122,7 @@ class Work:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LAST_OUTCOMES):
                     await asyncio.wait([taking])
-                    tasks.append(asyncio.create_task(self._leases.settled()))
+                    tasks.append(asyncio.create_task(self._leases.until(lambda: not self._leases.held)))
                     await asyncio.wait([tasks[-1], settling], return_when=asyncio.FIRST_COMPLETED)
             if self._leases.held:
                 log.warning("the broker has not got the outcome of %d messages, which may come again", len(self._leases.held))
@@ -168,11 +174,14 @@ class Work:
         path = topic_path(self._topic, "consume")
         while not self._stopping.is_set():
             asked_at = now()
-            if answer := await self._get(path, {**self._query, "max": self._wanted(), "wait": milliseconds(POLL)}, (200, 204)):
-                self._take(answer)
+            wanted = min(self._wanted(), self._room_for_repeats()) if self._expects_repeats else self._wanted()
+            if answer := await self._get(path, {**self._query, "max": wanted, "wait": milliseconds(POLL)}, (200, 204)):
+                await self._take(answer)
             else:
+                self._expects_repeats = False
                 # A broker with a short `http.max_consume_wait` answers at once.
                 await asyncio.sleep(asked_at + POLL / 10 - now())
+            await self._leases.until(lambda: not self._expects_repeats or self._room_for_repeats() > 0)
             await self._until(lambda: self._wanted() or self._stopping.is_set())
 
     def _wanted(self) -> int:
@@ -183,10 +192,20 @@ class Work:
         # While all handlers have work, wait until a request is worth its cost.
         return min(room, BATCH) if room >= max(min(ahead // 2, BATCH), 1) else 0
 
-    def _take(self, answer: bytes) -> None:
+    def _room_for_repeats(self) -> int:
+        return self._options.concurrency - self._leases.repeats()
+
+    async def _take(self, answer: bytes) -> None:
         taken_at = now()
         jobs = [Job(message, handle, taken_at) for message, handle in read_messages(self._topic, answer)[0]]
+        repeats = [job for job in jobs if job.is_repeat]
+        surplus = repeats[self._room_for_repeats() :] if repeats else []
+        self._expects_repeats = bool(surplus) or len(repeats) == len(jobs)
         self._leases.held.update(jobs)
+        for job in surplus:
+            self._leases.settle(job, UNTOUCHED)
+        await self._leases.until(lambda: self._leases.held.isdisjoint(surplus))
+        jobs = [job for job in jobs if not job.is_decided]
         if self._stopping.is_set():
             for job in jobs:
                 self._leases.settle(job, UNTOUCHED)

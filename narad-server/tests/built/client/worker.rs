@@ -319,3 +319,35 @@ async fn the_message_of_a_dead_worker_comes_again_after_the_workers_own_lease() 
 
     assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.is(200).json()["deliveries"], 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crash_on_a_repeated_message_would_hit_no_more_repeats_than_there_are_handlers() {
+    let (broker, client) = broker_with(|topic| topic.visibility_timeout(DEADLINE * 10)).await;
+    let leased = async || {
+        let described = client.topic("t").await.unwrap();
+        described.get("partition_stats").unwrap()[0]["leased_messages"].as_u64().unwrap()
+    };
+    produce(&client, &["a"; 80]).await;
+    let mut handles = Vec::new();
+    while handles.len() < 30 {
+        let answer = broker.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
+        handles.push(answer["receipt_handle"].clone());
+    }
+    let mut working = Working::start(&client, |worker| worker.concurrency(2));
+    // Quick jobs make the worker take messages ahead.
+    for _ in 0..50 {
+        working.next().await.end(Ok(()));
+    }
+    until(async || leased().await == 30).await;
+
+    let body = serde_json::json!({ "receipt_handles": handles }).to_string();
+    broker.post("/v1/topics/t/ack?extend=0", body).await.is(200);
+
+    for _ in 0..30 {
+        let job = working.next().await;
+        assert_eq!(job.message.deliveries, 2);
+        assert!(leased().await <= 2);
+        job.end(Ok(()));
+    }
+    working.stop().await;
+}
