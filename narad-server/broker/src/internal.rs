@@ -81,6 +81,12 @@ pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
     broker.0.topics.has_message_check.store(true, std::sync::atomic::Ordering::Relaxed);
 }
 
+/// Tells a broker that producers may pick the partitions of their keys, as those of Kafka do. Each topic then stores where
+/// its keys lie. Call it before any front end serves.
+pub fn expect_records(broker: &Broker) {
+    broker.0.topics.expects_records.store(true, std::sync::atomic::Ordering::Relaxed);
+}
+
 /// Lets files declare SQS queues. Call it once, before any front end serves.
 pub fn set_queue_rules(broker: &Broker, rules: QueueRules) {
     broker.0.queue_rules.get_or_init(|| rules);

@@ -22,6 +22,7 @@
 //! | `routing` | finds the shard of each partition, in this process or on another node |
 //! | `link` | sends the bytes of a call to another node |
 //! | `shard` | one data directory: stores, leases and reads messages |
+//! | `keys` | says which partition a key has |
 
 mod apply;
 pub mod backup;
@@ -33,6 +34,7 @@ pub mod front_end;
 pub mod hooks;
 #[doc(hidden)]
 pub mod internal;
+mod keys;
 mod link;
 mod memory;
 mod messages;

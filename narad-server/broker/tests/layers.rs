@@ -10,7 +10,7 @@ use std::{
 const LAYERS: &[&[&str]] = &[
     &["security"],
     &["error", "BrokerError", "ErrorKind", "settings", "cluster", "hooks"],
-    &["tasks", "retry_after", "memory", "nesting"],
+    &["tasks", "keys", "retry_after", "memory", "nesting"],
     &["shard", "link"],
     &["routing"],
     &["node"],

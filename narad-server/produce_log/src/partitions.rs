@@ -94,6 +94,14 @@ pub trait Partitions: Send + Sync + 'static {
         true
     }
 
+    /// Returns the partition of `key` among `partitions`, for a copy to a topic that was just looked up. Never waits.
+    /// Not promised.
+    #[doc(hidden)]
+    fn of_key(&self, topic: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
+        _ = topic;
+        crate::partitioner::of_key(key, partitions)
+    }
+
     /// Commits copies of `records` to a partition that is in another store.
     async fn copy_elsewhere(
         &self,

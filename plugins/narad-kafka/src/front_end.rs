@@ -119,8 +119,10 @@ impl FrontEnd for Kafka {
         self.settings.max_connections
     }
 
-    async fn serve(self, listener: Listener, broker: Broker, stop: Stop) {
-        self.serve_boxed(listener, broker, stop).await;
+    fn serve(self, listener: Listener, broker: Broker, stop: Stop) -> impl Future<Output = ()> + Send {
+        // Outside the future, so that it holds before another front end takes a key.
+        narad_broker::internal::expect_records(&broker);
+        self.serve_boxed(listener, broker, stop)
     }
 }
 

@@ -24,8 +24,9 @@ use tracing::Instrument;
 use super::{Messages, encrypted::check_stays_encrypted, settle::lease_error, traced};
 use crate::{
     BrokerError,
+    keys::{Homes, Key},
     shard::Outcomes,
-    topics::{Key, KeyHash, TopicEntry},
+    topics::TopicEntry,
 };
 
 /// The headers with the original topic, partition and offset of a dead message.
@@ -86,11 +87,11 @@ impl Messages {
         }
         let keys: Vec<_> =
             letters.iter().map(|letter| Key::of_copy(letter.record.key.clone(), None)).collect();
-        let hash = self.topics.place_keys(target, &keys).await.map_err(BrokerError::without_index)?;
+        let homes = self.topics.place_keys(target, &keys).await.map_err(BrokerError::without_index)?;
         // Each shard fails alone. What the others have stored must not be copied again.
         let mut parts: BTreeMap<u32, (Vec<Staged>, Vec<&mut bool>)> = BTreeMap::new();
         for (letter, is_copied) in zip(letters, copied) {
-            let mut copy = stage_dead(target, hash, letter.clone())?;
+            let mut copy = stage_dead(target, &homes, letter.clone())?;
             // As a tombstone, it would delete the other letters of its key, also those of other topics.
             copy.null_payload &= !entry.topic.is_compacted() && !target.topic.is_compacted();
             parts.entry(target.topic.shard_of(copy.partition)).or_default().extend([(copy, is_copied)]);
@@ -153,7 +154,7 @@ impl Messages {
 }
 
 /// Prepares the copy of a dead message, with the headers about its death.
-fn stage_dead(target: &TopicEntry, hash: KeyHash, letter: DeadLetter) -> Result<Staged, BrokerError> {
+fn stage_dead(target: &TopicEntry, homes: &Homes, letter: DeadLetter) -> Result<Staged, BrokerError> {
     let DeadLetter { topic, group, partition, record, deliveries, reason } = letter;
     let (partition, offset) = (partition.to_string(), record.offset.to_string());
     let deliveries = deliveries.to_string();
@@ -170,13 +171,13 @@ fn stage_dead(target: &TopicEntry, hash: KeyHash, letter: DeadLetter) -> Result<
     let before = if has_first_death(&record.headers) { FIRST } else { DEAD };
     let first = renamed(&record.headers, before, FIRST);
     let dead = dead.into_iter().map(|(name, value)| (name, Some(value.as_bytes()))).chain(first.iter());
-    restage(target, partition_in(target, hash, &record.key), record, dead)
+    restage(target, partition_in(target, homes, &record.key), record, dead)
 }
 
 /// Returns the partition for a copy: by its key, or else in turn.
-pub(super) fn partition_in(target: &TopicEntry, hash: KeyHash, key: &[u8]) -> PartitionId {
+pub(super) fn partition_in(target: &TopicEntry, homes: &Homes, key: &[u8]) -> PartitionId {
     let partitions = target.topic.settings.partitions;
-    if key.is_empty() { target.life.turns.next(partitions) } else { hash.partition(key, partitions) }
+    if key.is_empty() { target.life.turns.next(partitions) } else { homes.partition(key, partitions) }
 }
 
 fn has_first_death(headers: &Headers) -> bool {

@@ -40,9 +40,9 @@ impl Messages {
         first_run: Option<Box<FirstRun>>,
     ) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let hash = self.topics.place_keys(&entry, &*messages.as_mut()).await?;
+        let homes = self.topics.place_keys(&entry, &*messages.as_mut()).await?;
         let _producing = entry.life.turns.producing();
-        let (mut staged, turn) = self.stage(&entry, messages, hash, None)?;
+        let (mut staged, turn) = self.stage(&entry, messages, &homes, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         self.admit(&entry, &mut staged, payer).await.inspect_err(refused)?;
         write(&entry, staged, |staged| self.shards.produce(&entry.hosted, staged, first_run), |()| true)
@@ -87,14 +87,14 @@ impl Messages {
         key: &IdempotencyKey,
     ) -> Result<(), BrokerError> {
         let partitions = entry.topic.settings.partitions;
-        let hash = self.topics.place_keys(entry, &messages).await?;
+        let homes = self.topics.place_keys(entry, &messages).await?;
         let turn = key.partition(partitions);
         let may_split_anew = messages.len() > 1 && messages.iter().any(|message| message.partition.is_none());
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
         let places =
-            messages.iter().map(|message| (message.partition(hash, partitions, || turn), &*message.key));
+            messages.iter().map(|message| (message.partition(&homes, partitions, || turn), &*message.key));
         let used = key.shares(&entry.topic, places);
-        let (admitted, staged) = match self.stage(entry, messages, hash, Some(turn)) {
+        let (admitted, staged) = match self.stage(entry, messages, &homes, Some(turn)) {
             Ok((mut staged, _)) => {
                 (self.try_admit(entry, &mut staged, payer, Some(fits_produce)).await, staged)
             }
@@ -145,8 +145,8 @@ impl Messages {
         }
         let count = messages.len() as u64;
         messages.iter_mut().for_each(|message| message.partition = Some(partition));
-        let hash = self.topics.place_keys(&entry, &messages).await?;
-        let (mut staged, _) = self.stage(&entry, messages, hash, None)?;
+        let homes = self.topics.place_keys(&entry, &messages).await?;
+        let (mut staged, _) = self.stage(&entry, messages, &homes, None)?;
         self.admit(&entry, &mut staged, payer).await?;
         let append = |staged| async {
             match expected {

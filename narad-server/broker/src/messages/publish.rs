@@ -81,8 +81,8 @@ impl Messages {
         let opened =
             envelopes.into_iter().enumerate().map(|(index, one)| one.open().map_err(|error| error.at(index)));
         let messages = opened.collect::<Result<Vec<_>, _>>()?;
-        let hash = self.topics.place_keys(&entry, &messages).await?;
-        let (mut staged, turn) = self.stage_with(&entry, messages, hash, None, |_| Ok(()))?;
+        let homes = self.topics.place_keys(&entry, &messages).await?;
+        let (mut staged, turn) = self.stage_with(&entry, messages, &homes, None, |_| Ok(()))?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         match self.try_admit(&entry, &mut staged, payer, Some(fits_envelope)).await {
             Err(refusal @ BrokerError::Quota(Exceeded::Storage { .. })) => {

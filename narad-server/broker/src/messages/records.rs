@@ -24,9 +24,10 @@ use super::{
 };
 use crate::{
     BrokerError,
+    keys::{Key, Keyed},
     routing::Here,
     shard::{Appended, Offered, Placed, Sequence},
-    topics::{Key, Keyed, TopicEntry},
+    topics::TopicEntry,
 };
 
 /// The maximum number of records in a [`RecordBatch`].

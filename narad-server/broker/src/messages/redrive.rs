@@ -26,12 +26,7 @@ use super::{
     publish::fits_envelope,
     staging::check_takes_produce,
 };
-use crate::{
-    BrokerError,
-    shard::Hosted,
-    tasks::for_partitions,
-    topics::{Key, TopicEntry},
-};
+use crate::{BrokerError, keys::Key, shard::Hosted, tasks::for_partitions, topics::TopicEntry};
 
 /// How many messages are read and moved at a time.
 const BATCH: usize = 100;
@@ -268,8 +263,8 @@ impl Messages {
                 placed => return placed.map(|_| origin),
             }
         }
-        let hash = self.topics.place_keys(topic, &[Key::of_copy(key, None)]).await?;
-        Ok(partition_in(topic, hash, key))
+        let homes = self.topics.place_keys(topic, &[Key::of_copy(key, None)]).await?;
+        Ok(partition_in(topic, &homes, key))
     }
 
     /// Moves messages in their order, as far as their topic has room. The leases of the others stay in `load`.

@@ -16,7 +16,8 @@ use super::{Messages, headers};
 use crate::{
     BrokerError,
     error::check_time,
-    topics::{Key, KeyHash, Keyed, TopicEntry, Turn},
+    keys::{Homes, Key, Keyed},
+    topics::{TopicEntry, Turn},
 };
 
 /// The largest payload of a message, in bytes.
@@ -52,14 +53,14 @@ impl Message {
     #[inline]
     pub(super) fn partition(
         &self,
-        hash: KeyHash,
+        homes: &Homes,
         partitions: u32,
         turn: impl FnOnce() -> PartitionId,
     ) -> PartitionId {
         match self.partition {
             Some(partition) => partition,
             None if self.key.is_empty() => turn(),
-            None => hash.partition(&self.key, partitions),
+            None => homes.partition(&self.key, partitions),
         }
     }
 }
@@ -94,7 +95,7 @@ pub enum DeliverTime {
 impl Messages {
     /// Checks a batch and gives each message its partition. Messages without key and partition all go to the same one:
     /// they stay together and in order, and if the whole batch goes to one partition, it is one commit. `chosen` names
-    /// that partition. Without it, they take a turn of the topic, which is returned too. `hash` places the keys.
+    /// that partition. Without it, they take a turn of the topic, which is returned too. `homes` places the keys.
     ///
     /// # Errors
     /// `Message` names the first refused message.
@@ -102,10 +103,10 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         messages: impl MessageList,
-        hash: KeyHash,
+        homes: &Homes,
         chosen: Option<PartitionId>,
     ) -> Result<(Vec<Staged>, Option<Turn>), BrokerError> {
-        self.stage_with(entry, messages, hash, chosen, |headers| headers::check_headers(headers.iter()))
+        self.stage_with(entry, messages, homes, chosen, |headers| headers::check_headers(headers.iter()))
     }
 
     /// Like [`stage`](Self::stage), with another check of the headers.
@@ -113,7 +114,7 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         mut messages: impl MessageList,
-        hash: KeyHash,
+        homes: &Homes,
         chosen: Option<PartitionId>,
         check: fn(&Headers) -> Result<(), BrokerError>,
     ) -> Result<(Vec<Staged>, Option<Turn>), BrokerError> {
@@ -149,7 +150,7 @@ impl Messages {
         let staged = messages.into_iter().map(|message| {
             let in_turn =
                 || chosen.unwrap_or_else(|| turn.get_or_insert_with(take_turn).partition(partitions));
-            let partition = message.partition(hash, partitions, in_turn);
+            let partition = message.partition(homes, partitions, in_turn);
             let mut staged = stager(partition, message.key, message.payload, message.headers);
             staged.pinned |= message.partition.is_some();
             staged.null_payload = staged.payload.is_empty();

@@ -33,7 +33,6 @@ impl Topics {
         delay_ms: u64,
     ) -> Result<Topic, BrokerError> {
         check_delay("delay_ms", delay_ms)?;
-        Box::pin(self.place_copies(&child.topic)).await?;
         let caller = caller.clone();
         self.change(|topics| async move {
             let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);
@@ -43,6 +42,7 @@ impl Topics {
             let to = topics.same(&child.topic).await?;
             check_parent_of(&to.topic, &from.topic)?;
             topics.check_encrypted_copy(&caller, "parent", &from.topic, &to.topic).await?;
+            Box::pin(topics.place_copies(&to.topic)).await?;
             let _held = topics.shards.hold_retention(&parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let linked = topics.commit(&parent, topics.meta.attach(&child.topic.name, child.topic.id, link)).await?;
@@ -57,7 +57,7 @@ impl Topics {
     pub(super) async fn create_child(
         self: &Arc<Self>,
         caller: &Caller,
-        child: Topic,
+        mut child: Topic,
         schema: Option<Arc<str>>,
         of: ChildOf,
         route: RoutesLock,
@@ -73,6 +73,7 @@ impl Topics {
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         check_parent_of(&child, &parent.topic)?;
+        self.place_new_child(&mut child, &parent)?;
         self.change(|topics| async move {
             let _route = route;
             topics.prepare(&child).await?;

@@ -28,7 +28,6 @@ pub(crate) use self::{
     counters::{Outcome, TopicLife},
     encryption::name_for,
     groups::check_group_name,
-    placement::{Key, KeyHash, Keyed},
     planned::Planned,
     state::{TopicEntry, Topics},
     turns::Turn,

@@ -12,10 +12,7 @@ use narad_core::{
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{
-    TopicLife, counters::PartitionCounters, deletes::Deletes, placement::Placement, schemas::Schemas,
-    settings::Defaults,
-};
+use super::{TopicLife, counters::PartitionCounters, deletes::Deletes, schemas::Schemas, settings::Defaults};
 use crate::{
     BrokerError,
     memory::Memory,
@@ -36,6 +33,8 @@ pub(crate) struct Topics {
     pub(super) deletes: Deletes,
     /// True if a custom broker checks messages.
     pub(crate) has_message_check: AtomicBool,
+    /// True if a front end serves producers that pick the partitions of their keys.
+    pub(crate) expects_records: AtomicBool,
     entries: DashMap<Arc<str>, Arc<TopicEntry>, RandomState>,
 }
 
@@ -52,8 +51,6 @@ pub(crate) struct TopicEntry {
     pub(crate) counters: Vec<Arc<PartitionCounters>>,
     /// Its rate limits, if it has any.
     pub(crate) rates: Option<Arc<RateLimits>>,
-    /// Where its keys lie, if that is stored.
-    pub(super) placement: Option<Placement>,
     /// Held while its schema is compiled, so that concurrent produces compile it once.
     pub(super) compiling: tokio::sync::Mutex<()>,
 }
@@ -68,8 +65,7 @@ impl TopicEntry {
         counters.resize_with(topic.settings.partitions as usize, Arc::default);
         let rates = before.and_then(|before| before.rates.as_ref());
         let rates = RateLimits::of_topic(&topic.name, &topic.settings, rates);
-        let placement = Placement::of(&topic);
-        Self { topic, hosted, life, counters, rates, placement, compiling: tokio::sync::Mutex::default() }
+        Self { topic, hosted, life, counters, rates, compiling: tokio::sync::Mutex::default() }
     }
 
     /// Returns the counters of `partition`, if the topic has it.
@@ -100,6 +96,7 @@ impl Topics {
             routes: Arc::default(),
             deletes: Deletes::default(),
             has_message_check: AtomicBool::new(false),
+            expects_records: AtomicBool::new(false),
             entries: DashMap::default(),
         }
     }

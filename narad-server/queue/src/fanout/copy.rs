@@ -16,10 +16,7 @@ use narad_core::{
     log::{Log, Salvaged},
     store::TopicSpec,
 };
-use narad_produce_log::{
-    partitioner,
-    partitions::{Lookup, on_log, with_open_log},
-};
+use narad_produce_log::partitions::{Lookup, on_log, with_open_log};
 
 use super::{
     cursor::{Cursor, Partial, Progress},
@@ -314,7 +311,7 @@ impl Copy<'_> {
         partial.end = partial.end.min(end);
         let mut groups: BTreeMap<PartitionId, Vec<&Record>> = BTreeMap::new();
         for record in records {
-            let partition = self.place(&record.key, partial.partitions);
+            let partition = self.place(&child, &record.key, partial.partitions);
             groups.entry(partition).or_default().push(record);
         }
         groups.retain(|partition, _| !partial.done.contains(partition));
@@ -348,10 +345,10 @@ impl Copy<'_> {
     }
 
     /// Returns the child's partition for a record: by its key, or else the parent's partition number.
-    fn place(&self, key: &[u8], partitions: u32) -> PartitionId {
+    fn place(&self, child: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
         match key {
             [] => PartitionId(self.partition.0.checked_rem(partitions).unwrap_or(0)),
-            key => partitioner::of_key(key, partitions),
+            key => self.shared.partitions.of_key(child, key, partitions),
         }
     }
 

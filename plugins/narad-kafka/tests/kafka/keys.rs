@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use kafka_protocol::ResponseError::InvalidRecord;
 use narad_broker::{
-    BrokerError, Consume, DeliverTime, Message, NewTopic, PartitionId, TableChange, TopicEdit,
+    BrokerError, ChildOf, Consume, DeliverTime, Message, NewTopic, PartitionId, TableChange, TopicEdit,
 };
 use serde_json::{Value, json};
 
@@ -22,6 +22,10 @@ const CHOSEN: &str = "012012012012012012012012";
 
 fn keys(partitions: &str) -> impl Iterator<Item = (String, i32)> {
     partitions.bytes().enumerate().map(|(number, digit)| (format!("key-{number}"), (digit - b'0').into()))
+}
+
+fn differences(one: &str, other: &str) -> usize {
+    one.bytes().zip(other.bytes()).filter(|(one, other)| one != other).count()
 }
 
 fn value(key: &str) -> Message {
@@ -110,35 +114,64 @@ async fn messages_follow_a_kafka_producer_in_a_topic_without_a_policy() {
     let bed = Bed::start().await;
     bed.create_topic("t", 3).await;
     let mut client = bed.client().await;
-    produce(&mut client, JAVA).await;
+    produce(&mut client, LIBRDKAFKA).await;
 
     send_all(&bed, value).await;
 
-    assert_eq!(places(&bed, &mut client).await, keys(JAVA).collect());
-    assert_eq!(produce(&mut client, LIBRDKAFKA).await, [""; 0], "such a topic refuses nothing");
+    assert_eq!(places(&bed, &mut client).await, keys(LIBRDKAFKA).collect());
 }
 
 #[tokio::test]
 async fn a_producer_that_comes_second_cannot_give_a_key_another_partition() {
-    for is_ordered in [false, true] {
+    for kind in ["plain", "ordered", "compacted"] {
         let bed = Bed::start().await;
-        match is_ordered {
-            true => bed.create_topic_with("t", json!({"ordered": true})).await,
-            false => create_compacted(&bed, "t").await,
+        match kind {
+            "compacted" => create_compacted(&bed, "t").await,
+            _ => bed.create_topic_with("t", json!({"ordered": kind == "ordered"})).await,
         }
         let mut client = bed.client().await;
         send_all(&bed, value).await;
-        let before = places(&bed, &mut client).await;
 
-        let refusals = produce(&mut client, JAVA).await;
+        let of_java = produce(&mut client, JAVA).await;
+        let refusals = produce(&mut client, LIBRDKAFKA).await;
 
-        assert_eq!(refusals.len(), keys(JAVA).filter(|place| !before.contains(place)).count());
-        assert!(refusals[0].contains("belongs in partition") && refusals[0].contains("/v1"), "{refusals:?}");
-        assert_eq!(places(&bed, &mut client).await, before);
-        let (key, home) = before.first().unwrap();
-        let named = Message { partition: Some(PartitionId((*home as u32 + 1) % 3)), ..value(key) };
-        assert_refused(send(&bed, named).await, "belongs in partition");
+        assert_eq!(of_java, [""; 0], "a new topic has the hash of Java's client");
+        assert_eq!(refusals.len(), differences(JAVA, LIBRDKAFKA));
+        assert!(
+            refusals[0].contains("belongs in partition 1") && refusals[0].contains("murmur2_random"),
+            "{refusals:?}"
+        );
+        assert_eq!(places(&bed, &mut client).await, keys(JAVA).collect());
+        let named = send(&bed, Message { partition: Some(PartitionId(0)), ..value("key-0") }).await;
+        assert_eq!(named.is_ok(), kind == "plain", "{named:?}");
     }
+}
+
+#[tokio::test]
+async fn a_few_keys_of_other_protocols_lock_no_producer_out() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 3).await;
+    send(&bed, value("key-0")).await.unwrap();
+    let bed = bed.crash().await;
+    let mut client = bed.client().await;
+
+    let refusals = produce(&mut client, LIBRDKAFKA).await;
+    send_all(&bed, value).await;
+
+    assert!(refusals.len() == 1 && refusals[0].contains("belongs in partition 1, not 0"), "{refusals:?}");
+    assert_eq!(places(&bed, &mut client).await, keys(JAVA).take(1).chain(keys(LIBRDKAFKA).skip(1)).collect());
+}
+
+#[tokio::test]
+async fn a_grown_topic_refuses_no_producer_that_still_has_the_old_partitions() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 3).await;
+    send_all(&bed, value).await;
+
+    edit(&bed, TableChange::default(), json!({"partitions": 4})).await;
+
+    send_all(&bed, value).await;
+    assert_eq!(produce(&mut bed.client().await, JAVA).await, [""; 0]);
 }
 
 #[tokio::test]
@@ -150,8 +183,19 @@ async fn an_ordered_topic_refuses_the_second_of_two_hashes() {
 
     let refusals = produce(&mut client, LIBRDKAFKA).await;
 
-    assert!(refusals[0].contains("murmur2"), "{refusals:?}");
+    assert!(refusals[0].contains("Java"), "{refusals:?}");
     assert_eq!(places(&bed, &mut client).await, keys(JAVA).collect());
+}
+
+#[tokio::test]
+async fn producers_that_pick_partitions_are_not_refused_among_themselves() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 3).await;
+    let mut client = bed.client().await;
+
+    for partitions in [JAVA, LIBRDKAFKA, CHOSEN] {
+        assert_eq!(produce(&mut client, partitions).await, [""; 0]);
+    }
 }
 
 #[tokio::test]
@@ -188,7 +232,7 @@ async fn a_late_policy_takes_tombstones_unless_the_topic_has_grown() {
         match grows {
             true => assert_refused(deleted, "erase the key"),
             false => {
-                assert_eq!((deleted.ok(), places(&bed, &mut bed.client().await).await.len()), (Some(()), 24))
+                assert_eq!((deleted.ok(), places(&bed, &mut bed.client().await).await.len()), (Some(()), 24));
             }
         }
         send(&bed, value("key-1")).await.unwrap();
@@ -196,22 +240,51 @@ async fn a_late_policy_takes_tombstones_unless_the_topic_has_grown() {
 }
 
 #[tokio::test]
-async fn an_ordered_child_has_the_partitions_of_its_copies() {
+async fn copies_follow_the_hash_of_their_child() {
+    for is_new in [false, true] {
+        let bed = Bed::start().await;
+        bed.create_topic("parent", 3).await;
+        let parent = bed.session.topic("parent").await.unwrap();
+        let mut client = bed.client().await;
+        let (own, other) = if is_new { (JAVA, LIBRDKAFKA) } else { (LIBRDKAFKA, JAVA) };
+        if is_new {
+            let parent = Some(ChildOf { parent, delay_ms: 0 });
+            bed.session
+                .create_topic(NewTopic { name: "t".to_owned(), parent, ..NewTopic::default() })
+                .await
+                .unwrap();
+        } else {
+            bed.create_topic("t", 3).await;
+            produce(&mut client, &own[..12]).await;
+            bed.session.attach(&parent, &bed.session.topic("t").await.unwrap(), 0).await.unwrap();
+        }
+
+        let messages = keys(own).map(|(key, _)| value(&key)).collect();
+        bed.session.producer("parent").unwrap().produce_batch(messages).await.unwrap();
+
+        let consumer = bed.session.consumer("t").unwrap();
+        for _ in 0..if is_new { 24 } else { 36 } {
+            assert_eq!(
+                consumer.consume(Consume { wait: PATIENCE, ..Consume::default() }).await.unwrap().len(),
+                1
+            );
+        }
+        assert_eq!(produce(&mut client, other).await.len(), differences(own, other));
+        assert_eq!(places(&bed, &mut client).await, keys(own).collect());
+    }
+}
+
+#[tokio::test]
+async fn an_ordered_topic_with_an_unknown_hash_cannot_become_a_child() {
     let bed = Bed::start().await;
     bed.create_topic("parent", 3).await;
-    let parent = bed.session.topic("parent").await.unwrap();
-    let mut client = bed.client().await;
     bed.create_topic_with("t", json!({"ordered": true})).await;
-    produce(&mut client, JAVA).await;
-    let used = bed.session.topic("t").await.unwrap();
+    produce(&mut bed.client().await, CHOSEN).await;
+    let parent = bed.session.topic("parent").await.unwrap();
 
-    let attached = bed.session.attach(&parent, &used, 0).await;
+    let attached = bed.session.attach(&parent, &bed.session.topic("t").await.unwrap(), 0).await;
 
     assert_refused(attached.map(drop), "use a new topic");
-    bed.session.delete_topic(&used).await.unwrap();
-    bed.create_topic_with("t", json!({"ordered": true})).await;
-    bed.session.attach(&parent, &bed.session.topic("t").await.unwrap(), 0).await.unwrap();
-    assert_ne!(produce(&mut client, JAVA).await, [""; 0]);
 }
 
 #[tokio::test]

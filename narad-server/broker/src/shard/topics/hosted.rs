@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use super::{room::Wish, waiting::Delayed};
 use crate::{
     BrokerError,
+    keys::Homes,
     shard::{
         Role,
         appends::{Line, Sequences},
@@ -45,6 +46,8 @@ pub(crate) struct Hosted {
     pub(crate) is_compacted: bool,
     /// True if that policy is `latest`.
     pub(crate) keeps_latest: bool,
+    /// Where its keys lie.
+    pub(crate) homes: Homes,
     role: Role,
     /// The version of the metadata at which `topic` was last known to be current. `u64::MAX` once the topic has
     /// got new keys, so that all who keep this one look it up again.
@@ -154,6 +157,7 @@ impl Hosted {
         Self {
             is_compacted: topic.is_compacted(),
             keeps_latest: keeps_latest(&topic.table),
+            homes: Homes::of(&topic),
             topic,
             role,
             checked: version.into(),

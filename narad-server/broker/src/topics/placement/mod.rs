@@ -1,25 +1,13 @@
-//! Keeps each key of a topic in one partition.
-//!
-//! The broker picks the partition of a key by a hash, but a producer can name the partition, and Kafka's producers always
-//! do. So a topic remembers which hashes explain where its keys lie, and the broker uses one of them. A compacted or ordered
-//! topic refuses a write that would give a key a second partition.
+//! Reads and stores where the keys of a topic lie. `keys/` has the rules.
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `hash.rs` | the broker's own hash, and those of Kafka's clients |
-//! | `rule.rs` | says how a write changes the placement, or why it is refused. It does no I/O |
-//! | `sample.rs` | finds the placement of a topic that has none stored, from its messages |
+//! | `sample.rs` | reads messages of a topic that has no placement stored |
 //! | `upkeep.rs` | stores each change in the topic's table, before the write goes on |
+//! | `children.rs` | fixes the hash of a child before it gets copies |
 
-mod hash;
-mod rule;
+mod children;
 mod sample;
-#[cfg(test)]
-mod tests;
 mod upkeep;
 
-pub(crate) use self::{
-    hash::KeyHash,
-    rule::{Key, Keyed},
-};
-pub(super) use self::{rule::Placement, upkeep::Placing};
+pub(super) use self::upkeep::Placing;

@@ -136,6 +136,14 @@ impl Partitions for Catalog {
         self.cached(topic, id).is_some_and(|cached| cached.state.demand.is_read())
     }
 
+    fn of_key(&self, topic: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
+        match self.entries.get(&*topic.name) {
+            Some(cached) => cached.homes.partition(key, partitions),
+            // It is deleted, and takes no copy.
+            None => PartitionId(0),
+        }
+    }
+
     async fn copy_elsewhere(
         &self,
         topic: &TopicSpec,

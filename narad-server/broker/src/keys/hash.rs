@@ -1,7 +1,5 @@
 //! The hashes by which producers pick the partition of a key. Stored data depend on them, so none may ever change.
 
-use std::fmt;
-
 use narad_core::identity::PartitionId;
 use narad_produce_log::partitioner;
 use serde::{Deserialize, Serialize};
@@ -37,16 +35,15 @@ impl KeyHash {
         };
         PartitionId(hash.checked_rem(partitions).unwrap_or(0))
     }
-}
 
-impl fmt::Display for KeyHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Narad => "the broker's own hash",
-            Self::Murmur2 => "murmur2, as Java's Kafka client does",
-            Self::Crc32 => "CRC32, as librdkafka does",
-            Self::Fnv1a => "FNV-1a, as sarama does",
-        })
+    /// Returns the partitioner by which Kafka's clients get this hash, if they have one.
+    pub(super) fn advice(self) -> Option<&'static str> {
+        match self {
+            Self::Narad => None,
+            Self::Murmur2 => Some("of Java's client (murmur2_random in librdkafka)"),
+            Self::Crc32 => Some("of librdkafka (CRC32)"),
+            Self::Fnv1a => Some("of sarama (fnv1a_random in librdkafka)"),
+        }
     }
 }
 

@@ -1,0 +1,37 @@
+//! What a placement needs to know of a message.
+
+use narad_core::identity::PartitionId;
+
+/// The key of a message that is about to be written.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Key<B> {
+    /// Empty if the message has no key.
+    pub(crate) bytes: B,
+    /// `None` if the broker is to pick it.
+    pub(crate) partition: Option<PartitionId>,
+    pub(crate) is_tombstone: bool,
+    /// True if it comes in a batch of records, whose producer always picks the partition.
+    pub(crate) is_record: bool,
+}
+
+/// A message in any form.
+pub(crate) trait Keyed: Sync {
+    fn key(&self) -> Key<&[u8]>;
+}
+
+impl<B: AsRef<[u8]>> Key<B> {
+    /// Returns the key of a copy that the broker makes.
+    pub(crate) fn of_copy(bytes: B, partition: Option<PartitionId>) -> Self {
+        Self { bytes, partition, is_tombstone: false, is_record: false }
+    }
+
+    pub(crate) fn with<C>(&self, bytes: C) -> Key<C> {
+        Key { bytes, partition: self.partition, is_tombstone: self.is_tombstone, is_record: self.is_record }
+    }
+}
+
+impl<B: AsRef<[u8]> + Sync> Keyed for Key<B> {
+    fn key(&self) -> Key<&[u8]> {
+        self.with(self.bytes.as_ref())
+    }
+}
