@@ -194,6 +194,11 @@ impl Messages {
             self.run_check(entry, staged, caller, fits)?;
         }
         self.shards.check_room_to_wait(&entry.hosted, staged)?;
+        if entry.hosted.is_compacted
+            && let Some(index) = staged.iter().position(|one| one.null_payload)
+        {
+            self.topics.check_takes_tombstones(entry).await.map_err(|refusal| refusal.at(index))?;
+        }
         let is_delayed = |one: &Staged| !one.headers.is_empty() && one.headers.get(DELIVER_AT).is_some();
         if let Some(index) = staged.iter().position(is_delayed)
             // If a coordinator does not answer, the message is taken. Its group then waits, and loses nothing.

@@ -61,7 +61,7 @@ impl Messages {
         let append = |partition| async move {
             let empty = hosted.staged(partition, key.clone(), Bytes::new(), Headers::default())?;
             let tombstone = Staged { null_payload: true, ..empty };
-            write(entry, vec![tombstone], |staged| self.shards.append_own(hosted, staged), |_| true).await
+            write(entry, vec![tombstone], |staged| self.shards.append(hosted, staged), |_| true).await
         };
         for_partitions(hosted.partitions(), append).await?;
         self.shards.compact(hosted).await

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use narad_meta::{Group, Topic};
 use narad_produce_log::Staged;
+use narad_security::quotas::Exceeded;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
@@ -67,7 +68,7 @@ impl Shards {
         self.home.check_present(hosted, staged)
     }
 
-    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError> {
+    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
         self.home.check_room_to_wait(hosted, staged)
     }
 

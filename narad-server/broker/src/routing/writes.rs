@@ -259,18 +259,6 @@ impl Shards {
         self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Producer).await
     }
 
-    /// Like [`append`](Self::append), for the broker's own messages. No check refuses them.
-    pub(crate) async fn append_own(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        staged: Vec<Staged>,
-    ) -> Result<Offset, BrokerError> {
-        if self.is_direct(hosted) {
-            return self.home.append(hosted, staged).await;
-        }
-        self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Topic).await
-    }
-
     pub(super) async fn copy_to_child(
         self: &Arc<Self>,
         child: &Topic,

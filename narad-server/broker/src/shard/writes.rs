@@ -5,6 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::BoxFuture;
 use narad_core::{
     format::{FULL_RECORD_VERSION, Offset},
+    identity::PartitionId,
     internal::trace::step,
 };
 use narad_meta::TopicChange;
@@ -153,7 +154,7 @@ struct Write<'a> {
     log: &'a ProduceLog,
     /// True if the bucket does not get the messages.
     is_local: bool,
-    delays: Vec<waiting::Delay>,
+    delays: Vec<(PartitionId, i64)>,
     /// Keeps the topic with this produce log.
     _turn: Option<RwLockReadGuard<'a, ()>>,
     _running: Running,

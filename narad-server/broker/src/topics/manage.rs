@@ -13,7 +13,7 @@ use narad_meta::{
 use narad_security::{Caller, quotas::Exceeded};
 use tokio::time::{sleep, timeout};
 
-use super::{Planned, TopicEntry, Topics, table::sets_policy};
+use super::{Planned, TopicEntry, Topics, old_delays::DELAYED_UNTIL, table::sets_policy};
 use crate::{BrokerError, node, shard::PartitionReport};
 
 /// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
@@ -238,6 +238,10 @@ impl Topics {
                     return Ok(entry.record());
                 }
                 let mut table = table.clone();
+                if sets_policy && !entry.topic.is_compacted() {
+                    // It has taken delays since it was searched.
+                    table.set(DELAYED_UNTIL, None);
+                }
                 if let Some(former) = &entry.topic.settings.dead_letter
                     && change.settings.dead_letter.as_deref().is_some_and(|new| *new != **former)
                 {

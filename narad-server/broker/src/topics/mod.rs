@@ -12,6 +12,7 @@ mod encryption;
 mod groups;
 mod links;
 mod manage;
+mod old_delays;
 mod placement;
 mod planned;
 mod rehearsal;

@@ -12,7 +12,10 @@ use narad_core::{
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{TopicLife, counters::PartitionCounters, deletes::Deletes, schemas::Schemas, settings::Defaults};
+use super::{
+    TopicLife, counters::PartitionCounters, deletes::Deletes, old_delays::Search, schemas::Schemas,
+    settings::Defaults,
+};
 use crate::{
     BrokerError,
     memory::Memory,
@@ -53,6 +56,7 @@ pub(crate) struct TopicEntry {
     pub(crate) rates: Option<Arc<RateLimits>>,
     /// Held while its schema is compiled, so that concurrent produces compile it once.
     pub(super) compiling: tokio::sync::Mutex<()>,
+    pub(super) delay_search: Search,
 }
 
 impl TopicEntry {
@@ -65,7 +69,15 @@ impl TopicEntry {
         counters.resize_with(topic.settings.partitions as usize, Arc::default);
         let rates = before.and_then(|before| before.rates.as_ref());
         let rates = RateLimits::of_topic(&topic.name, &topic.settings, rates);
-        Self { topic, hosted, life, counters, rates, compiling: tokio::sync::Mutex::default() }
+        Self {
+            topic,
+            hosted,
+            life,
+            counters,
+            rates,
+            compiling: tokio::sync::Mutex::default(),
+            delay_search: Search::new(),
+        }
     }
 
     /// Returns the counters of `partition`, if the topic has it.

@@ -319,9 +319,14 @@ async fn no_delayed_value_can_come_after_the_tombstone_of_its_key() {
     send(&bed, delayed.clone()).await.unwrap();
 
     edit(&bed, policy(), json!({})).await;
+    let bed = bed.restart().await;
 
-    assert_refused(send(&bed, delayed).await, "without a delay");
+    assert_refused(send(&bed, delayed.clone()).await, "without a delay");
     assert_refused(send(&bed, tombstone("k")).await, "wait until they are due");
     bed.clock.advance(hour);
     send(&bed, tombstone("k")).await.unwrap();
+    edit(&bed, TableChange::default().set_compaction(None).clone(), json!({})).await;
+    send(&bed, delayed).await.unwrap();
+    edit(&bed, policy(), json!({})).await;
+    assert_refused(send(&bed, tombstone("k")).await, "wait until they are due");
 }

@@ -7,10 +7,7 @@ use narad_produce_log::Staged;
 use narad_queue::headers::{DELIVER_AT, own};
 use narad_security::quotas::Exceeded;
 
-use crate::{
-    BrokerError,
-    shard::{Hosted, Shard},
-};
+use crate::shard::{Hosted, Shard};
 
 /// The default of [`max_waiting_messages`](crate::settings::BrokerSettings::max_waiting_messages).
 const MAX_WAITING: u64 = 10_000_000;
@@ -23,8 +20,6 @@ pub(in crate::shard) struct Delayed {
     /// How many are due at each time, in Unix milliseconds.
     by_time: BTreeMap<i64, u64>,
     count: u64,
-    /// When the last one with a key is due.
-    last_with_key_ms: Option<i64>,
 }
 
 impl Delayed {
@@ -50,28 +45,16 @@ fn due_ms(headers: &Headers) -> Option<i64> {
     str::from_utf8(own(headers, DELIVER_AT)?).ok()?.parse().ok()
 }
 
-/// A delayed message.
-pub(in crate::shard) struct Delay {
-    partition: PartitionId,
-    due_ms: i64,
-    has_key: bool,
-}
-
-/// Returns the delayed messages among `staged`.
-pub(in crate::shard) fn delays(staged: &[Staged]) -> Vec<Delay> {
-    let delay = |one: &Staged| {
-        Some(Delay { partition: one.partition, due_ms: due_ms(&one.headers)?, has_key: !one.key.is_empty() })
-    };
-    staged.iter().filter_map(delay).collect()
+/// Returns the partition and the time of each delayed message.
+pub(in crate::shard) fn delays(staged: &[Staged]) -> Vec<(PartitionId, i64)> {
+    staged.iter().filter_map(|message| Some((message.partition, due_ms(&message.headers)?))).collect()
 }
 
 /// Counts the [`delays`] of messages that were accepted.
-pub(in crate::shard) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<Delay>) {
-    for Delay { partition, due_ms, has_key } in delays {
+pub(in crate::shard) fn add(shard: &Shard, hosted: &Hosted, delays: Vec<(PartitionId, i64)>) {
+    for (partition, due_ms) in delays {
         if let Some(state) = hosted.partition(partition) {
-            let mut delayed = state.delayed.lock();
-            delayed.add(due_ms, shard.runtime.clock().unix_ms());
-            delayed.last_with_key_ms = delayed.last_with_key_ms.max(has_key.then_some(due_ms));
+            state.delayed.lock().add(due_ms, shard.runtime.clock().unix_ms());
         }
     }
 }
@@ -93,8 +76,8 @@ impl Shard {
     }
 
     /// Refuses messages that may have to wait, for their time or for an earlier one of their key, in a partition where
-    /// too many wait already. Also refuses a tombstone that may overtake a delayed value from before the topic's policy.
-    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), BrokerError> {
+    /// too many wait already.
+    pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
         let (most, mut checked) = (self.common.settings.max_waiting_messages.unwrap_or(MAX_WAITING), None);
         for message in staged {
             let may_wait = hosted.topic.settings.ordered && !message.key.is_empty()
@@ -104,32 +87,15 @@ impl Shard {
                 && checked.replace(partition) != Some(partition)
                 && count(self, hosted, partition) >= most
             {
-                let topic = Arc::clone(&hosted.topic.name);
-                return Err(Exceeded::Waiting { topic, partition: partition.0, most }.into());
-            }
-            if message.null_payload && hosted.is_compacted && may_overtake(self, hosted, partition) {
-                let reason = format!(
-                    "partition {partition} of topic {} has delayed messages from before its policy, which could undo \
-                     a tombstone: erase the key, or wait until they are due",
-                    hosted.topic.name
-                );
-                return Err(BrokerError::invalid("tombstone", reason));
+                return Err(Exceeded::Waiting {
+                    topic: Arc::clone(&hosted.topic.name),
+                    partition: partition.0,
+                    most,
+                });
             }
         }
         Ok(())
     }
-}
-
-/// Returns true if consumers could get a new message of a partition before a delayed one of its key.
-fn may_overtake(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> bool {
-    !hosted.topic.settings.ordered
-        && hosted.partition(partition).is_some_and(|state| {
-            state
-                .delayed
-                .lock()
-                .last_with_key_ms
-                .is_some_and(|due_ms| due_ms > shard.runtime.clock().unix_ms())
-        })
 }
 
 /// Returns how many messages are known to wait in a partition.
