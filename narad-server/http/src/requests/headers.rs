@@ -92,13 +92,12 @@ impl JsonHeaders {
     /// Returns the headers of the message.
     ///
     /// # Errors
-    /// A name or a list is empty, base64 cannot be decoded, or the broker does not accept the headers.
+    /// A name is empty, base64 cannot be decoded, or the broker does not accept the headers.
     pub(crate) fn read(self) -> Result<Headers, String> {
         let mut values = Vec::new();
         for (name, of_name) in &self.0 {
-            if name.is_empty() || of_name.is_empty() {
-                let missing = if name.is_empty() { "a name" } else { "the list" };
-                return Err(format!("headers: {name}: {missing} is empty"));
+            if name.is_empty() {
+                return Err("headers: a name is empty".to_owned());
             }
             for value in of_name {
                 values.push((
@@ -141,10 +140,11 @@ impl<'de> Deserialize<'de> for JsonHeaders {
                     if count > MAX_HEADERS {
                         return Err(A::Error::custom(TOO_MANY));
                     }
-                    // Any number of names can have an empty list.
-                    if !values.is_empty() {
-                        headers.push((name, values));
+                    // At once, because any number of names could have an empty list.
+                    if values.is_empty() {
+                        return Err(A::Error::custom(format!("headers: {name}: the list is empty")));
                     }
+                    headers.push((name, values));
                 }
                 Ok(JsonHeaders(headers))
             }
