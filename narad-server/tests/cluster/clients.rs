@@ -140,6 +140,8 @@ fn cl_04_cl_05_cl_07_cl_09_only_what_needs_a_dead_node_is_refused() {
         let (refusals, free, keyed) = tokio::join!(refusals, free, join_all((6..26).map(keyed)));
 
         assert!(free.iter().all(Result::is_ok) && keyed.iter().any(Result::is_ok), "{free:?} {keyed:?}");
+        let with_key = (6..).zip(&keyed).filter(|(_, outcome)| outcome.is_ok()).map(|(number, _)| number);
+        let accepted: Vec<u32> = (0..6).chain(with_key).collect();
         let keyed = keyed.into_iter().find_map(Result::err);
         for refusal in refusals.into_iter().chain([keyed]).map(Option::unwrap) {
             assert!(
@@ -152,8 +154,8 @@ fn cl_04_cl_05_cl_07_cl_09_only_what_needs_a_dead_node_is_refused() {
             let is_away = report.status == PartitionStatus::Unavailable && report.reason.is_some();
             assert_eq!(is_away, report.partition == dead);
         }
-        assert_eq!(receive(&session, 0..12).await.len(), 12);
-        assert_eq!(stored(&cluster).await, 12, "nothing of the refused batch is kept");
+        assert_eq!(receive(&session, &accepted).await.len(), accepted.len());
+        assert_eq!(stored(&cluster).await, accepted.len() as u64, "nothing of the refused batch is kept");
     });
 }
 

@@ -194,7 +194,7 @@ impl Messages {
             self.run_check(entry, staged, caller, fits)?;
         }
         self.shards.check_room_to_wait(&entry.hosted, staged)?;
-        if entry.hosted.is_compacted
+        if entry.delays_undo_tombstones()
             && let Some(index) = staged.iter().position(|one| one.null_payload)
         {
             self.topics.check_takes_tombstones(entry).await.map_err(|refusal| refusal.at(index))?;

@@ -230,12 +230,12 @@ pub(super) fn check_takes_produce(entry: &TopicEntry, messages: usize) -> Result
 
 /// Fails for a key of a compacted topic. Consumers would get the message after later ones that have replaced it.
 fn check_takes_delay(entry: &TopicEntry, key: &[u8]) -> Result<(), BrokerError> {
-    if key.is_empty() || !entry.hosted.is_compacted {
+    if key.is_empty() || !entry.delays_undo_tombstones() {
         return Ok(());
     }
     let reason = format!(
         "topic {} is compacted, and a delayed message would undo later values and tombstones of its key: \
-         send it without a delay, or to a topic without a policy",
+         send it without a delay, or to a topic that has no policy, or is ordered and has no children",
         entry.topic.name
     );
     Err(BrokerError::invalid("deliver_at", reason))

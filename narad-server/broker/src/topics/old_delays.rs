@@ -35,6 +35,14 @@ const BYTES: usize = 1 << 20;
 /// The end of the wait for a search, and its answer. That is `None` if the topic could not be read.
 pub(super) type Search = OnceLock<(Instant, Shared<BoxFuture<'static, Option<i64>>>)>;
 
+impl TopicEntry {
+    /// Returns true if it is compacted, and its consumers or those of a child can pass a delayed message of a key.
+    #[inline]
+    pub(crate) fn delays_undo_tombstones(&self) -> bool {
+        self.hosted.is_compacted && !(self.topic.settings.ordered && self.topic.children.is_empty())
+    }
+}
+
 impl Topics {
     /// Fails if consumers of a compacted topic could get a tombstone before a delayed value.
     pub(crate) fn check_takes_tombstones<'a>(
@@ -44,7 +52,7 @@ impl Topics {
         Box::pin(async move {
             let topic = &entry.topic;
             // A message has its time in a header, and a topic with headers has a record version.
-            if topic.settings.ordered || topic.record_version == 0 {
+            if topic.record_version == 0 {
                 return Ok(());
             }
             let until_ms = match topic.table.get(DELAYED_UNTIL) {

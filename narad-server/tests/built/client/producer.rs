@@ -269,10 +269,10 @@ async fn check_times_and_tombstone(client: &Client, earlier: usize) {
     let producer = client.producer("t");
     let at_ms = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000 + 3_600_000;
 
-    producer.send(NewMessage::new("a").key("a").delay(Duration::from_secs(3600))).await.unwrap();
+    producer.send(NewMessage::new("a").delay(Duration::from_secs(3600))).await.unwrap();
     producer.flush().await.unwrap();
     let at = UNIX_EPOCH + Duration::from_millis(at_ms);
-    producer.send(NewMessage::new("b").key("b").deliver_at(at)).await.unwrap();
+    producer.send(NewMessage::new("b").deliver_at(at)).await.unwrap();
     producer.flush().await.unwrap();
     producer.send(NewMessage::tombstone("c")).await.unwrap();
     producer.close().await.unwrap();
