@@ -66,12 +66,16 @@ fn parse(path: &Path) -> Result<Dict, ConfigError> {
                 malformed(format!("line {line}: {refusal}"))
             })?;
             toml::from_str(text).map_err(|error: toml::de::Error| {
-                let is_null = error.span().and_then(|span| text.get(span)) == Some("null");
+                let found = error.span().and_then(|span| text.get(span)).unwrap_or_default();
                 // The parser's own text quotes the line, which may have a secret.
                 let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
                 let line = before.matches('\n').count() + 1;
                 let reason = format!("TOML parse error at line {line}: {}", error.message().trim_end());
-                malformed(if is_null { format!("{reason}; {NULL}") } else { reason })
+                malformed(match found {
+                    key if error.message().starts_with("duplicate key") => format!("{reason} {key}"),
+                    "null" => format!("{reason}; {NULL}"),
+                    _ => reason,
+                })
             })
         }
         Some("json") => {

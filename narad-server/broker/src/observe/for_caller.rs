@@ -22,6 +22,8 @@ const OF_THE_BROKER: [&str; 8] = [
     "shard ",
     "this node ",
 ];
+/// What stands before the name of a group in a problem.
+const OF_GROUP: &str = " of group ";
 /// Stands for all problems that the caller may not see.
 const HIDDEN: &str = "a topic or a group has a problem; log in with a grant for it to see more";
 /// Stands for the name of a topic.
@@ -111,7 +113,7 @@ impl Sight<'_> {
     }
 
     fn problem(&self, text: &str) -> Option<String> {
-        let names_group = text.contains("group");
+        let names_group = text.contains(OF_GROUP);
         if let Some((subject, rest)) =
             OF_THE_BROKER.iter().find_map(|subject| Some((subject, text.strip_prefix(subject)?)))
         {
@@ -151,6 +153,7 @@ mod tests {
         let sight = Sight { caller: None, visible: ["mine".into()].into(), hidden: ["other".into()].into() };
         let all = [
             "bucket: no answer for other. It has topics/gone/p0",
+            "shard 0: its offset groups cannot work",
             "mine/0: cannot copy to other",
             "mine/1: consumers of group g get nothing",
             "other: it is full",
@@ -163,6 +166,7 @@ mod tests {
             shown,
             [
                 "bucket: no answer for [topic]. It has topics/[topic]/p0",
+                "shard 0: its offset groups cannot work",
                 "mine/0: cannot copy to [topic]",
                 HIDDEN
             ]
