@@ -121,8 +121,13 @@ impl Caller {
     /// Returns true if the caller may read the topic, its schema and its children. Any grant that matches the topic is
     /// enough.
     pub fn may_see(&self, topic: &Topic) -> bool {
-        let concerned = |user: &Arc<User>| user.grants.iter().any(|grant| matches(grant, &topic.name));
-        self.owns(topic) || self.user.as_ref().is_some_and(concerned)
+        self.owns(topic) || self.has_grant_for(&topic.name)
+    }
+
+    /// Returns true if any grant of the caller matches the topic, which need not exist.
+    pub fn has_grant_for(&self, topic: &str) -> bool {
+        let concerned = |user: &Arc<User>| user.grants.iter().any(|grant| matches(grant, topic));
+        self.is_admin() || self.user.as_ref().is_some_and(concerned)
     }
 
     /// Returns true if metrics and reports may show the caller the groups of the topic, which need not exist.

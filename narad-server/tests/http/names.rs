@@ -49,6 +49,25 @@ async fn readyz_shows_everyone_that_there_is_a_problem_and_its_topic_only_with_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_dead_letter_topic_is_named_only_with_a_grant_for_its_name() {
+    let narad = with_a_problem().await;
+    add_user(&narad, "worker", "consume", "takeover").await;
+    narad.root(Method::POST, "/v1/topics/takeover/produce", &json!(1)).await.is(202);
+    let message: Value =
+        serde_json::from_str(&get(&narad, "worker", "/v1/topics/takeover/consume?wait=10s").await).unwrap();
+    let handle = message["receipt_handle"].as_str().unwrap();
+
+    let reject = format!("/v1/topics/takeover/ack?reject=true&receipt_handle={handle}");
+    let refusal = narad.ask("worker", PASSWORD, Method::POST, &reject, &Value::Null).await.error(409);
+
+    for text in [refusal, get(&narad, "worker", "/readyz").await] {
+        assert!(text.contains("does not exist") && !text.contains("gone"), "{text}");
+    }
+    assert!(get(&narad, "watcher", "/readyz").await.contains("topic gone"));
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn metrics_have_a_topic_for_any_grant_and_its_groups_for_consume_and_monitor() {
     let narad = with_a_problem().await;
 

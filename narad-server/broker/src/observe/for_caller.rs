@@ -78,10 +78,17 @@ impl Observer {
 
     fn sight<'a>(&self, caller: Option<&'a Caller>) -> Sight<'a> {
         let mut sight = Sight { caller, visible: HashSet::new(), hidden: HashSet::new() };
-        for entry in self.topics.all() {
+        let topics = self.topics.all();
+        for entry in &topics {
             let is_visible = caller.is_some_and(|caller| caller.may_see(&entry.topic));
             let names = if is_visible { &mut sight.visible } else { &mut sight.hidden };
             names.insert(Arc::clone(&entry.topic.name));
+        }
+        // A dead-letter topic may have been deleted.
+        for name in topics.iter().filter_map(|entry| entry.topic.settings.dead_letter.as_ref()) {
+            if !sight.visible.contains(name) && !caller.is_some_and(|caller| caller.has_grant_for(name)) {
+                sight.hidden.insert(Arc::clone(name));
+            }
         }
         sight
     }

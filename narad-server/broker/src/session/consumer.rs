@@ -13,6 +13,7 @@ use narad_queue::leases::{Consume, Delivery, Receipt, Settle};
 use narad_security::{
     audit::Change,
     quotas::{Amount, Slot, UserRates},
+    secrets::MASK,
 };
 
 use super::{Session, requests::Request};
@@ -116,7 +117,14 @@ impl<'a> Consumer<'a> {
         receipts: &[Receipt],
         reason: Option<&str>,
     ) -> Result<Outcomes, BrokerError> {
-        self.session.parts.messages.reject(self.topic, self.group_name(), receipts, reason).await
+        match self.session.parts.messages.reject(self.topic, self.group_name(), receipts, reason).await {
+            Err(BrokerError::DeadLetterGone { topic, dead_letter })
+                if !self.session.caller.has_grant_for(&dead_letter) =>
+            {
+                Err(BrokerError::DeadLetterGone { topic, dead_letter: MASK.into() })
+            }
+            outcomes => outcomes,
+        }
     }
 
     /// Moves messages that wait in the default group of this dead-letter topic back to their original topics, or to the

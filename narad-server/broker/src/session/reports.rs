@@ -38,6 +38,7 @@ impl Session {
             return;
         }
         if let Some(name) = &topic.settings.dead_letter
+            && !self.caller.has_grant_for(name)
             && self.visible(name).await.is_err()
         {
             topic.settings.dead_letter = Some(MASK.into());

@@ -37,10 +37,18 @@ impl Redaction {
         found.map_or_else(|| "-".to_owned(), |(_, shown)| shown.clone())
     }
 
-    /// Replaces whole names, and everything that looks like a path or a URL.
+    /// Replaces whole names, and everything that looks like a path or a URL. The names of groups and of deleted topics are
+    /// known only by the words before them.
     fn text(&self, text: &str) -> String {
-        let words = text.split_inclusive(char::is_whitespace);
-        words.map(|word| if is_place(word) { place(word) } else { self.names_in(word) }).collect()
+        let mut shown = String::with_capacity(text.len());
+        for word in text.split_inclusive(char::is_whitespace) {
+            if [" of group ", ": dead-letter topic "].iter().any(|before| shown.ends_with(before)) {
+                shown.push_str("[name] ");
+            } else {
+                shown.push_str(&if is_place(word) { place(word) } else { self.names_in(word) });
+            }
+        }
+        shown
     }
 
     fn names_in(&self, word: &str) -> String {
@@ -97,6 +105,10 @@ mod tests {
         assert_eq!(
             redaction.text("no answer from http://me:1/x: (orders)."),
             "no answer from [path]: (topic-1)."
+        );
+        assert_eq!(
+            redaction.text("orders: dead-letter topic gone is missed by consumers of group lawyers now"),
+            "topic-1: dead-letter topic [name] is missed by consumers of group [name] now"
         );
     }
 }
