@@ -155,9 +155,10 @@ impl<'a> History<'a> {
         let batch = match read {
             Ok(batch) => batch,
             Err(Error::Expired { oldest, .. }) => return assert!(oldest.get() > from),
+            Err(Error::NotYet { .. }) => return assert!(from > self.log.high_watermark().get()),
             Err(error) => return assert!(is_io(&error), "{error}"),
         };
-        assert!((from..=self.log.high_watermark().get().max(from)).contains(&batch.next.get()));
+        assert!((from..=self.log.high_watermark().get()).contains(&batch.next.get()));
         assert!(batch.records.len() <= max_records);
         let lost: u64 = batch.unreadable.iter().map(|lost| lost.end.since(lost.start)).sum();
         assert_eq!(batch.records.len() as u64 + lost, batch.next.since(Offset::new(from).unwrap()), "no gap");

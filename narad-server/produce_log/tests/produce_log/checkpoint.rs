@@ -41,7 +41,7 @@ async fn the_file_is_there_for_good_before_anything_is_accepted() {
     let disk = SimDisk::new(seed());
     let (_produce_log, _fake) = open(&disk, quick()).await;
     disk.power_loss_keeping(Survival::Nothing);
-    assert_eq!(disk.contents(CHECKPOINT).unwrap(), [0; 8]);
+    assert_eq!(disk.contents(CHECKPOINT).unwrap(), encode_watermark(0.into()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

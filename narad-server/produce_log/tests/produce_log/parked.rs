@@ -161,7 +161,7 @@ async fn the_checkpoint_stays_while_the_copy_fails() {
     produce_log.produce(vec![message(STUCK, "kept"), message(SOUND, "x")]).await.unwrap();
 
     until("a second try", || disk.fired(fault) >= 2).await;
-    assert_eq!(disk.contents(CHECKPOINT).unwrap(), [0; 8]);
+    assert_eq!(disk.contents(CHECKPOINT).unwrap(), encode_watermark(0.into()));
     disk.remove_fault(fault);
     checkpoint_reaches(&disk, 2).await;
     disk.power_loss();
