@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{GroupStart, NewTopic, Offset, PartitionId, ReadRun, Record};
+use narad_server::broker::{BrokerError, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Record};
 use rand::RngExt;
 use serde_json::json;
 
@@ -96,7 +96,16 @@ impl History {
                 && !letter.may_go
                 && (letter.fits_schema() || !orders.has_schema)
         });
-        let (moved, least) = (answer.unwrap(), must_move.count());
+        let least = must_move.count();
+        let moved = match answer {
+            // The letters are encrypted, and a later topic of their origin's name may not be.
+            Err(BrokerError::Invalid { name: "to", .. })
+                if dead.records.values().any(|one| !one.can_return) =>
+            {
+                0
+            }
+            answer => answer.unwrap(),
+        };
         assert!(moved >= least, "a redrive moves {moved} of {least}");
         // Without `before`, it may also move dead letters that the model has not seen yet.
         let claims = dead.groups[DEFAULT].claims.iter();

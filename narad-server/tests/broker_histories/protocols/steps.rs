@@ -302,9 +302,9 @@ impl Run {
         self.trace.push(format!("redrive {id}"));
         let session = self.machine.session();
         let patience = Patience::new();
-        while until_answered(async || session.consumer(DEAD).unwrap().redrive(None, 1).await).await.unwrap()
-            == 0
-        {
+        // After a restore, letters that were moved just before the backup lie in front of this one again.
+        let redrive = async || session.consumer(DEAD).unwrap().redrive(None, 1000).await;
+        while until_answered(redrive).await.unwrap() == 0 {
             patience.wait("the dead letter does not come").await;
         }
         self.oracle.redrive(Reader::V1, id);
