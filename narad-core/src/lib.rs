@@ -40,7 +40,6 @@
 )]
 
 pub mod clock;
-mod compat;
 pub mod disk;
 pub mod error;
 pub mod format;

@@ -53,16 +53,12 @@
 
 pub mod broker;
 pub mod command;
-mod compat;
 pub mod config;
 pub mod serve;
 mod stock_plugins;
 pub mod telemetry;
 
 pub use command as cli;
-#[doc(hidden)]
-#[expect(deprecated, reason = "their paths in an earlier release")]
-pub use compat::{ingress, schema};
 pub use narad_broker::security;
 pub use narad_core::units::{duration, secret, size};
 pub use narad_http as http;

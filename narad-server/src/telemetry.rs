@@ -3,9 +3,6 @@
 #[doc(inline)]
 pub use narad_telemetry::*;
 
-#[doc(hidden)]
-pub use crate::compat::telemetry::*;
-
 /// Starts the log and the export with the settings in `config`. See [`narad_telemetry::start`].
 pub fn start(config: &crate::config::Config) -> Telemetry {
     narad_telemetry::start(&config.log, &config.telemetry, &config.node.id)

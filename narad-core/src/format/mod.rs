@@ -26,8 +26,6 @@ mod positions;
 mod record;
 mod records;
 
-#[expect(deprecated, reason = "its path in an earlier release")]
-pub use crate::compat::frame_crc;
 pub use batch::Batch;
 pub use cursor::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor};
 pub use frame::{

@@ -21,9 +21,6 @@ mod sync;
 mod unbuilt;
 mod wake;
 
-// Re-exported at their former path, so that existing plugins still build.
-#[doc(hidden)]
-pub use crate::identity::{Incarnation, LogIdentity, PartitionId};
 pub use codec::{Codec, CodecSet, FrameContext, Sample, StoredFrames};
 pub use compaction::{CompactionPolicy, CompactionView, Role};
 pub use context::{MAX_NESTING, PluginContext};
@@ -31,9 +28,6 @@ pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir, PluginFiles, P
 pub use error::{PluginError, RegistryError};
 pub use kind::{Origin, Plugin, PluginKind};
 pub use missing::MissingResource;
-// Re-exported under its former name, so that existing plugins still build.
-#[doc(hidden)]
-pub use missing::MissingResource as Lacking;
 pub use pool::Pool;
 #[cfg(feature = "testkit")]
 pub(crate) use registry::is_plugin_name;

@@ -28,7 +28,6 @@ mod apply;
 pub mod backup;
 mod broker;
 pub mod cluster;
-mod compat;
 mod error;
 pub mod front_end;
 pub mod hooks;

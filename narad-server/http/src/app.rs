@@ -38,8 +38,6 @@ pub(crate) struct AppInner {
     pub(crate) broker: Broker,
     pub(crate) settings: Http,
     pub(crate) stop: Stop,
-    /// Begins `stop`, if no server does.
-    pub(crate) stopper: OnceLock<Stopper>,
     pub(crate) requests: Arc<RequestCounts>,
     pub(crate) body_memory: Memory,
     pub(crate) decoders: Decoders,
@@ -57,10 +55,7 @@ impl App {
     pub fn new(broker: Broker, settings: Http) -> Self {
         let requests = Arc::<RequestCounts>::default();
         requests.publish(&broker);
-        let stopper = Stopper::default();
-        let app = Self::counting(broker, settings, requests, stopper.stop());
-        app.0.stopper.get_or_init(|| stopper);
-        app
+        Self::counting(broker, settings, requests, Stopper::default().stop())
     }
 
     /// Creates an API that records request metrics in `requests`. Once `stop` begins, `/healthz` answers 503.
@@ -69,16 +64,7 @@ impl App {
         let shared = Some(broker.memory()).filter(|shared| shared.bytes() == settings.max_body_memory_bytes);
         let body_memory = shared.cloned().unwrap_or_else(|| Memory::new(settings.max_body_memory_bytes));
         let (decoders, openapi) = (Decoders::new(body_memory.clone()), OnceLock::new());
-        Self(Arc::new(AppInner {
-            broker,
-            settings,
-            stop,
-            stopper: OnceLock::new(),
-            requests,
-            body_memory,
-            decoders,
-            openapi,
-        }))
+        Self(Arc::new(AppInner { broker, settings, stop, requests, body_memory, decoders, openapi }))
     }
 
     pub(crate) fn broker(&self) -> &Broker {
@@ -112,7 +98,6 @@ impl App {
     fn served(self, routes: Router<Self>, others: Router, access: Access, carry_messages: bool) -> Routes {
         let others = others
             .method_not_allowed_fallback(error::method_not_allowed)
-            .layer(from_fn(crate::compat::custom_route))
             .layer(from_fn(counting::say_route))
             .fallback(error::not_found);
         let routes = routes

@@ -2,7 +2,6 @@
 
 mod app;
 mod call_span;
-mod compat;
 mod error;
 mod front_end;
 mod gate;
@@ -20,8 +19,6 @@ mod tls;
 
 pub use app::App;
 pub(crate) use app::{ACK, CONSUME, METRICS, OPENAPI, PATTERN_OF_NAMES, PRODUCE, PRODUCE_BATCH};
-#[expect(deprecated, reason = "its path in an earlier release")]
-pub use compat::Access;
 pub use error::ApiError;
 pub use front_end::{Api, Metrics};
 pub use openapi::openapi;

@@ -8,7 +8,6 @@ mod access_key;
 pub mod audit;
 mod authenticator;
 mod caller;
-mod compat;
 mod grants;
 mod guesses;
 mod hasher;

@@ -33,7 +33,6 @@ mod failed_changes;
 #[cfg(feature = "bucket")]
 mod files_forget;
 mod first_password;
-mod first_release;
 mod front_ends;
 mod group_metrics;
 #[cfg(feature = "codec-aead")]
