@@ -71,10 +71,6 @@ pub struct View {
     /// The shards that their owner gives away, or has been given and does not serve yet. Not promised.
     #[doc(hidden)]
     pub hand_overs: Vec<u32>,
-    /// True if no member is of 6e924cd7, which lacks some calls, and reads neither parked messages nor the directory
-    /// `unreported`. Not promised.
-    #[doc(hidden)]
-    pub all_are_new: bool,
 }
 
 impl View {

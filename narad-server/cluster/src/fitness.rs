@@ -1,8 +1,8 @@
 //! The rule for a node that cannot work, without I/O.
 //!
 //! A node is **unfit** if it misses the bucket or the leader, and another node that could take its shards does not. It
-//! then gives its shards up, takes none, and is not ready. Only a [`Checkup`] counts as evidence, so a node that is dead,
-//! idle or of 6e924cd7 makes no other one unfit. What all nodes miss makes none unfit.
+//! then gives its shards up, takes none, and is not ready. Only a [`Checkup`] counts as evidence, so a node that is dead
+//! or idle makes no other one unfit. What all nodes miss makes none unfit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

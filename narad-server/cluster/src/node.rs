@@ -138,9 +138,8 @@ impl Node {
         host: &ShardHost,
         mut on_wait: impl FnMut(String),
     ) -> Result<Option<String>, Error> {
-        // The leader's answer is only a text. The second one is that of 6e924cd7.
-        let is_about_name =
-            |why: &str| why.contains("cannot look up") || why.contains("failed to lookup address");
+        // The leader's answer is only a text.
+        let is_about_name = |why: &str| why.contains("cannot look up");
         let until = Instant::now() + self.shared.options.lease * LOOK_UP_LEASES;
         loop {
             let why = match host.why_unreachable().await {

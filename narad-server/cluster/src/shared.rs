@@ -168,7 +168,6 @@ impl Shared {
         let standing = self.fitness.lock().standing(Instant::now());
         let checkup = self.checkup.lock().clone();
         let phase = match *self.phase.borrow() {
-            // Nodes of 6e924cd7 understand this too.
             Phase::Ready if standing != Standing::Fit => Phase::Joining,
             phase => phase,
         };
@@ -183,7 +182,6 @@ impl Shared {
             standing,
             checkup,
             local_shards,
-            is_after_6e924cd7: true,
         }
     }
 

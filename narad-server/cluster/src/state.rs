@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The version of the keys and of the calls between nodes.
-pub(crate) const PROTOCOL: u32 = 1;
+pub(crate) const PROTOCOL: u32 = 2;
 /// The most shards that a cluster can have.
 pub(crate) const MAX_SHARDS: u32 = 4096;
 pub(crate) const BUCKET: &str = "bucket";
@@ -80,8 +80,6 @@ pub(crate) struct Record {
     pub(crate) checkup: Option<Checkup>,
     /// The shards that lie on its disk.
     pub(crate) local_shards: Vec<u32>,
-    /// Absent from the record of that release.
-    pub(crate) is_after_6e924cd7: bool,
 }
 
 /// What the last owner of a shard says about it.
@@ -214,7 +212,6 @@ impl State {
         };
         let mut view = View::default();
         view.members = self.members.iter().map(member).collect();
-        view.all_are_new = self.members.values().all(|member| member.value.is_after_6e924cd7);
         view.local_shards = crate::local::owners(self);
         view.owners =
             (0..self.shards.value.max(shards)).map(|shard| self.owner(shard).map(Into::into)).collect();
@@ -224,29 +221,5 @@ impl State {
         view.hand_overs =
             given_away.map(|(&shard, _)| shard).filter(|&shard| self.owner(shard).is_some()).collect();
         view
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_are_parked_only_once_no_member_is_of_6e924cd7() {
-        let view_of = |records: [&str; 2]| {
-            let entry = |(name, record): (&str, &str)| Entry {
-                key: member_key(name),
-                value: record.to_owned(),
-                lease: 1,
-                revision: 1,
-            };
-            let entries = ["a", "b"].into_iter().zip(records).map(entry).collect();
-            State::of(Listing { revision: 1, entries }).view(1)
-        };
-        let old = r#"{"protocols":[1,1],"phase":"ready"}"#;
-        let new = r#"{"protocols":[1,1],"phase":"ready","is_after_6e924cd7":true}"#;
-
-        assert!(!view_of([new, old]).all_are_new);
-        assert!(view_of([new, new]).all_are_new);
     }
 }

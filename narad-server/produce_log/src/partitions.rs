@@ -87,13 +87,6 @@ pub trait Partitions: Send + Sync + 'static {
         false
     }
 
-    /// Returns false while a program may open the produce log next that knows no parked messages. Never waits.
-    /// Not promised.
-    #[doc(hidden)]
-    fn may_park(&self) -> bool {
-        true
-    }
-
     /// Returns the partition of `key` among `partitions`, for a copy to a topic that was just looked up. Never waits.
     /// Not promised.
     #[doc(hidden)]

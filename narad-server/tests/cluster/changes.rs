@@ -20,10 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     sim_cluster::{Outage, Point, SimCluster, simulate},
-    support::{
-        NODES, add_old_member, calm, contents, create, partition_at, produce, receive, series, start, stored,
-        until,
-    },
+    support::{NODES, calm, contents, create, partition_at, produce, receive, series, start, stored, until},
 };
 
 const PASSWORD: &str = "a long password";
@@ -442,58 +439,5 @@ fn of_nodes_that_make_the_first_user_together_one_keeps_a_password() {
         }
         assert_eq!(passwords.len(), 1);
         assert!(brokers[0].authenticate("admin", &passwords[0]).await.unwrap().is_some());
-    });
-}
-
-#[test]
-fn cl_31_beside_an_old_node_a_change_runs_at_its_own_node_with_the_users_of_the_leader() {
-    simulate(async {
-        let cluster = start(calm()).await;
-        add_old_member(&cluster).await;
-        let root = cluster.session("a");
-        let topic = create(&cluster.session("c"), "t", json!({})).await;
-        add_admin(&root, "ann").await.unwrap();
-        let ann = log_in(&cluster, "c", "ann").await;
-        let no_news = Vec::from_iter((0..100).map(|_| cluster.snares.set(Point::After("fetch_metadata"))));
-        root.delete_user("ann").await.unwrap();
-        let heal = async {
-            sleep(Duration::from_secs(1)).await;
-            drop(no_news);
-        };
-
-        let (deleted, ()) = tokio::join!(ann.delete_topic(&topic), heal);
-
-        assert_eq!(deleted.unwrap_err().kind(), ErrorKind::Forbidden);
-        assert!(!series(&cluster, "c").await.contains("run_change"));
-    });
-}
-
-#[test]
-fn cl_31_the_leader_waits_for_a_change_that_has_begun_beside_an_old_node() {
-    simulate(async {
-        let cluster = start(calm()).await;
-        let (leader, other) = (cluster.session("a"), cluster.session("c"));
-        let (first, second) = (create(&leader, "t", json!({})).await, create(&leader, "u", json!({})).await);
-        add_old_member(&cluster).await;
-        let caught = cluster.snares.set(Point::Before("UpdateTable"));
-        let back = async {
-            let checked = caught.await;
-            cluster.etcd.expire("old");
-            until("the leader knows it", async || {
-                cluster.nodes["a"].broker.cluster().unwrap().members.len() == 3
-            })
-            .await;
-            let release = async {
-                sleep(Duration::from_secs(1)).await;
-                drop(checked);
-            };
-            tokio::join!(leader.update_topic(&second, edit(json!({"dead_letter": "t"}))), release).0
-        };
-
-        let (there, back) =
-            tokio::join!(other.update_topic(&first, edit(json!({"dead_letter": "u"}))), Box::pin(back));
-
-        there.unwrap();
-        assert!(back.unwrap_err().to_string().contains("circle"));
     });
 }

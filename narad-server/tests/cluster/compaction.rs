@@ -5,14 +5,14 @@ use std::sync::Arc;
 use narad_compaction::ByKey;
 use narad_core::plugin::{CompactionPolicy, NoConfig, PluginContext};
 use narad_server::broker::{
-    BrokerError, ErrorKind, Message, NewTopic, Offset, PartitionId, Session, TableChange, Topic, TopicEdit,
+    BrokerError, ErrorKind, Message, Offset, PartitionId, Session, TableChange, Topic, TopicEdit,
     default_plugins,
 };
 use serde_json::json;
 
 use crate::{
     sim_cluster::{SimCluster, simulate},
-    support::{NODES, add_old_member, calm, contents, create, message, start, start_patient, until},
+    support::{NODES, calm, contents, create, message, start, start_patient, until},
 };
 
 pub(crate) async fn set_policy(session: &Session, topic: &Topic, policy: &str) -> Result<Topic, BrokerError> {
@@ -72,27 +72,6 @@ fn cp_49_a_key_is_erased_from_the_disks_of_nodes() {
         cluster.session("c").erase(&topic, "ann".into()).await.unwrap();
 
         assert_ann_is_erased(&cluster).await;
-    });
-}
-
-#[test]
-fn cp_47_a_cluster_with_an_old_node_takes_no_policy() {
-    simulate(async {
-        let cluster = start(calm()).await;
-        let topic = create(&cluster.session("b"), "t", json!({})).await;
-        add_old_member(&cluster).await;
-
-        for session in NODES.map(|node| cluster.session(node)) {
-            let mut table = TableChange::default();
-            table.set_compaction(Some(&"latest".into()));
-            let new = NewTopic { name: "u".to_owned(), ..NewTopic::default() };
-            for refused in [
-                set_policy(&session, &topic, "latest").await,
-                session.create_topic_with_table(new, table).await,
-            ] {
-                assert!(matches!(refused, Err(BrokerError::ClusterRefuses(_))), "{refused:?}");
-            }
-        }
     });
 }
 

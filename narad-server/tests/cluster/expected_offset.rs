@@ -7,8 +7,7 @@ use serde_json::json;
 use crate::{
     sim_cluster::{Point, simulate},
     support::{
-        NODES, add_old_member, calm, contents, create, message, move_to, partition_at, start,
-        start_with_long_proofs, stored, until,
+        NODES, calm, contents, create, message, move_to, partition_at, start, start_with_long_proofs, until,
     },
 };
 
@@ -74,20 +73,5 @@ fn cp_52_the_condition_follows_a_partition_that_moves() {
 
         assert!(matches!(late, Err(BrokerError::WrongOffset { .. })), "{late:?}");
         assert_eq!(contents(&session, "t", partition).await, ["first"]);
-    });
-}
-
-#[test]
-fn cp_52_a_cluster_with_an_old_node_refuses_the_condition() {
-    simulate(async {
-        let cluster = start(calm()).await;
-        create(&cluster.session("a"), "t", json!({})).await;
-        add_old_member(&cluster).await;
-
-        for node in NODES {
-            let refusal = append_at(&cluster.session(node), PartitionId(0), 0, "x").await.unwrap_err();
-            assert_eq!(refusal.to_string(), "expected_offset: upgrade all nodes of the cluster first");
-        }
-        assert_eq!(stored(&cluster).await, 0);
     });
 }

@@ -256,20 +256,3 @@ fn cl_07_retention_knows_of_a_delayed_message_and_of_the_default_group_before_th
         assert_eq!(payload(&default.consume(request(Duration::ZERO)).await.unwrap()[0]), "unread");
     });
 }
-
-#[test]
-fn cl_31_among_old_nodes_the_leader_hears_of_a_first_message_before_it_arrives() {
-    simulate(async {
-        let mut cluster = calm();
-        cluster.has_old_nodes = true;
-        let cluster = start(cluster).await;
-        let session = cluster.session("a");
-        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-
-        produce_delayed(&session, "first", partition, Duration::from_millis(1)).await;
-        receive(&session, ["first"]).await;
-
-        assert!(is_known(&session, partition).await && session.topic("t").await.unwrap().record_version > 0);
-        assert_eq!(unreported(&cluster, "b"), 0);
-    });
-}

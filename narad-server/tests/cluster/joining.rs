@@ -41,11 +41,12 @@ fn cl_31_a_node_with_another_bucket_a_name_in_use_or_another_protocol_changes_no
         assert_eq!(keys(&cluster).await, before);
 
         cluster.options.bucket_url = url;
-        let later = json!({"version": "9.0.0", "protocols": [7, 8], "phase": "leaving"}).to_string();
-        cluster.etcd.write(Vec::new(), vec![Write::Put("member/z".to_owned(), later, 0)]).await.unwrap();
-        assert!(
-            matches!(cluster.join("d", "d").await, Err(Error::OtherVersion { version, .. }) if version == "9.0.0")
-        );
+        for (theirs, protocols) in [("0.1.0", [1, 1]), ("9.0.0", [7, 8])] {
+            let other = json!({"version": theirs, "protocols": protocols, "phase": "leaving"}).to_string();
+            cluster.etcd.write(Vec::new(), vec![Write::Put("member/z".to_owned(), other, 0)]).await.unwrap();
+            let joined = cluster.join("d", "d").await;
+            assert!(matches!(joined, Err(Error::OtherVersion { version, .. }) if version == theirs));
+        }
     });
 }
 

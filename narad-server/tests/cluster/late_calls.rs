@@ -8,11 +8,9 @@ use serde_json::{from_value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::{
+    restores::back_up,
     sim_cluster::{PATIENCE, Point, SimCluster, simulate},
-    support::{
-        add_old_member, calm, contents, create, message, partition_at, produce, receive, series, start,
-        stored,
-    },
+    support::{calm, contents, create, message, partition_at, produce, receive, series, start, stored},
 };
 
 /// Lets `request` fail by a broken connection under `call`, runs `meanwhile`, and then delivers that call.
@@ -109,10 +107,10 @@ fn a_call_gets_through_a_slow_link_once() {
 fn a_lock_ends_although_the_call_that_ends_it_never_arrives() {
     simulate(async {
         let cluster = start(calm()).await;
-        // Beside an old node, a creation holds two locks.
-        add_old_member(&cluster).await;
-        let ends = [(); 2].map(|()| cluster.snares.set(Point::Before("end")));
         create(&cluster.session("b"), "first", json!({})).await;
+        // A backup at `b` holds two locks at `a`, and one at `c`.
+        let ends = [(); 3].map(|()| cluster.snares.set(Point::Before("end")));
+        back_up(&cluster).await;
         let _held = futures_util::future::join_all(ends).await;
 
         assert_eq!(&*create(&cluster.session("a"), "second", json!({})).await.name, "second");

@@ -9,12 +9,11 @@ use crate::{
     local_topics::{edit, has_files, kill, local_at, until_no_moves, with_local_topic},
     sim_cluster::{
         PATIENCE,
-        Point::{After, Before},
+        Point::{After, Before, Deleting},
         simulate,
     },
     support::{
-        add_old_member, calm, contents, create, is_degraded, message, payload, produce, receive, request,
-        start, until,
+        calm, contents, create, is_degraded, message, payload, produce, receive, request, start, until,
     },
 };
 
@@ -217,9 +216,8 @@ fn cl_14_a_node_that_returns_while_it_is_being_forgotten_accepts_nothing() {
         let session = cluster.session("b");
         let partition = local_at(&session, "c").await[0];
         kill(&mut cluster, "c").await;
-        // The step then crosses the network after its checks, where it can be caught.
-        add_old_member(&cluster).await;
-        let caught = cluster.snares.set(Before("Forget"));
+        // The leader ends the drain after its checks, and before it gives the partitions up.
+        let caught = cluster.snares.set(Deleting("drain/c"));
         let forgetting = tokio::spawn(async move { session.forget_node("c", true).await });
         let caught = caught.await;
 

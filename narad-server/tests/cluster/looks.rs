@@ -128,21 +128,3 @@ fn cl_02_a_consume_finds_the_messages_of_all_shards_and_leases_no_more_than_it_t
         assert_eq!(calls(&cluster, &["settle"]).await, 0, "no lease went back");
     });
 }
-
-#[test]
-fn cl_31_old_nodes_get_a_call_for_each_shard() {
-    simulate(async {
-        let mut cluster = calm();
-        cluster.has_old_nodes = true;
-        let (cluster, _) = with_many_shards(cluster).await;
-        let session = cluster.session("a");
-        let consumer = session.consumer("t").unwrap();
-        fill(&cluster).await;
-
-        let batch = consumer.consume(request(Duration::ZERO)).await.unwrap();
-        let none = consumer.consume(request(Duration::from_secs(1))).await.unwrap();
-
-        assert_eq!([batch.len(), none.len()], [SHARDS as usize, 0]);
-        assert_eq!(calls(&cluster, &["consume_any", "look"]).await, 0);
-    });
-}

@@ -83,31 +83,27 @@ fn a_change_reads_and_sends_no_more_with_many_topics_than_with_few() {
 }
 
 #[test]
-fn nodes_exchange_only_the_counts_that_have_changed_unless_one_is_old() {
+fn nodes_exchange_only_the_counts_that_have_changed() {
     simulate(async {
-        for has_old_nodes in [false, true] {
-            let mut cluster = calm();
-            cluster.has_old_nodes = has_old_nodes;
-            let cluster = start(cluster).await;
-            let session = cluster.session("a");
-            let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-            for number in 0..10 {
-                create(&session, &format!("idle-{number}"), json!({})).await;
-            }
-            sleep(ROUND).await;
-            session.activity(0).await;
-            produce(&cluster.session("b"), "message", Some(partition)).await.unwrap();
-            let before = cluster.snares.totals_bytes();
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
+        for number in 0..10 {
+            create(&session, &format!("idle-{number}"), json!({})).await;
+        }
+        sleep(ROUND).await;
+        session.activity(0).await;
+        produce(&cluster.session("b"), "message", Some(partition)).await.unwrap();
+        let before = cluster.snares.totals_bytes();
 
-            let topics = session.activity(0).await.topics;
+        let topics = session.activity(0).await.topics;
 
-            let bytes = cluster.snares.totals_bytes() - before;
-            assert_eq!(bytes > 1000, has_old_nodes, "{bytes} bytes");
-            assert_eq!(topics.len(), 11);
-            for topic in topics {
-                let messages = u64::from(*topic.topic == *"t");
-                assert_eq!((topic.produced, topic.lag), (messages, Some(messages)), "{}", topic.topic);
-            }
+        let bytes = cluster.snares.totals_bytes() - before;
+        assert!(bytes <= 1000, "{bytes} bytes");
+        assert_eq!(topics.len(), 11);
+        for topic in topics {
+            let messages = u64::from(*topic.topic == *"t");
+            assert_eq!((topic.produced, topic.lag), (messages, Some(messages)), "{}", topic.topic);
         }
     });
 }

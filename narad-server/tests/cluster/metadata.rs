@@ -13,8 +13,8 @@ use crate::{
     local_topics::{has_files, kill, local_at, with_local_topic},
     sim_cluster::{Point, simulate},
     support::{
-        NODES, calm, create, is_degraded, partition_at, produce, receive, shard_at, start, start_patient,
-        stored, until,
+        NODES, calm, create, hold_first_messages, is_degraded, partition_at, produce, receive, shard_at,
+        start, start_patient, stored, until,
     },
 };
 
@@ -74,15 +74,12 @@ fn cl_20_of_two_nodes_that_close_a_circle_of_dead_letters_one_is_refused() {
 #[test]
 fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks() {
     simulate(async {
-        let mut cluster = calm();
-        cluster.has_old_nodes = true;
-        let mut cluster = start_patient(cluster).await;
+        let mut cluster = start_patient(calm()).await;
         let (leader, owner) = (cluster.session("a"), cluster.session("b"));
         cluster.nodes["c"].to_nodes.set_cut(true);
         let topic = create(&owner, "t", json!({})).await;
         let partition = partition_at(&cluster, &topic, "b");
-        // Among old nodes and without the leader, the first message of a partition stays in the produce log.
-        cluster.nodes["b"].to_nodes.set_cut(true);
+        hold_first_messages(&cluster, "b");
         produce(&owner, "accepted", Some(partition)).await.unwrap();
         cluster.kill("b");
         cluster.etcd.expire("b");

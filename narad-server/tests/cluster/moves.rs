@@ -16,8 +16,8 @@ use tokio::time::sleep;
 use crate::{
     sim_cluster::{PATIENCE, Point, SimCluster, simulate, sleep_really},
     support::{
-        calm, contents, create, message, move_to, partition_at, payload, produce, receive, request, series,
-        shard_at, start, stored, until, until_moved,
+        calm, contents, create, hold_first_messages, message, move_to, partition_at, payload, produce,
+        receive, request, series, shard_at, start, stored, until, until_moved,
     },
 };
 
@@ -211,9 +211,7 @@ fn cl_19_cl_06_a_repeat_after_a_move_stores_the_part_that_was_missing() {
 #[test]
 fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
     simulate(async {
-        let mut cluster = calm();
-        cluster.has_old_nodes = true;
-        let cluster = start(cluster).await;
+        let cluster = start(calm()).await;
         let session = cluster.session("a");
         let topic = create(&session, "t", json!({})).await;
         let (partition, to) = (partition_at(&cluster, &topic, "b"), shard_at(&cluster, "c"));
@@ -221,19 +219,18 @@ fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
         session.move_partition("t", partition, to).await.unwrap();
         let freeze = freeze.await;
 
-        // Among old nodes, the first message of a partition waits in the produce log until the leader has heard of it.
-        let (first_commit, retry) =
-            (cluster.snares.set(Point::Before("Remember")), cluster.snares.set(Point::Before("Begin")));
+        hold_first_messages(&cluster, "b");
+        let retry = cluster.snares.set(Point::Before("Begin"));
         let batch = vec![message("first", Some(partition)), message("second", Some(partition))];
         let producer = session.producer("t").unwrap();
-        let (sent, _first_commit) = tokio::join!(producer.produce_batch(batch), first_commit);
-        sent.unwrap();
+        producer.produce_batch(batch).await.unwrap();
         drop(freeze);
 
         let retry = retry.await;
         let blocked = session.moves().await.unwrap().remove(0);
         assert!(blocked.state == MoveState::Blocked && blocked.error.unwrap().contains("messages wait"));
         assert!(series(&cluster, "a").await.contains("narad_cluster_moves{state=\"blocked\"} 1"));
+        cluster.disks["b"].clear_faults();
         drop(retry);
         until_moved(&cluster, "t", partition, to).await;
         assert_eq!(contents(&session, "t", partition).await, ["first", "second"]);

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use narad_cluster::{Coordinator, Network, Write};
+use narad_cluster::{Coordinator, Write};
 use narad_server::broker::{Consume, ErrorKind, PartitionId, cluster::Order};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::sim_cluster::{Point, SimCluster, simulate};
-use crate::support::{
-    NODES, add_old_member, calm, create, partition_at, produce, request, shard_at, start, until,
-};
+use crate::support::{NODES, calm, create, partition_at, produce, request, shard_at, start, until};
 
 /// Twice as long as a request waits for a dead node.
 const LONG: Duration = Duration::from_secs(6);
@@ -101,21 +99,5 @@ fn cl_04_a_request_does_not_wait_for_a_slow_takeover() {
 
         assert_eq!(refusal.kind(), ErrorKind::Unavailable);
         assert!(begun.elapsed() < LONG, "{:?}", begun.elapsed());
-    });
-}
-
-#[test]
-fn cl_31_beside_a_node_of_6e924cd7_the_next_owner_keeps_a_call_until_it_serves_the_shard() {
-    simulate(async {
-        let (cluster, _) = with_a_topic().await;
-        let header = json!({"call": "ping", "shard": shard_at(&cluster, "b"), "from": "old", "version": 0});
-        let ping = [header, json!({})].map(|part| rmp_serde::to_vec(&part).unwrap()).concat();
-        let held = hold_a_hand_over(&cluster).await;
-        add_old_member(&cluster).await;
-
-        let (reply, ()) = tokio::join!(cluster.network.call("c", ping.into()), release_after(LONG / 2, held));
-
-        let reply: Value = rmp_serde::from_slice(&reply.unwrap()).unwrap();
-        assert_eq!(reply["outcome"], json!({"Ok": null}));
     });
 }

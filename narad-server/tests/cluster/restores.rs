@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use crate::{
     sim_cluster::{PREFIX, Point, SimCluster, simulate},
     support::{
-        add_old_member, calm, contents, create, move_to, partition_at, payload, produce, receive, request,
-        shard_at, start, stored, until, until_moved,
+        calm, contents, create, move_to, partition_at, payload, produce, receive, request, shard_at, start,
+        stored, until, until_moved,
     },
 };
 
@@ -153,20 +153,6 @@ fn a_restore_leaves_an_existing_topic_alone_and_can_put_a_copy_beside_it() {
         assert_eq!(stored(&cluster).await, 10);
         assert_is_filled(&session, "copy").await;
         assert!(!session.topic("copy").await.unwrap().settings.is_local());
-    });
-}
-
-#[test]
-fn cl_31_beside_an_old_node_a_restore_still_runs_at_the_leader() {
-    simulate(async {
-        let cluster = after_a_delete(json!({})).await;
-        add_old_member(&cluster).await;
-
-        let id = begin(&cluster, Some("copy")).await.unwrap();
-
-        cluster.etcd.expire("old");
-        outcome(&cluster, &id).await.unwrap();
-        assert_is_filled(&cluster.session("c"), "copy").await;
     });
 }
 

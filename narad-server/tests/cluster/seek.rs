@@ -2,13 +2,13 @@
 
 use futures_util::future::join_all;
 use narad_broker::internal::{self, Declarations, Seek, SeekTo};
-use narad_server::broker::{BrokerError, PartitionId, Session};
+use narad_server::broker::{PartitionId, Session};
 use serde_json::json;
 
 use crate::{
     local_topics::kill,
     sim_cluster::simulate,
-    support::{NODES, add_old_member, calm, contents, create, partition_at, produce, receive, start},
+    support::{NODES, calm, contents, create, partition_at, produce, receive, start},
 };
 
 /// Sends each partition its number.
@@ -47,23 +47,6 @@ fn sk_02_a_seek_and_a_purge_last_over_a_takeover() {
         kill(&mut cluster, "a").await;
         for partition in 0..3 {
             assert_eq!(contents(&session, "t", PartitionId(partition)).await, [""; 0]);
-        }
-    });
-}
-
-#[test]
-fn sk_03_a_cluster_with_an_old_node_refuses_a_seek_and_a_purge() {
-    simulate(async {
-        let cluster = start(calm()).await;
-        let session = cluster.session("c");
-        let topic = create(&session, "t", json!({})).await;
-        add_old_member(&cluster).await;
-
-        let sought = internal::seek(&session, "t", to(SeekTo::Latest)).await.map(drop);
-        let purged = internal::purge_topic(&session, &topic, false).await.map(drop);
-
-        for refused in [sought, purged] {
-            assert!(matches!(refused, Err(BrokerError::ClusterRefuses(why)) if why.contains("upgrade")));
         }
     });
 }

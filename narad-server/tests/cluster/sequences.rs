@@ -156,27 +156,3 @@ fn ka_80_all_nodes_have_the_same_id_also_after_the_leader_is_gone() {
         }
     });
 }
-
-#[test]
-fn ka_24_sequences_and_the_id_wait_for_the_upgrade_of_all_nodes() {
-    simulate(async {
-        let mut cluster = calm();
-        cluster.has_old_nodes = true;
-        let cluster = start(cluster).await;
-        let owner = cluster.session("b");
-        let partition = partition_at(&cluster, &create(&owner, "t", json!({})).await, "b");
-        let plain = RecordBatch::new(partition, vec![NewRecord::new(None, Some("plain".into()))]);
-
-        let refusals =
-            [append(&owner, partition, 0).await.unwrap_err(), owner.broker_id().await.unwrap_err()];
-        owner.appender().unwrap().begin("t", plain).await.unwrap().stored().await.unwrap();
-
-        for refusal in refusals {
-            assert!(
-                matches!(&refusal, BrokerError::Away(reason) if reason.contains("upgraded")),
-                "{refusal}"
-            );
-        }
-        assert_eq!(contents(&owner, "t", partition).await, ["plain"]);
-    });
-}

@@ -6,10 +6,9 @@ use std::{
 };
 
 use narad_bucket::testkit::{Faults, SimBucket};
-use narad_cluster::{Coordinator, Write};
 use narad_core::{
     metrics::{series::Families, text},
-    testkit::seed,
+    testkit::{CallKind, Failure, Fault, seed},
 };
 use narad_server::{
     broker::{
@@ -69,18 +68,9 @@ pub(crate) async fn start_patient(mut cluster: SimCluster) -> SimCluster {
     cluster
 }
 
-/// Adds the member `old`, which says of itself what a node of 6e924cd7 says. It takes no shard, and answers no call.
-pub(crate) async fn add_old_member(cluster: &SimCluster) {
-    let (record, lease) =
-        (r#"{"protocols":[1,1],"phase":"leaving"}"#, cluster.etcd.grant(PATIENCE).await.unwrap());
-    cluster
-        .etcd
-        .write(Vec::new(), vec![Write::Put("member/old".to_owned(), record.to_owned(), lease)])
-        .await
-        .unwrap();
-    for node in cluster.nodes.values() {
-        until("all see the old node", async || node.broker.cluster().unwrap().member("old").is_some()).await;
-    }
+/// Keeps the first message of each partition of `node` in the produce log, until the faults of its disk are cleared.
+pub(crate) fn hold_first_messages(cluster: &SimCluster, node: &str) {
+    cluster.disks[node].inject(Fault::fail(CallKind::CreateDir, Failure::Io).named("unreported").onwards());
 }
 
 /// Creates a topic with a partition in each shard.

@@ -1,15 +1,13 @@
 //! A trim works through any node, and lasts wherever the partition goes.
 
-use narad_server::broker::{BrokerError, PartitionId};
+use narad_server::broker::PartitionId;
 use serde_json::json;
 
 use crate::{
     local_topics::{kill, local_at, until_no_moves},
     restores::{back_up, restore},
     sim_cluster::{SimCluster, simulate},
-    support::{
-        NODES, add_old_member, calm, contents, create, move_to, partition_at, produce, receive, start,
-    },
+    support::{NODES, calm, contents, create, move_to, partition_at, produce, receive, start},
 };
 
 /// Sends the numbers from 0 to 4.
@@ -64,20 +62,5 @@ fn cp_50_the_trim_of_a_local_partition_moves_with_it() {
 
         assert!(local_at(&session, "a").await.contains(&partition));
         assert_eq!(contents(&session, "t", partition).await, ["3", "4"]);
-    });
-}
-
-#[test]
-fn cp_50_a_cluster_with_an_old_node_refuses_a_trim() {
-    simulate(async {
-        let cluster = start(calm()).await;
-        let session = cluster.session("c");
-        let topic = create(&session, "t", json!({})).await;
-        fill(&cluster, PartitionId(0)).await;
-        add_old_member(&cluster).await;
-
-        let refused = session.trim(&topic, PartitionId(0), 1.into()).await;
-
-        assert!(matches!(refused, Err(BrokerError::ClusterRefuses(why)) if why.contains("upgrade")));
     });
 }

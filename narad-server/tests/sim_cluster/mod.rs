@@ -1,7 +1,6 @@
 //! Nodes of a cluster in one process, with a simulated disk each, and one simulated bucket, etcd and network.
 #![allow(dead_code, reason = "each test program uses a part")]
 
-mod old_nodes;
 mod outage;
 mod snare;
 mod time;
@@ -32,10 +31,7 @@ use narad_server::{
 };
 use tokio::time::sleep;
 
-use self::{
-    old_nodes::AmongOldNodes,
-    snare::{Snared, Snares},
-};
+use self::snare::{Snared, SnaredEtcd, Snares};
 #[allow(unused_imports, reason = "each test program uses a part")]
 pub(crate) use self::{
     outage::{Outage, ToBucket},
@@ -60,8 +56,6 @@ pub(crate) struct SimCluster {
     pub(crate) max_waiting_messages: Option<u64>,
     /// Returns the address that a node names, given the one where it listens.
     pub(crate) advertises: fn(&str) -> String,
-    /// True if each node takes the others for nodes of 6e924cd7.
-    pub(crate) has_old_nodes: bool,
     pub(crate) disks: BTreeMap<&'static str, SimDisk>,
     pub(crate) nodes: BTreeMap<&'static str, SimNode>,
     seed: u64,
@@ -102,7 +96,6 @@ impl SimCluster {
             adjust,
             max_waiting_messages: None,
             advertises,
-            has_old_nodes: false,
             disks,
             nodes,
             seed,
@@ -139,11 +132,7 @@ impl SimCluster {
         config.node.id = name.to_owned();
         let to_bucket = ToBucket::new(Arc::new(self.bucket.clone()));
         let store = Arc::new(to_bucket.clone());
-        let coordinator: Arc<dyn Coordinator> = if self.has_old_nodes {
-            Arc::new(AmongOldNodes { etcd, name: name.to_owned() })
-        } else {
-            Arc::new(etcd)
-        };
+        let coordinator: Arc<dyn Coordinator> = Arc::new(SnaredEtcd(etcd, self.snares.clone()));
         let network = Arc::new(Snared(network, self.snares.clone()));
         let services = Services { coordinator, network, store, prefix: PREFIX.into(), disk };
         let mut settings = BrokerSettings::from(&config);

@@ -1,14 +1,20 @@
 //! Holds one call between nodes back, so that a test can act at exactly that step.
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_broker::ShardHost;
-use narad_cluster::{Network, NetworkError, testkit::SimNetwork};
+use narad_cluster::{
+    Coordinator, Listing, Network, NetworkError, Write,
+    testkit::{SimEtcd, SimNetwork},
+};
 use tokio::{sync::oneshot, time::timeout};
 
 use super::PATIENCE;
@@ -20,6 +26,8 @@ pub(crate) enum Point {
     Before(&'static str),
     /// The other node has answered.
     After(&'static str),
+    /// A node is about to delete this key in etcd.
+    Deleting(&'static str),
 }
 
 type Loop = (Point, oneshot::Sender<oneshot::Sender<()>>);
@@ -66,10 +74,16 @@ impl Snares {
     }
 
     async fn pass(&self, request: &[u8], is_answered: bool) {
-        let fits = |(point, _): &mut Loop| match *point {
+        let fits = |point: Point| match point {
             Point::Before(text) => !is_answered && has(request, text),
             Point::After(text) => is_answered && has(request, text),
+            Point::Deleting(_) => false,
         };
+        self.hold_if(fits).await;
+    }
+
+    async fn hold_if(&self, fits: impl Fn(Point) -> bool) {
+        let fits = |(point, _): &mut Loop| fits(*point);
         let Some((_, caught)) = self.loops.lock().unwrap().extract_if(.., fits).next() else { return };
         let (release, released) = oneshot::channel();
         drop(caught.send(release));
@@ -102,5 +116,41 @@ impl Network for Snared {
 
     async fn serve(&self, host: ShardHost) {
         self.0.serve(host).await;
+    }
+}
+
+/// The way of one node to etcd, with the snares.
+pub(super) struct SnaredEtcd(pub(super) SimEtcd, pub(super) Snares);
+
+#[async_trait]
+impl Coordinator for SnaredEtcd {
+    async fn grant(&self, time: Duration) -> Result<i64, String> {
+        self.0.grant(time).await
+    }
+
+    async fn keep_alive(&self, lease: i64) -> Result<bool, String> {
+        self.0.keep_alive(lease).await
+    }
+
+    async fn revoke(&self, lease: i64) -> Result<(), String> {
+        self.0.revoke(lease).await
+    }
+
+    async fn list(&self) -> Result<Listing, String> {
+        self.0.list().await
+    }
+
+    async fn changed(&self, revision: i64) -> Result<(), String> {
+        self.0.changed(revision).await
+    }
+
+    async fn write(&self, unchanged: Vec<(String, i64)>, writes: Vec<Write>) -> Result<bool, String> {
+        let fits = |point: Point| matches!(point, Point::Deleting(key) if writes.contains(&Write::Delete(key.to_owned())));
+        self.1.hold_if(fits).await;
+        self.0.write(unchanged, writes).await
+    }
+
+    async fn why_denied(&self) -> Option<String> {
+        self.0.why_denied().await
     }
 }

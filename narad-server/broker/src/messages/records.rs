@@ -133,9 +133,6 @@ impl Messages {
         };
         // Refuse early, before the batch counts against a quota.
         let mut here = self.shards.partition_here(&entry.hosted, partition).await?;
-        if sequence.is_some() {
-            self.shards.check_takes_sequences()?;
-        }
         let mut staged = stage(entry, partition, records)?;
         spans::messages(span, staged.iter().map(|one| (partition.0, one.payload.len())));
         let bytes = staged.iter().map(|one| one.payload.len() as u64).sum();

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{
     Shards, append_at,
-    call::{At, Call, CallBack, End, PLANNED},
+    call::{At, Call, CallBack, End},
     changes, compaction, holds, keys, leader, leases, local, looks, metadata, offset_groups, own_tables,
     queues, reads, reports, restores, seek,
     served::Served,
@@ -74,15 +74,7 @@ impl Shards {
             _ = view.wait_for(|view| view.owner(shard).is_none_or(|owner| *owner.id != *self.node_id())) => None,
             // If the process ended under the call, its caller could not know that nothing was done.
             _ = is_stopped.wait_for(|&is_stopped| is_stopped) => None,
-            () = self.until_caller_should_retry(shard) => None,
-        }
-    }
-
-    /// A caller of 6e924cd7 gives a hand-over only 3 s, but waits for as long as its call is not answered.
-    async fn until_caller_should_retry(&self, shard: u32) {
-        sleep(OPENING).await;
-        if self.view().is_some_and(|view| !view.all_are_new && view.hand_overs.contains(&shard)) {
-            sleep(PLANNED / 2).await;
+            () = sleep(OPENING) => None,
         }
     }
 }
@@ -180,7 +172,6 @@ calls!(
     reports::LastUse,
     reports::Lags,
     reports::StoredBytes,
-    totals::Totals,
     totals::ChangedTotals,
     restores::AskRestore,
     snapshots::BeginPart,

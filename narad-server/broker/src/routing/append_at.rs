@@ -1,6 +1,4 @@
 //! Appends at an expected offset, at the shard of the partition.
-//!
-//! This is a call of its own: a node of 6e924cd7 would ignore a new field of `append`, and store the messages anyway.
 
 use std::sync::Arc;
 
@@ -29,10 +27,6 @@ impl Shards {
     ) -> Result<Offset, BrokerError> {
         if self.is_direct(hosted) {
             return self.home.append_at(hosted, staged, Some(expected)).await;
-        }
-        // The port of an old node ignores the parameter, so no client may come to rely on it yet.
-        if self.has_old_nodes() {
-            return Err(BrokerError::invalid("expected_offset", "upgrade all nodes of the cluster first"));
         }
         let call = AppendAt {
             topic: TopicRef::of(&hosted.topic),

@@ -29,7 +29,7 @@ use crate::{
 /// How long a request waits for a shard that is away, unless that is [planned](PLANNED).
 pub(crate) const HAND_OVER: Duration = Duration::from_secs(3);
 /// How long such a request waits while a living owner hands the shard over, or has paused it for a move.
-pub(super) const PLANNED: Duration = Duration::from_secs(10);
+const PLANNED: Duration = Duration::from_secs(10);
 /// How long a request waits that has nowhere else to go. A takeover takes less.
 pub(crate) const TAKEOVER: Duration = Duration::from_secs(12);
 /// The pause before an owner is asked again.
@@ -209,8 +209,7 @@ impl Call for Ping {
 /// Calls the caller. Returns why that fails, if it does.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CallBack {
-    /// Tells the caller from another process at its address. Nodes of 6e924cd7 send none.
-    #[serde(default)]
+    /// Tells the caller from another process at its address.
     pub(crate) time: Option<NodeTime>,
 }
 
@@ -367,7 +366,6 @@ impl Shards {
                             return (version, outcome.map_err(Into::into));
                         }
                         Ok(reply) => {
-                            // A node of 6e924cd7 does not say it.
                             is_planned = reply.is_planned || self.is_away_as_planned(shard);
                             match reply.owner.filter(|next| next != owner) {
                                 Some(next) => format!("node {owner} says that node {next} owns it"),

@@ -22,10 +22,6 @@ impl Shards {
     ) -> BoxFuture<'_, Result<(), BrokerError>> {
         Box::pin(async move {
             self.home.check_compaction(policy.clone(), by_admin).await?;
-            if self.has_old_nodes() {
-                let reason = "compaction: a node of the cluster is too old for it; upgrade all nodes first";
-                return Err(BrokerError::ClusterRefuses(reason.to_owned()));
-            }
             let mut silent = self.other_members();
             for (node, outcome) in self.call_members(CheckCompaction { policy, by_admin }, HAND_OVER).await {
                 outcome.map_err(|error| {

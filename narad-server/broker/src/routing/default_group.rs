@@ -22,7 +22,7 @@ impl Shards {
 
     fn note_default_group<'a>(self: &'a Arc<Self>, hosted: &'a Hosted) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            if !self.is_node() || self.has_old_nodes() {
+            if !self.is_node() {
                 // After a failure, the next request tries again.
                 return drop(timeout(SPREAD, self.store_default_group(&hosted.topic)).await);
             }

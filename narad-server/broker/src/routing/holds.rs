@@ -29,7 +29,6 @@ const LONGEST: Duration = Duration::from_secs(60);
 /// The locks of one shard.
 #[derive(Default)]
 pub(super) struct Locks {
-    routes: Arc<Mutex<()>>,
     changes: Arc<RwLock<()>>,
     /// Each change that runs at the leader holds the read lock.
     pub(super) requests: Arc<RwLock<()>>,
@@ -48,8 +47,6 @@ impl Locks {
 /// What can be held.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Lock {
-    /// At the leader: see [`Shards::hold_routes`].
-    Routes,
     /// At the leader: no backup takes its snapshots.
     NoBackup,
     /// At the leader: no user changes the metadata. A backup holds it, or a move that is switching.
@@ -183,11 +180,10 @@ impl Served {
 }
 
 async fn take(served: &Served, lock: &Lock) -> Box<dyn Any + Send + Sync> {
-    let Locks { routes, changes, returns, copies, .. } = &*served.locks;
+    let Locks { changes, returns, copies, .. } = &*served.locks;
     match lock {
-        Lock::Routes => Box::new(Arc::clone(routes).lock_owned().await),
         Lock::NoBackup => Box::new(Arc::clone(changes).read_owned().await),
-        // A writer in line would block new changes. One of these may hold `Routes`, which a running change waits for.
+        // A writer in line would block new changes. One of these may hold the lock for routes, which a running change waits for.
         Lock::NoChanges => loop {
             match Arc::clone(changes).try_write_owned() {
                 Ok(guard) => return Box::new(guard),

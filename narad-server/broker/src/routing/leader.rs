@@ -130,7 +130,7 @@ impl Shards {
                 Some(leading) => Some(Arc::clone(&leading.at.served)),
                 None => self.served.borrow().get(&0).cloned(),
             };
-            let Some(served) = served else { return self.lock_beside_old_nodes(lock).await };
+            let Some(served) = served else { return self.hold_at_leader(lock).await };
             let held = served.lock(&lock).await?;
             self.reach(served.version(), TAKEOVER).await?;
             Ok(held)

@@ -37,9 +37,6 @@ impl Neighbours {
 impl Shards {
     /// Groups `shards` by their owner, and keeps their order otherwise.
     pub(super) fn by_node(&self, shards: &[u32]) -> Vec<Neighbours> {
-        if self.has_old_nodes() {
-            return shards.iter().copied().map(Neighbours::alone).collect();
-        }
         let view = self.view();
         let mut nodes: Vec<(Option<&str>, Neighbours)> = Vec::new();
         for &shard in shards {
@@ -54,7 +51,7 @@ impl Shards {
 
     /// Returns those of `shards` that may have messages. Leases none.
     pub(super) async fn look(self: &Arc<Self>, shards: Neighbours, queue: &Queue) -> Vec<u32> {
-        if self.has_old_nodes() || queue.is_repeatable() {
+        if queue.is_repeatable() {
             return shards.all();
         }
         let call = Look { queue: queue.clone(), shards: shards.all() };

@@ -143,12 +143,8 @@ impl OtherShards for Shards {
         self.following.as_ref().is_some_and(|following| following.trouble().is_some())
     }
 
-    fn know_parked_messages(&self) -> bool {
-        !self.has_old_nodes()
-    }
-
-    fn know_unreported(&self) -> bool {
-        self.is_node() && !self.has_old_nodes()
+    fn is_in_cluster(&self) -> bool {
+        self.is_node()
     }
 
     fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
@@ -281,8 +277,7 @@ fn metastore(at: &At) -> Result<&RedbMetaStore, BrokerError> {
 pub(super) struct Fetch {
     known: Option<u64>,
     waits: bool,
-    /// A node of 6e924cd7 sends none, and gets all metadata. A leader of that release ignores it, and sends all.
-    #[serde(default)]
+    /// Without it, the caller gets all metadata.
     position: Option<Position>,
 }
 

@@ -23,7 +23,6 @@ pub(crate) mod local;
 mod looks;
 mod metadata;
 mod offset_groups;
-mod old_changes;
 mod own_tables;
 mod owners;
 mod places;
@@ -46,7 +45,7 @@ pub(crate) use self::{
     answer::{answer_named, calls},
     call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
     here::Here,
-    holds::{Held, Lock},
+    holds::Lock,
     leader::Sessions,
     metadata::Following,
     offset_groups::is_offset_group,

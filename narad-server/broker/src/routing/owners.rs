@@ -50,11 +50,6 @@ impl Shards {
         }
         let id = match self.meta.id().await? {
             Some(id) => id,
-            // As the leader, such a node could not read the change.
-            None if self.has_old_nodes() => {
-                let reason = "the cluster gets its id once all nodes are upgraded from 6e924cd7";
-                return Err(BrokerError::Away(reason.to_owned()));
-            }
             None => {
                 let meta = self.meta.clone();
                 self.note(async move { Ok(meta.pick_id(rand::random()).await?) }).await?

@@ -29,7 +29,6 @@ impl Shards {
         if seek.partition.is_none() && matches!(seek.to, SeekTo::Offset(_)) {
             return Err(BrokerError::invalid("partition", "an offset belongs to one partition; name it"));
         }
-        self.refuse_beside_old_nodes("move a group")?;
         if let Some(group) = seek.group.as_deref().filter(|group| is_offset_group(group)) {
             return Box::pin(self.seek_offset_group(hosted, group, &seek)).await;
         }
@@ -62,7 +61,6 @@ impl Shards {
         hosted: &Hosted,
         is_dry_run: bool,
     ) -> Result<u64, BrokerError> {
-        self.refuse_beside_old_nodes("purge a topic")?;
         let call = |is_dry_run| PurgeTopic { topic: TopicRef::of(&hosted.topic), is_dry_run };
         let mut counts = self.at_all_shards(&hosted.topic, call(true), true).await?;
         if !is_dry_run {
@@ -90,15 +88,6 @@ impl Shards {
             return Err(BrokerError::InDoubt(reason.to_owned()));
         }
         Ok(answers)
-    }
-
-    fn refuse_beside_old_nodes(&self, what: &str) -> Result<(), BrokerError> {
-        if self.has_old_nodes() {
-            return Err(BrokerError::ClusterRefuses(format!(
-                "upgrade all nodes first: an older one cannot {what}"
-            )));
-        }
-        Ok(())
     }
 }
 

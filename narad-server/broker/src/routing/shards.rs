@@ -154,11 +154,6 @@ impl Shards {
         self.link.is_some()
     }
 
-    /// Returns true if a member may be of 6e924cd7.
-    pub(crate) fn has_old_nodes(&self) -> bool {
-        self.link.as_ref().is_some_and(|link| !link.view.borrow().all_are_new)
-    }
-
     pub(crate) fn node_id(&self) -> &str {
         &self.common.settings.node.id
     }

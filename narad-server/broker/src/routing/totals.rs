@@ -128,10 +128,6 @@ impl Shards {
     /// Returns what the other nodes have counted. A node that does not answer is left out.
     pub(crate) async fn totals_of_others(&self) -> Vec<TopicTotals> {
         let Some(link) = &self.link else { return Vec::new() };
-        if self.has_old_nodes() {
-            let answers = self.call_members(Totals {}, HAND_OVER).await;
-            return answers.into_iter().flat_map(|(_, totals)| totals.unwrap_or_default()).collect();
-        }
         let members = self.other_members();
         self.tallies.heard.lock().retain(|node, _| members.contains(node));
         let answers = join_all(members.into_iter().map(|member| self.hear_from(link, member))).await;
@@ -159,22 +155,9 @@ impl Call for ChangedTotals {
     type Answer = Changes;
 
     async fn run(self, at: &At) -> Result<Changes, BrokerError> {
-        let totals = Totals {}.run(at).await?;
-        Ok(at.shards.tallies.own.lock().update(totals, self.known))
-    }
-}
-
-/// Returns the totals of all topics. A node of 6e924cd7 knows only this call.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Totals {}
-
-impl Call for Totals {
-    const NAME: &'static str = "totals";
-    type Answer = Vec<TopicTotals>;
-
-    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let counts = at.shards.tallies.counts.get().and_then(Weak::upgrade);
-        Ok(counts.ok_or(BrokerError::ShuttingDown)?.totals().await)
+        let totals = counts.ok_or(BrokerError::ShuttingDown)?.totals().await;
+        Ok(at.shards.tallies.own.lock().update(totals, self.known))
     }
 }
 

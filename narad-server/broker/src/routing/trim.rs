@@ -20,10 +20,6 @@ impl Shards {
         before: Offset,
     ) -> Result<Offset, BrokerError> {
         let shard = hosted.topic.shard_of(hosted.check_partition(partition)?);
-        if self.has_old_nodes() {
-            let reason = "upgrade all nodes first: an older one would serve the trimmed messages again";
-            return Err(BrokerError::ClusterRefuses(reason.to_owned()));
-        }
         self.call(shard, Trim { topic: TopicRef::of(&hosted.topic), partition, before }, HAND_OVER).await
     }
 }

@@ -385,10 +385,7 @@ impl Call for Store {
 pub(super) struct IsStored {
     topic: TopicRef,
     key: IdempotencyKey,
-    #[serde(default)]
     partitions: Vec<PartitionId>,
-    /// Empty in a call from 6e924cd7.
-    #[serde(default)]
     shares: Vec<Share>,
 }
 

@@ -57,15 +57,7 @@ impl Session {
         if !self.parts.shards.is_node() {
             return self.run(request);
         }
-        Box::pin(async move {
-            let login = Login::of(&self.caller);
-            // Only the leader has the files of shard 0.
-            let needs_leader = matches!(request, Request::BeginRestore(_));
-            if !needs_leader && self.parts.shards.changes_beside_old_nodes().await? {
-                return run_as(&self.parts, login, request).await;
-            }
-            self.ask_leader(login, request).await
-        })
+        Box::pin(self.ask_leader(Login::of(&self.caller), request))
     }
 
     /// Returns the leader's answer, once this node shows the change too.

@@ -30,7 +30,7 @@ impl Session {
     /// takeovers, and in the backups from then on.
     ///
     /// # Errors
-    /// The first call fails as a change of a topic does. It fails with `Away` while a node is of release 6e924cd7.
+    /// The first call fails as a change of a topic does.
     pub fn broker_id(&self) -> BoxFuture<'_, Result<u64, BrokerError>> {
         Box::pin(self.parts.shards.broker_id())
     }

@@ -89,8 +89,7 @@ impl<'a> Producer<'a> {
     /// the same offset, at most one succeeds, also across a takeover. So a repeat never stores the messages twice.
     ///
     /// # Errors
-    /// `WrongOffset`, with the next offset; nothing was kept. `Invalid` in a cluster that has a node of 6e924cd7.
-    /// Otherwise as `append`.
+    /// `WrongOffset`, with the next offset; nothing was kept. Otherwise as `append`.
     pub async fn append_at(
         &self,
         partition: PartitionId,

@@ -50,8 +50,7 @@ impl Appender<'_> {
     /// `Forbidden`; `NoTopic`; `Invalid` for a partition that the topic does not have; `NotOwner`, `Away` or `Moved`
     /// unless this node serves the partition; `Message` names the first refused record; `MessageTooLarge`;
     /// `DelayedChild`; `Quota`; `Overloaded`. Nothing is stored then. With a sequence, the refusals that depend on the
-    /// topic come from [`Appending::stored`] instead, because a repeat is not refused. A sequence gets `Away` while a
-    /// node is of release 6e924cd7.
+    /// topic come from [`Appending::stored`] instead, because a repeat is not refused.
     pub fn begin<'b>(
         &'b self,
         topic: &'b str,

@@ -17,7 +17,7 @@ use crate::{
 ///
 /// # Errors
 /// `NoTopic`, `NoGroup`; `Forbidden` without a grant to consume; `Invalid` for a partition or an offset that the topic does
-/// not have; `ClusterRefuses` beside a node of 6e924cd7; a partition is away. After `InDoubt` or a failure of the disk,
+/// not have; a partition is away. After `InDoubt` or a failure of the disk,
 /// some partitions may be moved.
 pub fn seek<'a>(
     session: &'a Session,

@@ -16,7 +16,7 @@ impl Session {
     ///
     /// # Errors
     /// `NoTopic`, `Forbidden`; `Invalid` for a partition that the topic does not have, or that ends below `before`;
-    /// `ClusterRefuses` in a cluster that has a node of 6e924cd7; the partition is away or cannot be opened;
+    /// the partition is away or cannot be opened;
     /// `Waiting` while accepted messages of the topic cannot reach their partition.
     pub async fn trim(
         &self,

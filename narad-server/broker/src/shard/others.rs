@@ -34,11 +34,8 @@ pub(crate) trait OtherShards: Send + Sync {
     /// Returns true if this is a node that does not reach its leader.
     fn misses_leader(&self) -> bool;
 
-    /// Returns true if every node that may take a shard over reads its parked messages.
-    fn know_parked_messages(&self) -> bool;
-
-    /// Returns true if this is a node, and every node that may take a shard over reads its unreported facts.
-    fn know_unreported(&self) -> bool;
+    /// Returns true if this is a node of a cluster.
+    fn is_in_cluster(&self) -> bool;
 
     /// Waits until the metadata here have every change that was made before this call.
     fn confirm_metadata(self: Arc<Self>) -> BoxFuture<'static, Result<(), BrokerError>>;

@@ -64,8 +64,7 @@ pub struct Run {
 pub(crate) struct SparseRun {
     pub(crate) records: Vec<Record>,
     pub(crate) next: Offset,
-    /// True if compaction has removed each offset that is missing. Nodes of 6e924cd7 do not say it.
-    #[serde(default)]
+    /// True if compaction has removed each offset that is missing.
     pub(crate) has_no_loss: bool,
 }
 

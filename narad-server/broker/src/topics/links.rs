@@ -35,7 +35,7 @@ impl Topics {
         check_delay("delay_ms", delay_ms)?;
         let caller = caller.clone();
         self.change(|topics| async move {
-            let _route = (topics.routes.lock().await, topics.shards.hold_routes().await?);
+            let _route = topics.routes.lock().await;
             topics.check_child_of_dead_letters(&caller, &parent.topic.name, &child.topic.name, delay_ms, &Planned::default()).await?;
             // A policy or a codec may have changed while this waited for the lock.
             let from = topics.same(&parent.topic).await?;

@@ -7,13 +7,13 @@ use narad_security::Caller;
 use tokio::{sync::OwnedMutexGuard, time::timeout};
 
 use super::{Planned, Topics};
-use crate::{BrokerError, routing::Held};
+use crate::BrokerError;
 
 /// How often a change that waits for a lock checks whether the bucket is away.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// The lock for routes. A creation moves it into its change, which can outlast the request.
-pub(super) type RoutesLock = (OwnedMutexGuard<()>, Held);
+pub(super) type RoutesLock = OwnedMutexGuard<()>;
 
 impl Topics {
     /// Takes the lock for new topics and for changes of the routes between them.
@@ -21,7 +21,7 @@ impl Topics {
     /// # Errors
     /// `ReplicaAway`.
     pub(super) async fn lock_routes(&self) -> Result<RoutesLock, BrokerError> {
-        Ok((self.in_line(Arc::clone(&self.routes).lock_owned()).await?, self.shards.hold_routes().await?))
+        self.in_line(Arc::clone(&self.routes).lock_owned()).await
     }
 
     /// Waits for a lock that other changes hold, unless the bucket has long been silent.

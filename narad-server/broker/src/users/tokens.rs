@@ -91,7 +91,6 @@ impl Users {
         let change = async move {
             let _alone = users.token_changes.lock().await;
             let is_new = matches!(token, TokenChange::Add(_));
-            let _of_cluster = if is_new { Some(users.shards.hold_routes().await?) } else { None };
             let (tokens, now) = (users.get(&user.name).await?.tokens, users.clock.unix_ms());
             let valid = tokens.iter().filter(|token| !token.has_expired(now)).count();
             if is_new && valid >= MAX_TOKENS {

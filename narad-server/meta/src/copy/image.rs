@@ -38,7 +38,7 @@ pub(super) struct Image {
     /// `None` in the result of [`RedbMetaStore::image`]. Only that has the ids of all deleted topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) opening: Option<u64>,
-    /// The id of the metadata. Each image has it once it is picked, so the journal needs no key that old nodes lack.
+    /// The id of the metadata. Each image has it once it is picked, so the journal needs no key for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<u64>,
     /// `None` if the image is whole.

@@ -213,7 +213,7 @@ async fn a_copy_always_equals_the_leader_at_its_version() {
         assert_eq!(deleted(&prompt).await, deleted(&store).await);
         of_leader.check(&store).await;
 
-        // This copy gets its answers late, in any order, and some from a leader of 6e924cd7.
+        // This copy gets its answers late, in any order, and some have all metadata.
         match rng.random_range(0..40) {
             0 => under_way.push(store.image().await.unwrap()),
             1..12 => under_way.push(office.image_for(&slow).await),

@@ -115,9 +115,6 @@ impl Lanes {
 
     /// Parks the messages that wait now in the lanes that are `chosen`.
     async fn park(&self, chosen: fn(&mut Lane) -> bool) -> Result<(), Error> {
-        if !self.partitions.may_park() {
-            return Ok(());
-        }
         let (routes, end): (Vec<Route>, _) = {
             let state = &mut *self.state.lock();
             let routes =

@@ -28,13 +28,17 @@ impl Bed {
     }
 
     async fn on(disk: SimDisk, clock: ManualClock) -> Self {
+        Self::parking_after(disk, clock, Duration::from_millis(20)).await
+    }
+
+    async fn parking_after(disk: SimDisk, clock: ManualClock, park_after: Duration) -> Self {
         let mut options = RuntimeOptions::default();
         options.disk = Arc::new(disk.process());
         options.clock = Arc::new(clock.clone());
         let runtime = Runtime::new(options);
         let fake = Fake::new(&runtime);
         let mut options = quick();
-        options.park_after = Duration::from_millis(20);
+        options.park_after = park_after;
         options.prepare_segments = false;
         Self { produce_log: open_with(&runtime, &fake, options).await, disk, clock, fake }
     }
@@ -86,8 +90,9 @@ async fn cp_49_an_idle_log_deletes_its_last_segment_also_after_a_restart() {
 
 #[tokio::test]
 async fn cp_49_a_message_that_waits_keeps_no_much_older_one() {
-    let bed = Bed::new().await;
-    *bed.fake.forbids_parking.lock() = true;
+    let clock = ManualClock::new();
+    let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
+    let bed = Bed::parking_after(disk, clock, 100 * HOUR).await;
     bed.fake.set_unavailable(1, true);
     bed.send(message(0, SECRET)).await;
 

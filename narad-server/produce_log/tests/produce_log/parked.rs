@@ -222,16 +222,3 @@ async fn waiting_messages_are_counted_wherever_they_are() {
         disk.crash_process();
     }
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_parked_while_an_older_program_may_come_next() {
-    let disk = SimDisk::new(seed());
-    let (produce_log, fake) = open_broken(&disk, parking()).await;
-    *fake.forbids_parking.lock() = true;
-
-    produce_log.produce(vec![message(STUCK, "waits")]).await.unwrap();
-    produce_log.close(BOUND).await;
-
-    assert!(!disk.paths().iter().any(|path| path.to_string_lossy().contains("parked")));
-    assert_eq!(after_a_repair(&disk).await[0], ["waits"]);
-}

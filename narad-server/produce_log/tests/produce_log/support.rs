@@ -63,8 +63,6 @@ pub(crate) struct Fake {
     pub(crate) asked_for_leisure: AtomicU32,
     /// Set while the consumers are busy. Each lane that waits for them has a clone.
     pub(crate) busy_consumers: Mutex<Option<Arc<Notify>>>,
-    /// True while an older program may open the produce log next.
-    pub(crate) forbids_parking: Mutex<bool>,
     /// True if all topics are compacted.
     pub(crate) is_compacted: AtomicBool,
     thread_lender: OnceLock<Arc<ThreadLender>>,
@@ -109,7 +107,6 @@ impl Fake {
             next_leisure: Mutex::default(),
             asked_for_leisure: AtomicU32::new(0),
             busy_consumers: Mutex::default(),
-            forbids_parking: Mutex::default(),
             is_compacted: AtomicBool::new(false),
             thread_lender: OnceLock::new(),
             in_tasks: Arc::default(),
@@ -239,10 +236,6 @@ impl Fake {
 impl Partitions for Fake {
     fn is_compacted(&self, _: &str, _: Incarnation) -> bool {
         self.is_compacted.load(Ordering::SeqCst)
-    }
-
-    fn may_park(&self) -> bool {
-        !*self.forbids_parking.lock()
     }
 
     async fn topic(&self, _: &str, id: Incarnation) -> Lookup<Arc<TopicSpec>> {

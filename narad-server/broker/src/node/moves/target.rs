@@ -189,9 +189,7 @@ impl Job<'_> {
     /// Copies the partition's idempotency keys from a bookmark on, and returns the next bookmark.
     async fn copy_keys(&self, mut from: Bookmark, is_frozen: bool) -> Result<Bookmark, BrokerError> {
         let Target { shards, number, tenure, .. } = self.target;
-        // A source of 6e924cd7 does not know the call.
-        let is_known = shards.view().is_some_and(|view| view.all_are_new);
-        let mut is_done = !is_known || self.topic.is_forgotten(self.from);
+        let mut is_done = self.topic.is_forgotten(self.from);
         while !is_done {
             let read = ReadKeys {
                 topic: self.attempt.topic.clone(),

@@ -152,10 +152,10 @@ fn create(disk: &dyn Disk, dir: &Path, name: &str) -> io::Result<()> {
 }
 
 impl Catalog {
-    /// Returns true if news go to [`Unreported`]. Otherwise the caller stores them in the metastore itself: that is at
-    /// hand, or a node of 6e924cd7 may get the shard next.
+    /// Returns true if news go to [`Unreported`]. Otherwise the caller stores them in the metastore itself, which is in
+    /// this process.
     pub(in crate::shard) fn reports_later(&self) -> bool {
-        has_facts(self.role) && self.common.others.get().is_ok_and(|others| others.know_unreported())
+        has_facts(self.role) && self.common.others.get().is_ok_and(|others| others.is_in_cluster())
     }
 
     /// Returns true if `topic` has got records with headers, though its record does not say so.

@@ -128,10 +128,6 @@ impl Partitions for Catalog {
         self.entries.get(topic).is_some_and(|cached| cached.topic.id == id && cached.is_compacted)
     }
 
-    fn may_park(&self) -> bool {
-        self.common.others.get().is_ok_and(|others| others.know_parked_messages())
-    }
-
     fn is_read(&self, topic: &str, id: Incarnation) -> bool {
         self.cached(topic, id).is_some_and(|cached| cached.state.demand.is_read())
     }
