@@ -9,7 +9,6 @@
 
 mod backend;
 mod compaction;
-mod compat;
 mod coordinators;
 pub mod copy;
 mod database;
