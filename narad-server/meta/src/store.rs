@@ -1,6 +1,6 @@
 //! The trait `MetaStore`, which keeps topics and users.
 
-use std::{collections::BTreeMap, fmt::Debug, io, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
@@ -26,12 +26,9 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     fn version(&self) -> watch::Receiver<u64>;
 
     /// Returns the parts that the versions after `version` may have changed. Read [`version`](Self::version) first: the
-    /// answer covers at least that one. `None`, the default, means that anything may have changed.
+    /// answer covers at least that one. `None` means that anything may have changed.
     #[doc(hidden)]
-    fn changed_since(&self, version: u64) -> Option<Changed> {
-        _ = version;
-        None
-    }
+    fn changed_since(&self, version: u64) -> Option<Changed>;
 
     /// Adds a topic and returns it with its version.
     ///
@@ -116,47 +113,32 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
 
     /// Adds new facts about topics' partitions to their history. An existing fact stays if it is later. Skips deleted
     /// topics, and changes no topic's version.
-    ///
-    /// By default nothing is stored, so a partition whose files are missing cannot be told from a new one.
-    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {
-        _ = learned;
-        Ok(())
-    }
+    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError>;
 
-    /// Sets [`Topic::has_default_group`]. By default nothing is stored, which is enough for topics in one shard.
+    /// Sets [`Topic::has_default_group`].
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation.
-    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
-        _ = (name, id);
-        Ok(())
-    }
+    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError>;
 
     /// Changes [`Topic::table`] and, in the same step, the topic. Returns the whole topic, or why nothing was changed.
     ///
     /// # Errors
-    /// As [`update_topic`](Self::update_topic). By default a store has no tables, and this returns `Failed`.
+    /// As [`update_topic`](Self::update_topic).
     async fn update_table(
         &self,
         name: &str,
         id: Incarnation,
         table: TableChange,
         change: TopicChange,
-    ) -> Result<Result<Topic, TableRefusal>, MetaError> {
-        _ = (name, id, table, change);
-        let source = io::Error::new(io::ErrorKind::Unsupported, "it keeps no tables");
-        Err(MetaError::Failed { source: Arc::new(source) })
-    }
+    ) -> Result<Result<Topic, TableRefusal>, MetaError>;
 
-    /// Takes a step of a move between shards. Returns false if the step is refused, which by default each one is.
+    /// Takes a step of a move between shards. Returns false if the step is refused.
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation.
     #[doc(hidden)]
-    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
-        _ = (name, id, step);
-        Ok(false)
-    }
+    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError>;
 
     /// Deletes a topic and its links. Its children become independent topics.
     ///
@@ -174,35 +156,20 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     /// already has a group of this name, returns that one.
     ///
     /// # Errors
-    /// `NotFound` if the topic does not exist or is another incarnation. `TooManyGroups`. By default a store has no
-    /// groups, and this returns `Failed`. Implement all four methods for groups, or none.
-    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
-        _ = (topic, group);
-        let source = io::Error::new(io::ErrorKind::Unsupported, "it keeps no consumer groups");
-        Err(MetaError::Failed { source: Arc::new(source) })
-    }
+    /// `NotFound` if the topic does not exist or is another incarnation. `TooManyGroups`.
+    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError>;
 
     /// Returns the consumer groups of all topics.
-    async fn groups(&self) -> Result<Vec<Group>, MetaError> {
-        Ok(Vec::new())
-    }
+    async fn groups(&self) -> Result<Vec<Group>, MetaError>;
 
-    /// Returns the consumer groups of the topic with this incarnation. By default this reads those of all topics.
-    async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError> {
-        Ok(self.groups().await?.into_iter().filter(|group| group.topic == topic).collect())
-    }
+    /// Returns the consumer groups of the topic with this incarnation.
+    async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError>;
 
     /// Stores when these groups were last used, and whether they have expired.
-    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
-        _ = used;
-        Ok(())
-    }
+    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError>;
 
     /// Deletes a consumer group, but never a later one of the same name. Does nothing if it no longer exists.
-    async fn delete_group(&self, group: Group) -> Result<(), MetaError> {
-        _ = group;
-        Ok(())
-    }
+    async fn delete_group(&self, group: Group) -> Result<(), MetaError>;
 
     /// Returns true if a topic with this incarnation existed and was deleted. Its data may then be removed. Returns
     /// false if it never existed.
@@ -210,28 +177,19 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
 
     /// Returns the shard that coordinates the names of each slot, as far as one is picked.
     #[doc(hidden)]
-    async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError> {
-        Ok(BTreeMap::new())
-    }
+    async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError>;
 
-    /// Gives `slot` to `shard`, unless it has one. Returns the shard that it has, which by default is always shard 0.
+    /// Gives `slot` to `shard`, unless it has one. Returns the shard that it has.
     #[doc(hidden)]
-    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
-        _ = (slot, shard);
-        Ok(0)
-    }
+    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError>;
 
     /// Returns the id of the metadata, if one is picked.
     #[doc(hidden)]
-    async fn id(&self) -> Result<Option<u64>, MetaError> {
-        Ok(None)
-    }
+    async fn id(&self) -> Result<Option<u64>, MetaError>;
 
-    /// Stores `id` as that of the metadata, unless they have one. Returns the stored id. By default nothing is stored.
+    /// Stores `id` as that of the metadata, unless they have one. Returns the stored id.
     #[doc(hidden)]
-    async fn pick_id(&self, id: u64) -> Result<u64, MetaError> {
-        Ok(id)
-    }
+    async fn pick_id(&self, id: u64) -> Result<u64, MetaError>;
 
     /// Adds a user and returns it with its version.
     ///

@@ -3,7 +3,6 @@
 
 mod copies;
 mod damage;
-mod default_bodies;
 mod every_call_fails;
 mod full_disk;
 mod links;
