@@ -1,12 +1,11 @@
 """10,000 jobs, some longer than their lease, while workers and the broker get SIGKILL. Each is done, and stored once."""
 
-import base64
 import collections
 import contextlib
 import json
 import threading
 
-from narad._binary import batch_as_json
+from narad._binary import _BATCH_HEAD, _read_key_and_headers, _read_sized
 from relay import Answer, Relay, Request
 from rig import Failure, require, wait_until
 from stage import Stage
@@ -21,8 +20,13 @@ STRETCH = 1200
 
 
 def jobs_of(request: Request) -> set[int]:
-    messages = json.loads(batch_as_json(request.body))["messages"]
-    return {(json.loads(base64.b64decode(one["payload"])) if "payload_encoding" in one else one["payload"])["id"] for one in messages}
+    """Returns the jobs in a binary batch. None has a partition or a time."""
+    jobs, at = set[int](), _BATCH_HEAD.size
+    while at < len(request.body):
+        at = _read_key_and_headers(request.body, at)[2]
+        payload, at = _read_sized(request.body, at)
+        jobs.add(json.loads(payload or b"")["id"])
+    return jobs
 
 
 class Gate:

@@ -1,9 +1,6 @@
 //! `Client`: sends requests to a broker. Also holds the requests for topics.
 
-use std::{
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use std::time::Duration;
 
 use hyper::{Method, StatusCode, header::RETRY_AFTER};
 use percent_encoding::percent_decode_str;
@@ -42,8 +39,6 @@ pub struct Client {
     pub(super) connector: Connector,
     server: Url,
     pub(super) credentials: Option<Credentials>,
-    /// True once the server has refused a binary batch.
-    pub(super) needs_json: Arc<AtomicBool>,
     /// How long to wait for an answer.
     pub timeout: Duration,
 }
@@ -62,14 +57,7 @@ impl Client {
         let credentials = credentials_of(&mut server);
         let connector = http::connector(tls);
         let connections = http::connections(connector.clone());
-        Ok(Self {
-            connections,
-            connector,
-            server,
-            credentials,
-            needs_json: Arc::default(),
-            timeout: ANSWER_TIMEOUT,
-        })
+        Ok(Self { connections, connector, server, credentials, timeout: ANSWER_TIMEOUT })
     }
 
     /// Returns the client with these credentials.

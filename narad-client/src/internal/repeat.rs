@@ -3,11 +3,7 @@
 //! A load generator needs this. A request through the pool costs about as much as the broker's work for it, and the pool
 //! opens more connections than it was asked to.
 
-use std::{
-    future::poll_fn,
-    sync::{Arc, OnceLock},
-    time::Instant,
-};
+use std::{future::poll_fn, time::Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -36,28 +32,20 @@ type Stream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 #[derive(Clone)]
 pub struct Prepared {
     bytes: Bytes,
-    batch: Option<Arc<PreparedBatch>>,
-}
-
-struct PreparedBatch {
-    topic: String,
-    batch: Batch,
-    /// The request as JSON, once the broker has refused the binary one.
-    json: OnceLock<Bytes>,
+    /// The number of messages, if it is a batch.
+    messages: Option<u64>,
 }
 
 impl Client {
     /// Prepares the request of [`produce`](Self::produce).
     pub fn prepare_produce(&self, target: &Target, payload: Bytes) -> Result<Prepared> {
-        Ok(Prepared { bytes: self.encode(self.produce_request(target, payload)?)?, batch: None })
+        Ok(Prepared { bytes: self.encode(self.produce_request(target, payload)?)?, messages: None })
     }
 
     /// Prepares the request of [`produce_batch`](Self::produce_batch).
     pub fn prepare_batch(&self, topic: &str, messages: u64, binary: Bytes) -> Result<Prepared> {
-        let batch = self.batch(messages, binary);
-        let bytes = self.encode(self.batch_request(topic, &batch)?)?;
-        let batch = PreparedBatch { topic: topic.to_owned(), batch, json: OnceLock::new() };
-        Ok(Prepared { bytes, batch: Some(Arc::new(batch)) })
+        let request = self.batch_request(topic, &Batch::new(messages, binary))?;
+        Ok(Prepared { bytes: self.encode(request)?, messages: Some(messages) })
     }
 
     fn encode(&self, request: Request) -> Result<Bytes> {
@@ -89,18 +77,11 @@ impl<'a> Repeater<'a> {
 
     /// Sends `request` once. When this returns, its messages are synced to disk.
     pub async fn send(&mut self, request: &Prepared) -> Result<()> {
-        let client = self.client;
-        let Some(PreparedBatch { topic, batch, json }) = request.batch.as_deref() else {
+        let Some(messages) = request.messages else {
             return self.ask(&request.bytes, Success::STORED).await.map(drop);
         };
-        let answer = match self.ask(json.get().unwrap_or(&request.bytes), Success::ACCEPTED).await {
-            Err(error) if client.falls_back(batch, &error) => {
-                let again = client.encode(client.batch_request(topic, batch)?)?;
-                self.ask(json.get_or_init(|| again), Success::ACCEPTED).await
-            }
-            answer => answer,
-        };
-        client.check_accepted(&answer?.body, batch.messages)
+        let answer = self.ask(&request.bytes, Success::ACCEPTED).await?;
+        self.client.check_accepted(&answer.body, messages)
     }
 
     /// Like [`Client::consume`], for the default group.

@@ -1,7 +1,5 @@
-"""The binary form of batches and lists, and the JSON of a batch for a broker that does not know that form."""
+"""The binary form of batches and lists."""
 
-import base64
-import json
 import struct
 from typing import Any
 
@@ -44,44 +42,6 @@ def _sized(data: bytes | None) -> bytes:
 
 def write_batch(contents: list[bytes]) -> bytes:
     return b"".join([_BATCH_HEAD.pack(BATCH, len(contents), -1), *contents])
-
-
-def batch_as_json(batch: bytes) -> bytes:
-    """Returns the JSON that stores the same messages as the result of `write_batch`."""
-    messages, at = list[bytes](), _BATCH_HEAD.size
-    while at < len(batch):
-        flags = batch[at]
-        key, headers, at = _read_key_and_headers(batch, at)
-        fields = dict[str, object]()
-        if key:
-            fields |= {"key": _base64(key), "key_encoding": "base64"}
-        if headers:
-            fields["headers"] = _grouped([(name, None if value is None else {"base64": _base64(value)}) for name, value in headers])
-        for flag, name, number in ((_PARTITION, "partition", _U32), (_AFTER, "deliver_after_ms", _U64), (_AT, "deliver_at_ms", _U64)):
-            if flags & flag:
-                fields[name], at = number.unpack_from(batch, at)[0], at + number.size
-        payload, at = _read_sized(batch, at)
-        if payload is None:
-            payload, fields["tombstone"] = b"null", True
-        elif not _is_bare_json(payload):
-            payload, fields["payload_encoding"] = b'"%b"' % base64.b64encode(payload), "base64"
-        others = json.dumps(fields, separators=(",", ":")).encode()
-        messages.append(b'{"payload":%b%b%b' % (payload, b"," if fields else b"", others[1:]))
-    return b'{"messages":[%b]}' % b",".join(messages)
-
-
-def _is_bare_json(payload: bytes) -> bool:
-    """Returns true for one JSON value without white space around it. In base64, it could exceed the limit of a proxy."""
-    try:
-        # `int` refuses NaN and Infinity, which are not JSON.
-        json.loads(payload.decode(), parse_constant=int)
-    except (ValueError, RecursionError):
-        return False
-    return payload == payload.strip()
-
-
-def _base64(data: bytes) -> str:
-    return base64.b64encode(data).decode()
 
 
 def read_list(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:

@@ -28,8 +28,6 @@ Query = Mapping[str, str | int]
 LONGEST_TIMEOUT = 480
 CONNECT_TIMEOUT, LAST_TRY_TIMEOUT, TRY_TIMEOUT = 4.0, 5.0, 30.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
-# How a broker of 6e924cd7 or older refuses a binary batch.
-_NOT_JSON = "body: a JSON object is expected"
 # These TLS alerts report a fault of the server or of the connection, and do not refuse this client.
 _PASSING_ALERTS = ("ALERT_INTERNAL_ERROR", "ALERT_USER_CANCELLED", "ALERT_BAD_RECORD_MAC")
 
@@ -98,7 +96,6 @@ class Http:
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
         # True once the broker has refused a binary batch.
-        self._needs_json = False
 
     def check_open(self) -> None:
         if self._is_closed:
@@ -127,17 +124,11 @@ class Http:
         timeout = self.timeout
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
         key = uuid.uuid4().hex if with_key else None
-        if self._needs_json and body and body.startswith(_binary.BATCH):
-            body = _binary.batch_as_json(body)
         while True:
             try:
                 limit = min(max(deadline - now(), LAST_TRY_TIMEOUT), TRY_TIMEOUT)
                 return await self.once(method, path, query, body, success=success, key=key, timeout=limit)
             except NaradError as error:
-                if body and body.startswith(_binary.BATCH) and _refuses_binary(error):
-                    # The key stays. If an earlier try was stored, the JSON gets 422 and is not stored too.
-                    self._needs_json, body = True, _binary.batch_as_json(body)
-                    continue
                 if may_be_done and not (isinstance(error, Refused) and error.status in decisive):
                     raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat has failed: {error}") from error
                 raise
@@ -220,10 +211,6 @@ class Http:
 
 def is_transient(status: int) -> bool:
     return status in (408, 429) or status >= 500
-
-
-def _refuses_binary(error: NaradError) -> bool:
-    return isinstance(error, Refused) and (error.status == 415 or error.reason.startswith(_NOT_JSON))
 
 
 def json_body(fields: Mapping[str, Any]) -> bytes:

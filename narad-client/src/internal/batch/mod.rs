@@ -1,6 +1,5 @@
-//! Batches in the binary form of `/v1`, and their JSON for a broker that does not know that form.
+//! Batches in the binary form of `/v1`.
 
-mod json;
 mod read;
 mod request;
 mod write;

@@ -67,7 +67,7 @@ impl Batch {
     }
 }
 
-/// Fills all of `payload` with a JSON value. A batch for an older broker then needs no base64.
+/// Fills all of `payload` with a JSON value.
 fn json(payload: &mut [u8]) {
     match payload {
         [digit] => *digit = b'7',

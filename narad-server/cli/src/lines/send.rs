@@ -134,7 +134,8 @@ impl Publisher<'_> {
                 produce::once(self.client, retry, None, stop, call).await
             }
             _ => {
-                let batch = &self.client.batch(payloads.len() as u64, self.envelope.body(payloads));
+                let batch =
+                    &crate::client::batch::Batch::new(payloads.len() as u64, self.envelope.body(payloads));
                 let call = |client: Client, key: String| async move {
                     client.produce_batch(&target.topic, &key, batch).await
                 };

@@ -101,18 +101,6 @@ async fn batches_are_counted_by_their_messages_and_timed_by_their_requests() {
     assert!(text.contains("latency of a batch produce: p50 "), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_broker_gets_json_after_one_refusal() {
-    let stub = broker(|| Answer::body(202, r#"{"accepted":2}"#)).await;
-    stub.script("NRB1", [Answer::body(400, r#"{"error":"body: a JSON object is expected"}"#)]);
-
-    let ran = stub.narad(&["bench", "t", "--messages", "4", "--batch", "2", "--connections", "1"], b"").await;
-
-    assert_eq!(ran.status, 0, "{}", ran.text());
-    let batches = stub.asked().into_iter().filter(|asked| asked.is_batch());
-    assert_eq!(batches.map(|asked| asked.body[0]).collect::<Vec<_>>(), b"N{{");
-}
-
 fn requests(phase: &Value) -> u64 {
     phase["histogram"].as_array().unwrap().iter().map(|bucket| bucket["count"].as_u64().unwrap()).sum()
 }

@@ -15,7 +15,7 @@ use super::{
     DEADLINE, broker_with,
     proxy::{
         Proxy,
-        Step::{Away, Hold, Limit, LoseAnswer, OldBroker, Refuse},
+        Step::{Away, Hold, Limit, LoseAnswer, Refuse},
     },
     stored, texts, until,
 };
@@ -175,53 +175,6 @@ async fn payloads_keys_and_headers_arrive_byte_for_byte() {
     check_bytes(&client).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_broker_gets_json_after_one_refusal() {
-    let (broker, direct) = broker_with(|topic| topic.set("compaction", "tombstones")).await;
-    let proxy = Proxy::start(broker.url("")).await;
-    proxy.script("/", repeat_n(OldBroker, 1000));
-    let client = proxy.client();
-
-    check_bytes(&client).await;
-    check_times_and_tombstone(&client, 10).await;
-
-    assert_eq!(proxy.asked("produce").iter().filter(|asked| asked.body.starts_with("NRB1")).count(), 1);
-    assert!(stored(&client, "t").await == stored(&direct, "t").await);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_repeat_that_meets_an_old_node_stores_nothing_twice() {
-    for (first, expected) in [(Refuse(502), Ok(())), (LoseAnswer, Err(ErrorKind::OutcomeUnknown))] {
-        let (broker, client) = broker_with(|topic| topic).await;
-        let proxy = Proxy::start(broker.url("")).await;
-        proxy.script("produce", [first, OldBroker, OldBroker]);
-
-        let outcome = proxy.client().producer("t").send("once").await.unwrap().await;
-
-        assert_eq!(outcome.map_err(|error| error.kind()), expected);
-        assert_eq!(texts(&stored(&client, "t").await), ["once"]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_batch_in_doubt_keeps_its_form_when_another_is_refused() {
-    let (broker, client) = broker_with(|topic| topic).await;
-    let proxy = Proxy::start(broker.url("")).await;
-    proxy.script("/t/produce", repeat_n(LoseAnswer, 1000));
-    proxy.script("/dead/produce", [Refuse(415)]);
-    let proxied = proxy.client();
-    let in_doubt = proxied.producer("t").send("once").await.unwrap();
-    until(async || !proxy.asked("/t/produce").is_empty()).await;
-
-    proxied.producer("dead").send("json").await.unwrap().await.unwrap();
-    let earlier = proxy.asked("/t/produce").len();
-    until(async || proxy.asked("/t/produce").len() > earlier + 1).await;
-    proxy.pass_all_to(broker.url(""));
-
-    in_doubt.await.unwrap();
-    assert_eq!(texts(&stored(&client, "t").await), ["once"]);
-}
-
 /// Sends ten awkward messages to the empty topic `t`, and reads them back.
 async fn check_bytes(client: &Client) {
     let all_bytes: Vec<u8> = (0..=255).collect();
@@ -258,14 +211,6 @@ async fn check_bytes(client: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_can_have_a_time_or_be_a_tombstone() {
     let (broker, client) = broker_with(|topic| topic.set("compaction", "tombstones")).await;
-
-    check_times_and_tombstone(&client, 0).await;
-
-    assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.json()["key"], "c");
-}
-
-/// Sends two delayed messages and a tombstone to the topic `t`, which has `earlier` messages, and reads them back.
-async fn check_times_and_tombstone(client: &Client, earlier: usize) {
     let producer = client.producer("t");
     let at_ms = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000 + 3_600_000;
 
@@ -277,10 +222,11 @@ async fn check_times_and_tombstone(client: &Client, earlier: usize) {
     producer.send(NewMessage::tombstone("c")).await.unwrap();
     producer.close().await.unwrap();
 
-    let messages = stored(client, "t").await.split_off(earlier);
+    let messages = stored(&client, "t").await;
     assert!(messages[0].header("narad-deliver-at").is_some());
     assert_eq!(messages[1].header("narad-deliver-at"), Some(&*at_ms.to_string()));
     assert!(messages[2].is_tombstone && !messages[1].is_tombstone);
+    assert_eq!(broker.get("/v1/topics/t/consume?wait=10s").await.json()["key"], "c");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -29,8 +29,6 @@ pub(super) enum Step {
     Away(u64),
     /// Passes it on, and breaks the connection instead of answering.
     LoseAnswer,
-    /// Acts as a broker of 6e924cd7: refuses a binary batch, and answers JSON.
-    OldBroker,
 }
 
 /// A request that the proxy has answered.
@@ -94,7 +92,7 @@ async fn answer(
     State(proxy): State<Proxy>,
     method: Method,
     uri: Uri,
-    mut headers: HeaderMap,
+    headers: HeaderMap,
     body: Bytes,
 ) -> Response {
     let text = String::from_utf8_lossy(&body).into_owned();
@@ -105,20 +103,13 @@ async fn answer(
         let step = scripts.find_map(|(_, steps)| steps.pop_front());
         (format!("{}{uri}", inner.broker), step)
     };
-    let is_binary = body.starts_with(b"NRB1");
-    if let Some(Step::OldBroker) = step {
-        headers.remove("accept");
-    }
     let pass_on = async {
         let answer = proxy.http.request(method, url).headers(headers).body(body).send().await?;
         Ok::<_, reqwest::Error>((answer.status(), answer.bytes().await?))
     };
     let pass_on = async { pass_on.await.map_err(|_| StatusCode::BAD_GATEWAY).into_response() };
     let response = match step {
-        Some(Step::OldBroker) if is_binary => {
-            (StatusCode::BAD_REQUEST, r#"{"error":"body: a JSON object is expected"}"#).into_response()
-        }
-        None | Some(Step::OldBroker) => pass_on.await,
+        None => pass_on.await,
         Some(Step::Hold(gate)) => {
             gate.notified().await;
             pass_on.await
