@@ -182,21 +182,12 @@ impl Client {
     }
 
     /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved.
-    pub async fn redrive(
-        &self,
-        topic: &str,
-        to: Option<&str>,
-        max: u64,
-        before: Option<&[u64]>,
-    ) -> Result<u64> {
+    pub async fn redrive(&self, topic: &str, to: Option<&str>, max: u64, before: &[u64]) -> Result<u64> {
         #[derive(Deserialize)]
         struct Moved {
             moved: u64,
         }
-        let body = match before {
-            Some(before) => json!({ "to": to, "max": max, "before": before }),
-            None => json!({ "to": to, "max": max }),
-        };
+        let body = json!({ "to": to, "max": max, "before": before });
         let request = self.request(Method::POST, &["topics", topic, "redrive"])?.json(&body);
         self.json(request).await.map(|Moved { moved }| moved)
     }

@@ -3,8 +3,6 @@
 
 use std::{collections::VecDeque, fmt, ops::Range};
 
-use hyper::StatusCode;
-
 use super::{Client, ClientError, Message, Replayed, Run, retry::Retry};
 
 /// The most messages that a broker returns at once.
@@ -50,8 +48,6 @@ pub struct Cursor {
     fetched_to: u64,
     /// True if compaction has removed the offsets that the last answer leaves out. They are no loss.
     is_compacted: bool,
-    /// False for an older broker, which refuses to return several messages.
-    has_runs: bool,
 }
 
 impl Cursor {
@@ -65,7 +61,6 @@ impl Cursor {
             fetched: VecDeque::new(),
             fetched_to: 0,
             is_compacted: false,
-            has_runs: true,
         }
     }
 
@@ -89,20 +84,13 @@ impl Cursor {
     }
 
     async fn fetch(&mut self, most: u64) -> Result<(), ClientError> {
-        let run = if self.has_runs { self.read_run(most).await } else { self.read_one().await };
-        match run {
-            Ok(Run { messages, next_offset, is_compacted }) => {
-                self.is_compacted = is_compacted;
-                if messages.is_empty() {
-                    self.left.end = self.left.end.min(next_offset);
-                }
-                (self.fetched, self.fetched_to) = (messages.into(), next_offset);
-            }
-            Err(error) if self.has_runs && error.status() == Some(StatusCode::BAD_REQUEST) => {
-                self.has_runs = false
-            }
-            Err(error) => return Err(error),
+        let Run { messages, next_offset, is_compacted } = self.read_run(most).await?;
+        self.is_compacted = is_compacted;
+        if messages.is_empty() {
+            self.left.end = self.left.end.min(next_offset);
         }
+        self.fetched = messages.into();
+        self.fetched_to = next_offset;
         Ok(())
     }
 
@@ -112,21 +100,6 @@ impl Cursor {
             .run(|| self.client.read_run(&self.topic, self.partition, start, most.min(end - start)))
             .await
             .0
-    }
-
-    async fn read_one(&self) -> Result<Run, ClientError> {
-        for offset in self.left.clone() {
-            match self.replay(offset).await? {
-                Replayed::Record(message) => {
-                    return Ok(Run { messages: vec![message], next_offset: offset + 1, is_compacted: false });
-                }
-                Replayed::End => {
-                    return Ok(Run { messages: Vec::new(), next_offset: offset, is_compacted: false });
-                }
-                Replayed::Gone(_) => {}
-            }
-        }
-        Ok(Run { messages: Vec::new(), next_offset: self.left.end, is_compacted: false })
     }
 
     async fn replay(&self, offset: u64) -> Result<Replayed, ClientError> {

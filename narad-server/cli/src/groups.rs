@@ -1,7 +1,6 @@
 //! `narad topic groups` and `narad topic redrive`: lists consumer groups, and moves dead letters back.
 
 use clap::{Args, Subcommand};
-use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressStyle};
 use narad_core::units::count::counted;
 use serde_json::{Value, json};
@@ -89,18 +88,12 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     let waiting: u64 = partitions.iter().filter_map(|stats: &PartitionStats| stats.lag_messages).sum();
     // A message that dies again comes back behind these ends.
     let ends: Vec<u64> = partitions.iter().map(|stats| stats.high_watermark.unwrap_or(u64::MAX)).collect();
-    let (progress, mut moved, mut before) = (progress(waiting), 0, Some(&*ends));
-    while before.is_some() || moved < waiting {
-        let step = if before.is_some() { STEP } else { STEP.min(waiting - moved) };
-        match client.redrive(&args.topic, args.to.as_deref(), step, before).await {
+    let progress = progress(waiting);
+    let mut moved = 0;
+    loop {
+        match client.redrive(&args.topic, args.to.as_deref(), STEP, &ends).await {
             Ok(0) => break,
             Ok(more) => moved += more,
-            // An older broker takes no ends. Move as many as were waiting. Another cause of a 400 comes again.
-            Err(error)
-                if before.is_some() && moved == 0 && error.status() == Some(StatusCode::BAD_REQUEST) =>
-            {
-                before = None
-            }
             Err(error) => {
                 progress.finish_and_clear();
                 if moved > 0 {

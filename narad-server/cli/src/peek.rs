@@ -23,7 +23,6 @@ const MOST_FETCHED: u64 = 100;
 
 /// Returns the offsets from the consumers' position to the end of a partition, if there are any.
 fn waiting(stats: &PartitionStats) -> Option<Range<u64>> {
-    // An older broker does not report its consumers' position.
     let first = stats.consumer_offset.max(stats.oldest_offset).unwrap_or(0);
     Some(first..stats.high_watermark?).filter(|offsets| !offsets.is_empty())
 }

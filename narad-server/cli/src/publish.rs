@@ -154,8 +154,7 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
     Ok(Outcome::Complete)
 }
 
-/// Publishes a message at an expected offset. It goes as a batch: an older broker refuses the unknown field of a body,
-/// but would ignore a parameter.
+/// Publishes a message at an expected offset. It goes as a batch of one.
 async fn append(
     client: &Client,
     retry: Retry,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use hyper::StatusCode;
 use tokio::time::sleep;
 
 use crate::{
@@ -18,11 +17,7 @@ const NO_CONTENT: u16 = 204;
 pub(super) async fn give_back(client: &Client, (topic, group): (&str, &Group), batch: &[Message]) {
     let receipts = receipts(batch);
     let retry = Retry::of_consumer(Some(Duration::ZERO));
-    let (answer, _) = retry.run(|| client.settle(topic, group, Settle::Untouched, &receipts)).await;
-    // An older broker may refuse the parameter.
-    if let Err(ClientError::Refused { status: StatusCode::BAD_REQUEST, .. }) = answer {
-        _ = client.settle(topic, group, Settle::Release, &receipts).await;
-    }
+    _ = retry.run(|| client.settle(topic, group, Settle::Untouched, &receipts)).await;
 }
 
 /// Acks `batch`. Reports each expired lease, and returns their number. Once `interrupted`, it keeps trying only briefly.

@@ -54,7 +54,6 @@ async fn pub_says_that_a_conflict_may_be_with_its_own_lost_attempt() {
         ran.status != 0 && ran.stderr.contains("an earlier attempt may have been carried out"),
         "{ran:?}"
     );
-    // An older broker would ignore a parameter.
     assert!(
         stub.asked()
             .iter()

@@ -347,18 +347,6 @@ async fn peek_asks_for_several_messages_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peek_and_replay_read_from_a_broker_that_returns_only_single_messages() {
-    for command in [&["sub", "t", "--peek"][..], &["replay", "t"]] {
-        let stub = partition().await;
-        stub.script("max=", [Answer::body(400, r#"{"error":"max: not together with offset"}"#)]);
-        let ran = stub.narad(command, b"").await;
-        assert_eq!(ran.stdout, b"hello\n\0\xFF\n");
-        assert_eq!(ran.stderr, "narad: offset 3: passed over: record 3 cannot be read\n");
-        assert_eq!(stub.asked().iter().filter(|asked| asked.request.contains("max=")).count(), 1);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn peek_shows_what_waits_and_leases_nothing() {
     let stub = partition().await;
     let ran = stub.narad(&["sub", "t", "--peek"], b"").await;
