@@ -19,7 +19,7 @@ pub(crate) fn keyed(key: &str, payload: &str) -> Message {
 }
 
 pub(crate) fn tombstone(key: &str) -> Message {
-    keyed(key, "").into_tombstone()
+    Message { is_tombstone: true, ..keyed(key, "") }
 }
 
 /// Shows a record as `key=payload`, and a tombstone as `key deleted`.

@@ -217,7 +217,7 @@ impl Compacted {
             let message = Message { key: name.clone().into(), ..Message::default() };
             messages.push(match value {
                 Some(value) => Message { payload: value.to_string().into(), ..message },
-                None => message.into_tombstone(),
+                None => Message { is_tombstone: true, ..message },
             });
             self.note_write(&name, value);
             self.trace.push(format!("{way} {name} = {value:?}"));

@@ -54,8 +54,8 @@ async fn cp_40_a_tombstone_has_an_empty_body_and_a_send_needs_a_group() {
     let refused = bed.at("q", "SendMessage", json!({ "MessageBody": "x" })).await.unwrap_err();
     assert!(format!("{refused:?}").contains("latest message of each key"), "{refused:?}");
 
-    let message = Message { key: "a".into(), ..Message::default() };
-    bed.session.producer("q").unwrap().produce(message.into_tombstone()).await.unwrap();
+    let message = Message { key: "a".into(), is_tombstone: true, ..Message::default() };
+    bed.session.producer("q").unwrap().produce(message).await.unwrap();
 
     let received = bed.receive_with("q", json!({ "WaitTimeSeconds": 20 })).await;
     assert_eq!(bodies(&received), [""]);

@@ -14,7 +14,7 @@ pub struct Incoming<'a> {
     pub topic: &'a Topic,
     /// Its key; empty if it has none.
     pub key: &'a [u8],
-    /// Its payload; empty only for a [tombstone](crate::Message::into_tombstone).
+    /// Its payload; empty only for a [tombstone](crate::Message::is_tombstone).
     pub payload: &'a [u8],
     /// Its headers, with the trace context and those of the broker and the front end.
     pub headers: &'a Headers,

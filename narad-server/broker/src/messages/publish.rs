@@ -10,7 +10,6 @@ use super::{
     headers::check_name,
     produce::write,
     quotas::{count_refusal, wait_for_original},
-    tombstones::MARK,
 };
 use crate::{BrokerError, routing::by_partition, shard::Once, topics::TopicEntry};
 
@@ -40,7 +39,7 @@ impl Envelope {
     /// Returns the message with all its headers.
     fn open(self) -> Result<Message, BrokerError> {
         let Self { mut message, own, .. } = self;
-        message.headers.iter().filter(|header| *header != MARK).try_for_each(|(name, _)| check_name(name))?;
+        message.headers.iter().try_for_each(|(name, _)| check_name(name))?;
         if let Some((name, _)) = own.iter().find(|(name, _)| !name.starts_with(OF_FRONT_END)) {
             return Err(BrokerError::invalid(
                 "headers",

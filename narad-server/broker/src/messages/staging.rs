@@ -34,7 +34,7 @@ pub struct Message {
     /// Picks the partition if `partition` is `None`. Empty if there is no key; at most 64 KiB. A message with a key
     /// waits while its partition accepts no messages.
     pub key: Bytes,
-    /// The content: 1 byte to 1 MiB. Only a [tombstone](Self::into_tombstone) has none.
+    /// The content: 1 byte to 1 MiB. Only a [tombstone](Self::is_tombstone) has none.
     pub payload: Bytes,
     /// The partition, which takes precedence over the key. The message is never rerouted: it waits while this partition
     /// accepts no messages. A compacted or ordered topic refuses another partition than that of the key.
@@ -46,6 +46,9 @@ pub struct Message {
     /// The headers `traceparent` and `tracestate` of the request. The message gets them if it has no `traceparent` of
     /// its own.
     pub trace: Headers,
+    /// True for a tombstone, which deletes the earlier messages of its key. It needs a key, an empty payload and a
+    /// compacted topic. Consumers get it with a null payload.
+    pub is_tombstone: bool,
 }
 
 impl Message {
@@ -124,12 +127,11 @@ impl Messages {
             return Err(BrokerError::invalid("messages", format!("1 to {MAX_BATCH_MESSAGES}, not {count}")));
         }
         for (index, message) in messages.as_mut().iter_mut().enumerate() {
-            let mut is_tombstone = false;
             if !message.headers.is_empty() {
-                is_tombstone = message.take_tombstone_mark().map_err(|refusal| refusal.at(index))?;
                 check(&message.headers).map_err(|refusal| refusal.at(index))?;
             }
-            if is_tombstone {
+            if message.is_tombstone {
+                message.check_tombstone().map_err(|refusal| refusal.at(index))?;
                 // No schema applies to it, and the consumers of other topics expect a payload.
                 entry.hosted.compaction().map_err(|refusal| refusal.at(index))?;
             }
@@ -140,7 +142,7 @@ impl Messages {
                 );
                 return Err(BrokerError::invalid("key", reason).at(index));
             }
-            self.prepare(entry, message, is_tombstone).map_err(|refusal| refusal.at(index))?;
+            self.prepare(entry, message).map_err(|refusal| refusal.at(index))?;
         }
         let (turns, partitions) = (&entry.life.turns, entry.topic.settings.partitions);
         let mut turn = None;
@@ -175,18 +177,13 @@ impl Messages {
 
     /// Checks a message, and adds its trace context and delivery time to its headers.
     #[inline]
-    fn prepare(
-        &self,
-        entry: &TopicEntry,
-        message: &mut Message,
-        is_tombstone: bool,
-    ) -> Result<(), BrokerError> {
-        let Message { key, payload, partition, deliver, headers, trace } = message;
+    fn prepare(&self, entry: &TopicEntry, message: &mut Message) -> Result<(), BrokerError> {
+        let Message { key, payload, partition, deliver, headers, trace, is_tombstone } = message;
         let deliver_at = match *deliver {
             Some(time) => deliver_at(entry, time, self.clock.unix_ms())?,
             None => None,
         };
-        if payload.is_empty() && !is_tombstone {
+        if payload.is_empty() && !*is_tombstone {
             return Err(BrokerError::invalid("payload", "a message has at least one byte"));
         }
         if payload.len() > MAX_PAYLOAD_BYTES {

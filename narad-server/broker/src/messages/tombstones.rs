@@ -1,45 +1,22 @@
 //! Tombstones: messages with a key and a null payload, which delete the earlier messages of their key.
-//!
-//! Programs name each field of [`Message`], so a header marks a tombstone until it is staged.
 
 use bytes::Bytes;
-use narad_core::{
-    format::{Header, Headers},
-    log::Compacted,
-};
+use narad_core::{format::Headers, log::Compacted};
 use narad_produce_log::Staged;
 
 use super::{MAX_KEY_BYTES, Message, Messages, produce::write};
 use crate::{BrokerError, tasks::for_partitions, topics::TopicEntry};
 
-/// The header that marks a tombstone.
-pub(super) const MARK: Header<'static> = ("narad-tombstone", None);
-
 impl Message {
-    /// Turns it into a tombstone, which consumers get with a null payload. It deletes the earlier messages of its key.
-    /// It needs a key, an empty payload and a compacted topic. Set its headers first.
-    #[must_use]
-    pub fn into_tombstone(self) -> Self {
-        // This fails only for empty names, and these headers have none.
-        Self { headers: Headers::new(self.headers.iter().chain([MARK])).unwrap_or_default(), ..self }
-    }
-
-    /// Returns true for a tombstone, and removes its mark.
-    ///
-    /// # Errors
-    /// `Invalid` if it has a payload or no key.
-    pub(super) fn take_tombstone_mark(&mut self) -> Result<bool, BrokerError> {
-        if !self.headers.iter().any(|header| header == MARK) {
-            return Ok(false);
-        }
+    /// Checks that a tombstone has a key and no payload.
+    pub(super) fn check_tombstone(&self) -> Result<(), BrokerError> {
         if !self.payload.is_empty() {
             return Err(BrokerError::invalid("payload", "a tombstone has none"));
         }
         if self.key.is_empty() {
             return Err(BrokerError::invalid("key", "a tombstone needs one"));
         }
-        self.headers = Headers::new(self.headers.iter().filter(|header| *header != MARK))?;
-        Ok(true)
+        Ok(())
     }
 }
 

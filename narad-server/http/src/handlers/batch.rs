@@ -224,7 +224,7 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
     let message = Message { key, payload, partition, deliver, headers, ..Message::default() };
     match body.tombstone {
         Some(true) if body.payload == "null" => {
-            Ok(Message { payload: Bytes::new(), ..message }.into_tombstone())
+            Ok(Message { payload: Bytes::new(), is_tombstone: true, ..message })
         }
         Some(true) => Err("payload: that of a tombstone is null".to_owned()),
         Some(false) | None => Ok(message),

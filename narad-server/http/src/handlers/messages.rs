@@ -94,8 +94,8 @@ pub(crate) fn message(
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
-    let message = Message { key, payload, partition, deliver, headers, trace };
-    let message = if query.is_true("tombstone")? { message.into_tombstone() } else { message };
+    let is_tombstone = query.is_true("tombstone")?;
+    let message = Message { key, payload, partition, deliver, headers, trace, is_tombstone };
     Ok(Outgoing { message, expected: append::expected_offset(query)? })
 }
 

@@ -168,7 +168,7 @@ impl Run {
         message.headers = Headers::new([("id", Some(id.as_bytes()))]).unwrap();
         message.deliver = (sent.due_ms > 0).then_some(DeliverTime::At(sent.due_ms));
         if sent.is_tombstone {
-            message = message.into_tombstone();
+            message.is_tombstone = true;
         } else {
             message.payload = id.into();
         }

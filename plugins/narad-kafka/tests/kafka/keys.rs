@@ -33,7 +33,7 @@ fn value(key: &str) -> Message {
 }
 
 fn tombstone(key: &str) -> Message {
-    Message { key: key.to_owned().into(), ..Message::default() }.into_tombstone()
+    Message { key: key.to_owned().into(), is_tombstone: true, ..Message::default() }
 }
 
 fn policy() -> TableChange {

@@ -180,6 +180,7 @@ impl Draft {
             key: group.into(),
             payload: attributes.payload(body)?.into(),
             partition: None,
+            is_tombstone: false,
             deliver: (delay > 0).then(|| DeliverTime::After(Duration::from_secs(delay))),
             headers,
             trace: match attributes.has_trace() {

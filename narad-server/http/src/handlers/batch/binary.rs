@@ -63,7 +63,7 @@ fn message(body: &Bytes, unread: &mut Unread<'_>) -> Result<Message, String> {
     let message = Message { key, partition, deliver, headers, ..Message::default() };
     Ok(match unread.bytes_or_null("payload")? {
         Some(payload) => Message { payload: body.slice_ref(payload), ..message },
-        None => message.into_tombstone(),
+        None => Message { is_tombstone: true, ..message },
     })
 }
 
