@@ -18,7 +18,7 @@ pub use crate::{
     },
     hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
     routing::{NewRestore, RestoreReport},
-    session::{ack_dead_letter, begin_restore, create_topic, purge_topic, read_run, restore_report, seek},
+    session::{ack_dead_letter, begin_restore, purge_topic, read_run, restore_report, seek},
     shard::{Seek, SeekTo, is_needed_for, separate_from_backup},
 };
 

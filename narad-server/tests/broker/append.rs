@@ -97,7 +97,7 @@ async fn a_batch_is_checked_like_any_other_and_refused_whole() {
     let settings = serde_json::from_value(json!({"partitions": 2, "max_bytes": 1000})).unwrap();
     let schema = Some(json!({"type": "string"}).to_string());
     session
-        .create_topic(NewTopic { name: "orders".to_owned(), settings, schema, parent: None })
+        .create_topic(NewTopic { name: "orders".to_owned(), settings, schema, ..NewTopic::default() })
         .await
         .unwrap();
     let refusal = async |messages| append(session, messages).await.unwrap_err().to_string();

@@ -240,8 +240,8 @@ async fn cp_47_a_front_end_cannot_store_a_policy_that_is_none() {
         let mut table = TableChange::default();
         table.set("narad.compaction", Some(text.to_owned()));
 
-        let new = NewTopic { name: "t".to_owned(), ..NewTopic::default() };
-        let refused = bed.session.create_topic_with_table(new, table).await;
+        let new = NewTopic { name: "t".to_owned(), table, ..NewTopic::default() };
+        let refused = bed.session.create_topic(new).await;
 
         assert!(matches!(refused, Err(BrokerError::Invalid { name: "compaction", .. })), "{refused:?}");
     }

@@ -12,8 +12,8 @@ async fn create_latest(bed: &Simulated, name: &str, parent: Option<&Topic>) -> R
     let mut table = TableChange::default();
     table.set_compaction(Some(&json!("latest")));
     let parent = parent.map(|parent| ChildOf { parent: parent.clone(), delay_ms: 0 });
-    let new = NewTopic { name: name.to_owned(), parent, ..NewTopic::default() };
-    bed.session.create_topic_with_table(new, table).await
+    let new = NewTopic { name: name.to_owned(), parent, table, ..NewTopic::default() };
+    bed.session.create_topic(new).await
 }
 
 #[track_caller]

@@ -94,8 +94,8 @@ impl History {
         self.machine.refuse_segments(BROKEN, call);
         let codec = if call.is_some() { "none" } else { "refusing" };
         let settings = settings(json!({"partitions": 1, "retention": "forever", "codec": codec}));
-        let new = NewTopic { name: BROKEN.to_owned(), settings, ..NewTopic::default() };
-        self.machine.session().create_spread_topic(new).await.unwrap();
+        let new = NewTopic { name: BROKEN.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
+        self.machine.session().create_topic(new).await.unwrap();
         self.model.broken = Some(Broken { call, waiting: 0 });
         self.send_to_broken().await;
     }

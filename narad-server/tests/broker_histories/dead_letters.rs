@@ -20,8 +20,9 @@ impl History {
     pub(crate) async fn create_graveyard(&self) {
         let settings =
             settings(json!({"partitions": 1, "retention": "forever", "codec": self.machine.aead()}));
-        let new = NewTopic { name: GRAVEYARD.to_owned(), settings, ..NewTopic::default() };
-        self.machine.session().create_spread_topic(new).await.unwrap();
+        let new =
+            NewTopic { name: GRAVEYARD.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
+        self.machine.session().create_topic(new).await.unwrap();
     }
 
     pub(crate) async fn reject_dead_letter(&mut self) {

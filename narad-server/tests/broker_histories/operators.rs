@@ -51,8 +51,13 @@ impl History {
             json["codec"] = if topic.is_encrypted { self.machine.aead() } else { "none".into() };
         }
         self.note(format!("create {name} with {json}"));
-        let new = NewTopic { name: name.to_owned(), settings: settings(json), ..NewTopic::default() };
-        self.machine.session().create_spread_topic(new).await.unwrap();
+        let new = NewTopic {
+            name: name.to_owned(),
+            settings: settings(json),
+            spread: Some(true),
+            ..NewTopic::default()
+        };
+        self.machine.session().create_topic(new).await.unwrap();
         let needs_group = name != DEAD && !topic.uses_default_group;
         self.model.topics.insert(name, topic);
         if needs_group {
@@ -222,9 +227,10 @@ impl History {
             let new = NewTopic {
                 name: name.to_owned(),
                 settings: settings(json!({"partitions": 1})),
+                spread: Some(true),
                 ..NewTopic::default()
             };
-            session.create_spread_topic(new).await.unwrap()
+            session.create_topic(new).await.unwrap()
         };
         let (timer, echo) = (create("timer").await, create("echo").await);
         session.attach(&timer, &echo, 2000).await.unwrap();

@@ -31,8 +31,8 @@ fn cl_15_a_shard_with_many_partitions_gets_a_node_for_itself_and_then_all_rest()
         cluster.settle().await;
 
         let settings = from_value(json!({"partitions": 64})).unwrap();
-        let new = NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() };
-        let large = cluster.session("a").create_topic_in_one_shard(new).await.unwrap().shards()[0] as usize;
+        let new = NewTopic { name: "t".to_owned(), settings, spread: Some(false), ..NewTopic::default() };
+        let large = cluster.session("a").create_topic(new).await.unwrap().shards()[0] as usize;
 
         until("the large shard is alone", async || {
             let owners = cluster.owners();

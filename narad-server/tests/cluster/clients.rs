@@ -70,9 +70,10 @@ fn cl_03_cl_09_all_nodes_name_the_same_owners_and_count_the_whole_cluster() {
         let new = NewTopic {
             name: "one".to_owned(),
             settings: from_value(json!({"partitions": 4})).unwrap(),
+            spread: Some(false),
             ..NewTopic::default()
         };
-        assert_eq!(cluster.session("b").create_topic_in_one_shard(new).await.unwrap().shards().len(), 1);
+        assert_eq!(cluster.session("b").create_topic(new).await.unwrap().shards().len(), 1);
         for (number, node) in NODES.into_iter().enumerate() {
             produce(&cluster.session(node), number, Some(PartitionId(number as u32))).await.unwrap();
         }

@@ -17,7 +17,12 @@ fn the_leases_of_all_partitions_share_the_writes_of_a_hand_over() {
         let settings =
             serde_json::from_value(json!({"partitions": 300, "visibility_timeout_ms": 600_000})).unwrap();
         session
-            .create_spread_topic(NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() })
+            .create_topic(NewTopic {
+                name: "t".to_owned(),
+                settings,
+                spread: Some(true),
+                ..NewTopic::default()
+            })
             .await
             .unwrap();
         let produces = (0..300).map(|number| produce(&session, number, Some(PartitionId(number))));

@@ -17,7 +17,7 @@ async fn one_message_at_c() -> (SimCluster, Session, Topic) {
     let cluster = start(calm()).await;
     let (session, settings) = (cluster.session("b"), from_value(json!({"partitions": 1})).unwrap());
     let topic = session
-        .create_spread_topic(NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() })
+        .create_topic(NewTopic { name: "t".to_owned(), settings, spread: Some(true), ..NewTopic::default() })
         .await
         .unwrap();
     move_to(&cluster, "t", PartitionId(0), "c").await;

@@ -28,9 +28,13 @@ fn has_path(cluster: &SimCluster, node: &str, text: &str) -> bool {
 
 async fn create_with_one_partition(session: &Session) -> Topic {
     let settings = json!({"partitions": 1});
-    let new =
-        NewTopic { name: "t".to_owned(), settings: from_value(settings).unwrap(), ..NewTopic::default() };
-    session.create_topic_in_one_shard(new).await.unwrap()
+    let new = NewTopic {
+        name: "t".to_owned(),
+        settings: from_value(settings).unwrap(),
+        spread: Some(false),
+        ..NewTopic::default()
+    };
+    session.create_topic(new).await.unwrap()
 }
 
 #[test]
@@ -267,8 +271,8 @@ fn cl_19_the_new_shard_keeps_messages_for_a_default_group_that_it_has_not_met() 
         let cluster = start(cluster).await;
         let session = cluster.session("b");
         let settings = from_value(json!({"partitions": 2, "retention": "consumed"})).unwrap();
-        let new = NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() };
-        assert_eq!(session.create_topic_in_one_shard(new).await.unwrap().shards(), [0]);
+        let new = NewTopic { name: "t".to_owned(), settings, spread: Some(false), ..NewTopic::default() };
+        assert_eq!(session.create_topic(new).await.unwrap().shards(), [0]);
         let (used, unused) = (Some(PartitionId(0)), PartitionId(1));
         produce(&session, "first", used).await.unwrap();
         let consumer = session.consumer("t").unwrap();

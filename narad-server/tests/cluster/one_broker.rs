@@ -86,7 +86,7 @@ fn cl_25_a_single_broker_becomes_shard_0_and_spread_moves_its_partitions_two_at_
         let cluster = start(cluster).await;
         let session = cluster.session("b");
         assert_eq!(session.topic("t").await.unwrap().shards(), [0]);
-        let whole = session.create_topic_in_one_shard(new("whole")).await.unwrap();
+        let whole = session.create_topic(NewTopic { spread: Some(false), ..new("whole") }).await.unwrap();
 
         session.spread(None).await.unwrap();
 

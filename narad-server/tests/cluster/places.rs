@@ -22,9 +22,11 @@ fn cl_03_a_small_topic_lies_in_one_shard_unless_it_asks_for_more() {
 
         let topics = [
             session.create_topic(new("small", json!({}))).await,
-            session.create_spread_topic(new("spread", json!({}))).await,
+            session.create_topic(NewTopic { spread: Some(true), ..new("spread", json!({})) }).await,
             session.create_topic(new("large", json!({"partitions": 4}))).await,
-            session.create_topic_in_one_shard(new("whole", json!({"partitions": 4}))).await,
+            session
+                .create_topic(NewTopic { spread: Some(false), ..new("whole", json!({"partitions": 4})) })
+                .await,
             session.create_topic(new("local", json!({"durability": "local"}))).await,
         ];
 

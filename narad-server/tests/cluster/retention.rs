@@ -39,7 +39,12 @@ fn cl_07_a_new_partition_keeps_its_messages_for_the_default_group() {
         let session = cluster.session("b");
         let settings = from_value(json!({"partitions": 1, "retention": "consumed"})).unwrap();
         let topic = session
-            .create_spread_topic(NewTopic { name: "t".to_owned(), settings, ..NewTopic::default() })
+            .create_topic(NewTopic {
+                name: "t".to_owned(),
+                settings,
+                spread: Some(true),
+                ..NewTopic::default()
+            })
             .await
             .unwrap();
         produce(&session, "first", None).await.unwrap();

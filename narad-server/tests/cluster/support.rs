@@ -78,7 +78,7 @@ pub(crate) async fn create(session: &Session, name: &str, mut settings: Value) -
     settings["partitions"] = 3.into();
     let settings = serde_json::from_value(settings).unwrap();
     session
-        .create_spread_topic(NewTopic { name: name.to_owned(), settings, ..NewTopic::default() })
+        .create_topic(NewTopic { name: name.to_owned(), settings, spread: Some(true), ..NewTopic::default() })
         .await
         .unwrap()
 }

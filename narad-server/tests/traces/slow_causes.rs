@@ -286,7 +286,7 @@ impl Rig {
             session.create_topic(new).await.unwrap();
             return (name, PartitionId(0));
         }
-        let topic = session.create_spread_topic(new).await.unwrap();
+        let topic = session.create_topic(NewTopic { spread: Some(true), ..new }).await.unwrap();
         let shard = self.cluster.owners().iter().position(|owner| *owner == "b").unwrap();
         (name, topic.partitions_in(shard as u32).next().unwrap())
     }

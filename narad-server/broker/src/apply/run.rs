@@ -87,7 +87,7 @@ impl Run<'_> {
         applied: &mut Applied,
     ) -> Result<bool, ApplyError> {
         let Difference { steps, changed, left } = self.difference(entry, planned).await?;
-        let is_new = matches!(steps.first(), Some(Step::Create { .. }));
+        let is_new = matches!(steps.first(), Some(Step::Create(_)));
         for step in &steps {
             let mut checked = self.rehearse_step(&entry.name, step, planned).await;
             if !self.is_dry_run {
@@ -107,10 +107,10 @@ impl Run<'_> {
         let session = self.session;
         let topics = &session.parts().topics;
         match step {
-            Step::Create { new, spread, table } => {
+            Step::Create(new) => {
                 session.check(Action::Create, name)?;
                 new.parent.iter().try_for_each(|of| session.check_owns(&of.parent))?;
-                topics.rehearse_create(session.caller(), (new, *spread), table, planned).await
+                topics.rehearse_create(session.caller(), new, planned).await
             }
             Step::Update { edit, table } => {
                 let topic = topics.after(planned, name).await?;
@@ -197,9 +197,7 @@ impl Run<'_> {
         let session = self.session;
         for step in steps {
             match step {
-                Step::Create { new, spread, table } => {
-                    session.create(new.clone(), *spread, table.clone()).await?
-                }
+                Step::Create(new) => session.create_topic(new.clone()).await?,
                 Step::Update { edit, table } if table.is_empty() => {
                     session.update_topic(&session.topic(name).await?, edit.clone()).await?
                 }
@@ -217,7 +215,7 @@ impl Run<'_> {
 }
 
 fn change_of(entry: &Entry, steps: &[Step], settings: Vec<ChangedSetting>) -> Option<AppliedChange> {
-    let action = if matches!(steps.first()?, Step::Create { .. }) { "create" } else { "change" };
+    let action = if matches!(steps.first()?, Step::Create(_)) { "create" } else { "change" };
     Some(AppliedChange {
         action,
         kind: entry.word(),

@@ -22,7 +22,7 @@ use crate::{
 /// One change of a topic.
 #[allow(clippy::large_enum_variant, reason = "changes are rare")]
 pub(super) enum Step {
-    Create { new: NewTopic, spread: Option<bool>, table: TableChange },
+    Create(NewTopic),
     Update { edit: TopicEdit, table: TableChange },
     Attach(ChildOf),
 }
@@ -90,10 +90,15 @@ impl Comparison<'_> {
             None => None,
         };
         let settings = given(declared.settings.clone())?;
-        let new =
-            NewTopic { name: self.entry.name.clone(), settings, schema: declared.schema.clone(), parent };
-        let create = Step::Create { new, spread: declared.spread, table: declared.table.clone() };
-        Ok(Difference { steps: vec![create], ..Difference::default() })
+        let new = NewTopic {
+            name: self.entry.name.clone(),
+            settings,
+            schema: declared.schema.clone(),
+            parent,
+            spread: declared.spread,
+            table: declared.table.clone(),
+        };
+        Ok(Difference { steps: vec![Step::Create(new)], ..Difference::default() })
     }
 
     async fn of_existing(&self, declared: &DeclaredTopic, topic: &Topic) -> Result<Difference, BrokerError> {
@@ -198,8 +203,12 @@ impl Comparison<'_> {
                     ApplyError::at(entry.line_of(&wrong.key), format_args!("queue {name}: {}", wrong.reason))
                 })?;
         let step = if is_new {
-            let new = NewTopic { name: name.clone(), settings: change.settings, ..NewTopic::default() };
-            Step::Create { new, spread: None, table: change.table }
+            Step::Create(NewTopic {
+                name: name.clone(),
+                settings: change.settings,
+                table: change.table,
+                ..NewTopic::default()
+            })
         } else if change.table.is_empty() {
             return Ok(Difference::default());
         } else {

@@ -17,7 +17,7 @@ use crate::{
     BrokerError,
     routing::TopicRef,
     shard::{ReadRun, Run},
-    topics::{NewTopic, TopicEntry},
+    topics::TopicEntry,
 };
 
 impl Session {
@@ -74,19 +74,6 @@ pub(super) fn policy_name(table: &TableChange) -> Option<String> {
     table.keys().find(|key| *key == COMPACTION)?;
     let policy = compaction_in(&table.applied_to(&Arc::default()).ok()?);
     Some(policy.as_ref().and_then(plugin_name).unwrap_or("none").to_owned())
-}
-
-/// Like [`Session::create_topic_with_table`]. `spread` says whether a cluster spreads the topic over its shards.
-///
-/// # Errors
-/// As that call.
-pub async fn create_topic(
-    session: &Session,
-    new: NewTopic,
-    spread: Option<bool>,
-    table: TableChange,
-) -> Result<Topic, BrokerError> {
-    session.create(new, spread, table).await
 }
 
 /// Like [`Consumer::read_run`]. Also returns true if offsets are missing, and compaction has removed all of them.

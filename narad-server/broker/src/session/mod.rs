@@ -32,7 +32,7 @@ mod users;
 pub use self::{
     admin::{begin_restore, restore_report},
     caller::Session,
-    compaction::{create_topic, read_run},
+    compaction::read_run,
     consumer::Consumer,
     coordinator::Coordinator,
     leases_here::{Consumed, FailedPartitions},

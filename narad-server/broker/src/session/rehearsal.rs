@@ -11,22 +11,18 @@ use crate::{
 };
 
 impl Session {
-    /// Checks [`create_topic_with_table`](Self::create_topic_with_table), and changes nothing. Returns the topic as it
+    /// Checks [`create_topic`](Self::create_topic), and changes nothing. Returns the topic as it
     /// would be, except for its id.
     ///
     /// # Errors
     /// The refusals of that call.
-    pub fn check_create_topic(
-        &self,
-        new: NewTopic,
-        table: TableChange,
-    ) -> BoxFuture<'_, Result<Topic, BrokerError>> {
+    pub fn check_create_topic(&self, new: NewTopic) -> BoxFuture<'_, Result<Topic, BrokerError>> {
         Box::pin(async move {
             let topics = &self.parts.topics;
             self.check(Action::Create, &new.name)?;
             new.parent.iter().try_for_each(|of| self.check_owns(&of.parent))?;
             let mut planned = Planned::default();
-            topics.rehearse_create(&self.caller, (&new, None), &table, &mut planned).await?;
+            topics.rehearse_create(&self.caller, &new, &mut planned).await?;
             if let Some(existing) = self.parts.shards.summary(|all| all.name_like(&new.name)).await? {
                 return Err(BrokerError::TopicExists { existing });
             }

@@ -145,12 +145,12 @@ impl Session {
             Ok(match request {
                 Request::CreateTopic { name, settings, schema, parent, spread, table } => {
                     self.check(Action::Create, &name)?;
-                    let mut new = NewTopic { name, settings, schema, parent: None };
+                    let mut new = NewTopic { name, settings, schema, parent: None, spread, table };
                     if let Some((parent, delay_ms)) = parent {
                         new.parent =
                             Some(ChildOf { parent: self.still_owned(&parent).await?.record(), delay_ms });
                     }
-                    topics.create(caller, new, spread, &table).await?.into()
+                    topics.create(caller, new).await?.into()
                 }
                 Request::UpdateTopic(topic, edit) => {
                     let entry = self.still_owned(&topic).await?;

@@ -7,25 +7,9 @@ use narad_meta::{TableChange, Topic};
 use narad_security::audit::Change;
 
 use super::{Session, compaction::policy_name, requests::Request};
-use crate::{
-    BrokerError,
-    routing::TopicRef,
-    topics::{NewTopic, TopicEdit},
-};
+use crate::{BrokerError, routing::TopicRef, topics::TopicEdit};
 
 impl Session {
-    /// Like [`create_topic`](Self::create_topic), with a table from the start.
-    ///
-    /// # Errors
-    /// Also `Table`.
-    pub async fn create_topic_with_table(
-        &self,
-        new: NewTopic,
-        table: TableChange,
-    ) -> Result<Topic, BrokerError> {
-        self.create(new, None, table).await
-    }
-
     /// Changes the table of `topic`, and makes `edit` in the same step. The change survives a power loss.
     ///
     /// # Errors

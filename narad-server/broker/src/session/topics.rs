@@ -112,47 +112,18 @@ impl Session {
 
     /// Creates a topic that belongs to the caller. It takes messages at once.
     ///
-    /// In a cluster, a shared topic lies in one shard unless it has more than `topic.default_partitions`.
-    ///
     /// # Errors
     /// `Forbidden`, including when the caller does not own the parent; `Quota`; `TopicName`, `Invalid`, `TopicExists`,
-    /// `TopicExistsInOtherCase`; `Storage` if something other than a topic's directory is in its place and cannot be
+    /// `TopicExistsInOtherCase`, `Table`; `Storage` if something other than a topic's directory is in its place and cannot be
     /// moved. With a parent also the errors of [`attach`](Self::attach); no topic is created then.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, None, TableChange::default()).await
-    }
-
-    /// Like [`create_topic`](Self::create_topic), but in a cluster even a few partitions go to different shards. So several
-    /// nodes share the work of the topic, and each of its shards writes to the bucket.
-    ///
-    /// # Errors
-    /// As [`create_topic`](Self::create_topic).
-    pub async fn create_spread_topic(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, Some(true), TableChange::default()).await
-    }
-
-    /// Like [`create_topic`](Self::create_topic), but in a cluster all partitions lie in one shard. So each batch is stored
-    /// whole or not at all, and one node does all the work of the topic.
-    ///
-    /// # Errors
-    /// As [`create_topic`](Self::create_topic).
-    pub async fn create_topic_in_one_shard(&self, new: NewTopic) -> Result<Topic, BrokerError> {
-        self.create(new, Some(false), TableChange::default()).await
-    }
-
-    pub(crate) async fn create(
-        &self,
-        new: NewTopic,
-        spread: Option<bool>,
-        table: TableChange,
-    ) -> Result<Topic, BrokerError> {
         let change = Change::new("topic.create", &new.name)
             .with_settings(&new.settings)
-            .with("compaction", super::compaction::policy_name(&table))
+            .with("compaction", super::compaction::policy_name(&new.table))
             .with("schema", new.schema.is_some().then_some(true))
             .with("parent", new.parent.as_ref().map(|of| &*of.parent.name))
             .with("delay_ms", new.parent.as_ref().map(|of| of.delay_ms));
-        let NewTopic { name, settings, schema, parent } = new;
+        let NewTopic { name, settings, schema, parent, spread, table } = new;
         let parent = parent.map(|of| (TopicRef::of(&of.parent), of.delay_ms));
         self.change(change, Request::CreateTopic { name, settings, schema, parent, spread, table }).await
     }

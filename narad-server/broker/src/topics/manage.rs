@@ -32,6 +32,12 @@ pub struct NewTopic {
     pub schema: Option<String>,
     /// Makes the topic a child from the start.
     pub parent: Option<ChildOf>,
+    /// Where a cluster puts the partitions of a shared topic. With `true`, even a few go to different shards, so several
+    /// nodes share the work. With `false`, all lie in one shard, so each batch is stored whole or not at all. With `None`,
+    /// the topic is spread if it has more than `topic.default_partitions`.
+    pub spread: Option<bool>,
+    /// The first entries of [its table](Topic::table), such as a [compaction policy](TableChange::set_compaction).
+    pub table: TableChange,
 }
 
 /// The parent of a new topic, and the delay.
@@ -84,14 +90,12 @@ impl Topics {
         self: &'a Arc<Self>,
         caller: &'a Caller,
         new: NewTopic,
-        spread: Option<bool>,
-        table: &'a TableChange,
     ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
         Box::pin(async move {
             let schema =
                 self.schemas.parse(new.schema.as_deref()).await?.map(|schema| Arc::clone(schema.text()));
             let route = self.lock_routes().await?;
-            let topic = self.checked_new(caller, &new, spread, table, &Planned::default()).await?;
+            let topic = self.checked_new(caller, &new, &Planned::default()).await?;
             if let Some(parent) = new.parent {
                 return self.create_child(caller, topic, schema, parent, route).await;
             }
@@ -112,12 +116,10 @@ impl Topics {
         &self,
         caller: &Caller,
         new: &NewTopic,
-        spread: Option<bool>,
-        table: &TableChange,
         planned: &Planned,
     ) -> Result<Topic, BrokerError> {
-        super::table::check_keys(table)?;
-        let table = table.applied_to(&Arc::default())?;
+        super::table::check_keys(&new.table)?;
+        let table = new.table.applied_to(&Arc::default())?;
         let settings = super::compaction::without_default_retention(new.settings.clone(), &table);
         self.check_may_own_another(caller, planned).await?;
         let above = new.parent.as_ref().map(|of| &*of.parent.name);
@@ -133,7 +135,7 @@ impl Topics {
         self.check_encrypted_links(caller, &topic, None, planned).await?;
         self.check_compaction(caller, &topic, None).await?;
         self.check_compaction_routes(caller, &topic, planned).await?;
-        self.shards.place(&mut topic, spread).await?;
+        self.shards.place(&mut topic, new.spread).await?;
         self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
         Ok(topic)
     }

@@ -68,12 +68,11 @@ impl Topics {
     pub(crate) async fn rehearse_create(
         &self,
         caller: &Caller,
-        (new, spread): (&NewTopic, Option<bool>),
-        table: &TableChange,
+        new: &NewTopic,
         planned: &mut Planned,
     ) -> Result<(), BrokerError> {
         self.schemas.parse(new.schema.as_deref()).await?;
-        let topic = self.checked_new(caller, new, spread, table, planned).await?;
+        let topic = self.checked_new(caller, new, planned).await?;
         // Another node may just have created the topic itself.
         if let Some(existing) =
             self.shards.summary(|all| all.name_like(&new.name)).await?.filter(|name| *name != topic.name)

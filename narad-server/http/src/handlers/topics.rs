@@ -138,9 +138,15 @@ pub(crate) async fn create(
         Some((parent, delay_ms)) => Some(ChildOf { parent: session.own_topic(&parent).await?, delay_ms }),
         None => None,
     };
-    let new = NewTopic { name: body.name, settings: body.settings, schema: body.schema.map(text_of), parent };
-    let table = compaction::change_of(body.compaction.as_ref());
-    let topic = narad_broker::internal::create_topic(&session, new, body.spread, table).await?;
+    let new = NewTopic {
+        name: body.name,
+        settings: body.settings,
+        schema: body.schema.map(text_of),
+        parent,
+        spread: body.spread,
+        table: compaction::change_of(body.compaction.as_ref()),
+    };
+    let topic = session.create_topic(new).await?;
     Ok((StatusCode::CREATED, Json(TopicObject::new(&topic))).into_response())
 }
 

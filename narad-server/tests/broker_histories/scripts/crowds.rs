@@ -39,8 +39,8 @@ impl History {
 
     async fn create_crowded(&self, is_ordered: bool) -> Topic {
         let settings = settings(json!({"partitions": 1, "ordered": is_ordered, "retention": "forever"}));
-        let new = NewTopic { name: CROWDED.to_owned(), settings, ..NewTopic::default() };
-        self.machine.session().create_spread_topic(new).await.unwrap()
+        let new = NewTopic { name: CROWDED.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
+        self.machine.session().create_topic(new).await.unwrap()
     }
 }
 

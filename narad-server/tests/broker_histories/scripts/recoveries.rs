@@ -138,7 +138,12 @@ fn a_local_topic_that_is_restored_under_the_name_of_an_empty_one_survives_a_rest
         let session = history.machine.session();
         let settings = settings(json!({"durability": "local"}));
         session
-            .create_spread_topic(NewTopic { name: ORDERS.to_owned(), settings, ..NewTopic::default() })
+            .create_topic(NewTopic {
+                name: ORDERS.to_owned(),
+                settings,
+                spread: Some(true),
+                ..NewTopic::default()
+            })
             .await
             .unwrap();
 

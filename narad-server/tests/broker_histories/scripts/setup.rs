@@ -46,8 +46,13 @@ impl History {
             "visibility_timeout_ms": LEASE_MS, "dead_letter": DEAD, "max_deliveries": 0,
         });
         self.note(format!("create {ORDERS} with {json}"));
-        let new = NewTopic { name: ORDERS.to_owned(), settings: settings(json), ..NewTopic::default() };
-        self.machine.session().create_spread_topic(new).await.unwrap();
+        let new = NewTopic {
+            name: ORDERS.to_owned(),
+            settings: settings(json),
+            spread: Some(true),
+            ..NewTopic::default()
+        };
+        self.machine.session().create_topic(new).await.unwrap();
         self.model.topics.insert(
             ORDERS,
             Topic { uses_default_group: true, has_dead_letter: true, ..Topic::new(is_ordered) },

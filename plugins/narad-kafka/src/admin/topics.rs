@@ -82,12 +82,9 @@ async fn try_create(session: &Session, asked: &CreatableTopic, validate_only: bo
     let (mut settings, table) = TopicConfigs::of_new(session).change(&changes)?;
     let count = if asked.num_partitions == -1 { default_partitions(session) } else { asked.num_partitions };
     settings.partitions = Some(partitions(count)?);
-    let new = NewTopic { name: asked.name.to_string(), settings, ..NewTopic::default() };
-    let created = if validate_only {
-        session.check_create_topic(new, table).await
-    } else {
-        session.create_topic_with_table(new, table).await
-    };
+    let new = NewTopic { name: asked.name.to_string(), settings, table, ..NewTopic::default() };
+    let created =
+        if validate_only { session.check_create_topic(new).await } else { session.create_topic(new).await };
     created.map_err(refused_change)
 }
 

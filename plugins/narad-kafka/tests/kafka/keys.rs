@@ -42,7 +42,7 @@ fn policy() -> TableChange {
 
 async fn create_compacted(bed: &Bed, name: &str) {
     bed.session
-        .create_topic_with_table(NewTopic { name: name.to_owned(), ..NewTopic::default() }, policy())
+        .create_topic(NewTopic { name: name.to_owned(), table: policy(), ..NewTopic::default() })
         .await
         .unwrap();
 }

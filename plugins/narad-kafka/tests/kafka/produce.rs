@@ -21,10 +21,10 @@ pub(crate) async fn create_compacted(bed: &Bed, name: &str) {
     let new = NewTopic {
         name: name.to_owned(),
         settings: serde_json::from_value(json!({"partitions": 1})).unwrap(),
+        table: TableChange::default().set_compaction(Some(&json!("latest"))).clone(),
         ..NewTopic::default()
     };
-    let table = TableChange::default().set_compaction(Some(&json!("latest"))).clone();
-    bed.session.create_topic_with_table(new, table).await.unwrap();
+    bed.session.create_topic(new).await.unwrap();
 }
 
 pub(crate) fn keyed(key: &str, value: &str) -> Rec {

@@ -60,8 +60,8 @@ impl History {
             Deleter::Retention => settings["retention"] = json!({"name": "size", "max": "1MiB"}),
         }
         let settings = serde_json::from_value(settings).unwrap();
-        let new = NewTopic { name: "t".into(), settings, ..NewTopic::default() };
-        broker.session(Caller::anybody()).create_topic_with_table(new, table).await.unwrap();
+        let new = NewTopic { name: "t".into(), settings, table, ..NewTopic::default() };
+        broker.session(Caller::anybody()).create_topic(new).await.unwrap();
         let producer = |(id, next)| Producer { id, unanswered: VecDeque::new(), next, end: Offset::ZERO };
         let producers = [(1, 0), (2, 500), (3, i32::MAX as u32 - 10)].map(producer).into();
         let random = StdRng::seed_from_u64(seed);

@@ -364,7 +364,7 @@ async fn ka_24_no_consumer_and_no_copy_gets_the_header_of_the_sequence() {
     let parent = Some(ChildOf { parent: bed.session.topic("t").await.unwrap(), delay_ms: 0 });
     let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
     bed.session
-        .create_topic(NewTopic { name: "child".into(), parent, settings, schema: None })
+        .create_topic(NewTopic { name: "child".into(), parent, settings, ..NewTopic::default() })
         .await
         .unwrap();
     let mut client = bed.client().await;

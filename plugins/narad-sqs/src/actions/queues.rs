@@ -52,8 +52,8 @@ pub(super) async fn create(context: &Context<'_>, request: Request) -> Result<Va
         edit.check_throughput_limit(None)?;
         let (settings, mut table) = edit.for_new(context.state.broker.unix_ms());
         tags::put(&mut table, &name, std::iter::empty(), &tags)?;
-        let new = NewTopic { name: name.clone(), settings, ..NewTopic::default() };
-        match context.session.create_topic_with_table(new, table).await {
+        let new = NewTopic { name: name.clone(), settings, table, ..NewTopic::default() };
+        match context.session.create_topic(new).await {
             Ok(_) => break,
             // Another client was quicker.
             Err(BrokerError::TopicExists { .. }) => {}
