@@ -78,7 +78,7 @@ fn read(path: &Path) -> io::Result<Bytes> {
     } else {
         text::read_file(path, MAX_FILE_BYTES)
     }?;
-    Ok(Bytes::copy_from_slice(&text))
+    Ok(Bytes::copy_from_slice(text.as_bytes()))
 }
 
 /// Names the file in an error that is about its content.

@@ -67,7 +67,7 @@ impl Contexts {
             return Err(refuse("others may read it, and it holds passwords: chmod 600 it".to_owned()));
         }
         let text = text::read(file, MAX_FILE_BYTES).map_err(|error| refuse(error.to_string()))?;
-        serde_json::from_slice(&text).map_err(|error| {
+        serde_json::from_str(&text).map_err(|error| {
             // serde's message would quote the input, which may be a password.
             refuse(format!("line {}, column {} is not understood", error.line(), error.column()))
         })

@@ -12,7 +12,7 @@ use console::Term;
 use narad_core::units::{secret::Secret, text};
 use zeroize::Zeroizing;
 
-use crate::{error::CliError, lines::input_error, terminal::stdin_is_terminal};
+use crate::{error::CliError, lines::{decoded, input_error}, terminal::stdin_is_terminal};
 
 /// The most bytes up to the end of the line with a password.
 const MAX_LINE: u64 = 4096;
@@ -101,7 +101,7 @@ pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
         Box::new(fs::File::open(path).map_err(|source| input_error(path, source))?)
     };
     let name = if from_stdin { "standard input".to_owned() } else { path.display().to_string() };
-    let mut input = text::Reader::new(input).take(MAX_LINE + 1);
+    let mut input = decoded(input).take(MAX_LINE + 1);
     let mut read = Zeroizing::new(Vec::new());
     loop {
         let start = read.len();
@@ -117,7 +117,7 @@ pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
         let mut lines =
             read.get(start..).unwrap_or_default().split(|byte| *byte == b'\r').map(text::trim_line);
         if let Some(line) = lines.find(|line| !line.trim_ascii().is_empty()) {
-            text::as_str(&read).map_err(|source| input_error(path, source))?;
+            text::decode(&read).map_err(|source| input_error(path, source))?;
             return Ok(Secret::from(line.to_vec()));
         }
     }

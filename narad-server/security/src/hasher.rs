@@ -10,7 +10,7 @@ use argon2::{
     password_hash::{PasswordHasher, phc},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use narad_core::units::{secret::Secret, text};
+use narad_core::units::secret::Secret;
 use narad_meta::PasswordHash;
 use tokio::sync::Semaphore;
 
@@ -118,13 +118,8 @@ impl Drop for Place<'_> {
     }
 }
 
-/// A password from a variable is stored without a byte order mark and a line end, but clients send their variable as it
-/// is. Earlier releases stored it as it was, so both forms are tried.
 fn matches(password: &Secret, phc: &str) -> bool {
-    let is_right =
-        |password: &Secret| compute(password, phc).is_some_and(|(computed, expected)| computed == expected);
-    let trimmed = text::trim_line(password.expose());
-    is_right(password) || (trimmed.len() < password.expose().len() && is_right(&trimmed.to_vec().into()))
+    compute(password, phc).is_some_and(|(computed, expected)| computed == expected)
 }
 
 /// Hashes `password` with the parameters and salt of `phc`, and returns both hashes. Returns `None` if `phc` is

@@ -56,8 +56,8 @@ pub(super) fn layer(
 
 fn parse(path: &Path) -> Result<Dict, ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
-    let bytes = text::read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
-    let text = text::as_str(&bytes).map_err(unreadable)?;
+    let saved = text::read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
+    let text = saved.as_str();
     let malformed = |reason: String| ConfigError::Malformed { path: path.to_owned(), reason };
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("toml") => {

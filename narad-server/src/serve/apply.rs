@@ -31,8 +31,8 @@ pub(crate) struct TopicsFile {
 
 impl TopicsFile {
     pub(crate) fn read(path: &Path) -> Result<Self, ServeError> {
-        let bytes = text::read_file(path, MAX_FILE_BYTES).map_err(|error| failure(path, error))?;
-        let declarations = Declarations::parse(&bytes).map_err(|error| failure(path, error))?;
+        let text = text::read_file(path, MAX_FILE_BYTES).map_err(|error| failure(path, error))?;
+        let declarations = Declarations::parse(text.as_bytes()).map_err(|error| failure(path, error))?;
         Ok(Self { path: path.to_owned(), declarations })
     }
 

@@ -9,6 +9,5 @@ pub(crate) fn forms(text: &str) -> Vec<Vec<u8>> {
         format!("\r\n{}\r\n\r\n", text.replace('\n', "\r\n\r\n")).into(),
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ]
 }

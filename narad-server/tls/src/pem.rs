@@ -20,10 +20,8 @@ use zeroize::Zeroizing;
 const MAX_FILE_BYTES: usize = 4 << 20;
 /// Room for any key with its certificates.
 const USUAL_FILE_BYTES: usize = 64 << 10;
-/// The end of one section and the start of the next on one line.
-const JOINT: &[u8] = b"----------BEGIN ";
 
-/// Reads a PEM file, also one with a byte order mark, in UTF-16, indented, or joined from files without a last newline.
+/// Reads a PEM file, also one with a byte order mark, which may name UTF-16.
 ///
 /// # Errors
 /// The file cannot be read, or has more than 4 MiB.
@@ -35,23 +33,10 @@ pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
         let reason = format!("it has more than {MAX_FILE_BYTES} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
-    // PEM is ASCII. This removes byte order marks, and the zeros of UTF-16 and UTF-32.
-    saved.retain(|byte| matches!(byte, 1..=0x7F));
-    let mut pem = Vec::with_capacity(saved.len() + saved.len() / JOINT.len() + 1);
-    for mut line in saved.split(|byte| *byte == b'\n').flat_map(lines) {
-        while let Some(at) = line.windows(JOINT.len()).position(|part| part == JOINT) {
-            let (end, rest) = line.split_at(at + "-----".len());
-            pem.extend(end.iter().chain(b"\n"));
-            line = rest;
-        }
-        pem.extend(line.iter().chain(b"\n"));
-    }
-    Ok(pem)
-}
-
-/// Splits `text` at carriage returns, with which classic Mac OS ends a line. Trims each line.
-fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    text.trim_ascii().split(|byte| *byte == b'\r').map(<[u8]>::trim_ascii)
+    let mut pem = encoding_rs::UTF_8.decode(&saved).0.into_owned();
+    // In files that were joined, a mark would hide the next certificate.
+    pem.retain(|character| character != '\u{feff}');
+    Ok(pem.into_bytes())
 }
 
 /// Returns the cause if `pem` has a key with a passphrase.

@@ -1,11 +1,11 @@
 //! Reads the dates of a certificate.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
-use humantime::{format_rfc3339_seconds, parse_rfc3339};
-use yasna::{
-    models::TaggedDerValue,
-    tags::{TAG_SEQUENCE, TAG_UTCTIME},
+use humantime::format_rfc3339_seconds;
+use x509_cert::{
+    certificate::{CertificateInner, Raw},
+    der::Decode,
 };
 
 /// The time in which a certificate is valid.
@@ -18,11 +18,10 @@ pub struct Validity {
 impl Validity {
     /// Reads the dates of a certificate in DER form. Returns `None` if they are malformed.
     pub fn of(certificate: &[u8]) -> Option<Self> {
-        let whole = yasna::parse_der(certificate, |reader| reader.read_tagged_der()).ok()?;
-        let signed = fields(fields(&whole)?.first()?)?;
-        // The algorithm and the issuer come first: RFC 5280, section 4.1.
-        let dates = fields(signed.iter().filter(|field| field.tag() == TAG_SEQUENCE).nth(2)?)?;
-        Some(Self { from: time(dates.first()?)?, until: time(dates.get(1)?)? })
+        // `Raw` also takes the overlong serial numbers that rustls takes.
+        let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
+        let dates = certificate.tbs_certificate().validity();
+        Some(Self { from: dates.not_before.to_system_time(), until: dates.not_after.to_system_time() })
     }
 
     /// Returns when the certificate expires.
@@ -43,25 +42,4 @@ impl Validity {
         }
         Ok(())
     }
-}
-
-fn fields(sequence: &TaggedDerValue) -> Option<Vec<TaggedDerValue>> {
-    let der = yasna::construct_der(|writer| writer.write_tagged_der(sequence));
-    yasna::parse_der(&der, |reader| reader.collect_sequence_of(|field| field.read_tagged_der())).ok()
-}
-
-/// Reads `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`. A time before 1970 counts as its start.
-fn time(value: &TaggedDerValue) -> Option<SystemTime> {
-    let text = str::from_utf8(value.value()).ok()?;
-    let century = match value.tag() {
-        TAG_UTCTIME if text < "50" => "20",
-        TAG_UTCTIME => "19",
-        _ => "",
-    };
-    let text = format!("{century}{text}");
-    let (year, two) = (text.get(..4)?, |at: usize| text.get(at..at + 2));
-    if year < "1970" {
-        return Some(UNIX_EPOCH);
-    }
-    parse_rfc3339(&format!("{year}-{}-{}T{}:{}:{}Z", two(4)?, two(6)?, two(8)?, two(10)?, two(12)?)).ok()
 }

@@ -119,7 +119,7 @@ pub enum KeyProblem {
     #[error("it is not set")]
     NotSet,
     /// The content is not UTF-8.
-    #[error("it is not text in UTF-8 or UTF-16")]
+    #[error("it is not text in UTF-8, or in UTF-16 with a byte order mark")]
     NotText,
     /// The path is not a regular file.
     #[error("it is not a regular file")]
@@ -207,13 +207,12 @@ impl KeyRing {
         }
         let opened = fs::File::open(path).map_err(unreadable)?;
         check_mode(path, &opened.metadata().map_err(unreadable)?)?;
-        let bytes = text::read(opened, MAX_FILE_BYTES).map_err(|error| match error.kind() {
+        let text = text::read(opened, MAX_FILE_BYTES).map_err(|error| match error.kind() {
             io::ErrorKind::FileTooLarge => file(KeyProblem::TooLarge),
             io::ErrorKind::InvalidData => file(KeyProblem::NotText),
             _ => unreadable(error),
         })?;
-        let text = str::from_utf8(&bytes).map_err(|_| file(KeyProblem::NotText))?;
-        Self::from_text(text).map_err(file)
+        Self::from_text(&text).map_err(file)
     }
 
     /// Reads the keys in an environment variable. Prefer a file: anyone who can read the environment of the process

@@ -69,7 +69,7 @@ pub(super) struct DeclaredGroup {
 }
 
 impl Declarations {
-    /// Reads TOML in UTF-8 or UTF-16, with or without a byte order mark.
+    /// Reads TOML in UTF-8, or in UTF-16 with a byte order mark.
     ///
     /// # Errors
     /// The first mistake, with its line.
@@ -104,8 +104,7 @@ impl CheckedFile {
     /// The file is malformed, nests too deep, or has too many tables and values.
     pub fn new(file: &[u8]) -> Result<Self, ApplyError> {
         let unreadable = |error: std::io::Error| ApplyError { message: error.to_string(), cause: None };
-        let file = text::to_utf8(file).map_err(unreadable)?;
-        let text = text::as_str(&file).map_err(unreadable)?;
+        let text = &*text::decode(file).map_err(unreadable)?;
         let tree = check_toml(text).map_err(|refusal| malformed(text, refusal.span, &refusal.reason))?;
         Ok(Self { text: text.to_owned(), bytes: tree + TEXT_COPIES * text.len() })
     }

@@ -15,5 +15,5 @@ pub(super) use self::{
     batch::append_body,
     failed::FailedFile,
     send::{MAX_MESSAGE, Options, publish},
-    source::{Source, input_error},
+    source::{Source, decoded, input_error},
 };

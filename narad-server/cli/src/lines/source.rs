@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use narad_core::units::text;
 use tokio::sync::mpsc;
 
@@ -130,20 +131,20 @@ enum Ends {
     Text(u8),
 }
 
+/// Returns the input without a byte order mark. If that names UTF-16, the result is UTF-8.
+pub(crate) fn decoded(input: impl Read) -> impl BufRead {
+    let decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
+    BufReader::with_capacity(64 << 10, decoder)
+}
+
 /// Returns the input as UTF-8, and how its lines end. Classic Mac OS ends them with a carriage return alone. In a text
 /// that has newlines, one inside a line belongs to the message.
 fn open_text(input: impl Read + 'static) -> io::Result<(Box<dyn BufRead>, Ends)> {
-    let (mut input, mut first) = (text::Reader::new(input), Vec::new());
+    let mut input = decoded(input);
+    let mut first = Vec::new();
     input.by_ref().take(MAX_MESSAGE as u64 + AROUND_LINE).read_until(b'\n', &mut first)?;
     let end = if !first.ends_with(b"\n") && first.contains(&b'\r') { b'\r' } else { b'\n' };
     Ok((Box::new(io::Cursor::new(first).chain(input)), Ends::Text(end)))
-}
-
-/// Returns true for a line of UTF-16 that was not recognised at the start of the input: it lacks its byte order mark, or
-/// was appended to UTF-8. Half of its line end is still there.
-fn is_stray_utf16(line: &[u8]) -> bool {
-    let has_mark = line.starts_with(b"\xFF\xFE") || line.starts_with(b"\xFE\xFF");
-    line == b"\0" || line.ends_with(b"\r\0") || (has_mark && line.ends_with(b"\0"))
 }
 
 /// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most: a longer
@@ -166,8 +167,8 @@ fn read_line(
     }
     let raw = ends == Ends::Raw;
     let line = if raw { read.strip_suffix(b"\n").unwrap_or(&read) } else { text::trim_line(&read) };
-    if !raw && is_stray_utf16(line) {
-        let reason = "a line is UTF-16, but the input does not begin as UTF-16: save it as UTF-8, or keep its bytes with --raw";
+    if !raw && line.contains(&0) {
+        let reason = "a line has a zero byte, as UTF-16 without a byte order mark has: save it as UTF-8, or keep its bytes with --raw";
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     Ok(Some(if line.len() > limit {

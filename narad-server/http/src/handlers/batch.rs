@@ -154,7 +154,7 @@ fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
         )));
     }
     let body = match utf8_body(body)? {
-        Cow::Borrowed(part) => body.slice_ref(part),
+        Cow::Borrowed(part) => body.slice_ref(part.as_bytes()),
         Cow::Owned(converted) => converted.into(),
     };
     let parsed = match quick::read(&body) {

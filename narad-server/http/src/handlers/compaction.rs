@@ -29,7 +29,7 @@ pub(super) fn change_of(given: Option<&Value>) -> TableChange {
 
 /// Returns true if a request's body has `"compaction": null`.
 pub(super) fn is_null_in(body: &[u8]) -> bool {
-    let fields = utf8_body(body).ok().and_then(|body| serde_json::from_slice::<Value>(&body).ok());
+    let fields = utf8_body(body).ok().and_then(|body| serde_json::from_str::<Value>(&body).ok());
     fields.is_some_and(|fields| fields.get("compaction").is_some_and(Value::is_null))
 }
 

@@ -201,7 +201,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 
 /// Parses a JSON body, also one with a byte order mark or in UTF-16. `T` must refuse unknown fields.
 pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    checked_object(&utf8_body(body)?)
+    checked_object(utf8_body(body)?.as_bytes())
 }
 
 fn checked_object<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
@@ -210,15 +210,15 @@ fn checked_object<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 }
 
 /// Returns a JSON body as UTF-8 without a byte order mark.
-pub(crate) fn utf8_body(body: &[u8]) -> Result<Cow<'_, [u8]>, ApiError> {
-    text::to_utf8(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))
+pub(crate) fn utf8_body(body: &[u8]) -> Result<Cow<'_, str>, ApiError> {
+    if let [0x1F, 0x8B, ..] | [0x28, 0xB5, 0x2F, 0xFD, ..] = body {
+        return Err(ApiError::bad_request("body: compressed; only a batch with Content-Encoding may be"));
+    }
+    text::decode(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))
 }
 
 /// Like [`json_body`], for the result of [`utf8_body`]. `T` may borrow from it, and must contain no `Value`.
 pub(crate) fn json_object<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ApiError> {
-    if let [0x1F, 0x8B, ..] | [0x28, 0xB5, 0x2F, 0xFD, ..] = body {
-        return Err(ApiError::bad_request("body: compressed; only a batch with Content-Encoding may be"));
-    }
     if body.is_empty() {
         return Err(ApiError::bad_request("body: empty; a JSON object is expected"));
     }
@@ -231,7 +231,7 @@ pub(crate) fn json_object<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, A
 /// Parses a JSON body that may be missing. `T` must refuse unknown fields.
 pub(crate) fn optional_json_body<T: DeserializeOwned + Default>(body: &[u8]) -> Result<T, ApiError> {
     let body = utf8_body(body)?;
-    if body.trim_ascii().is_empty() { Ok(T::default()) } else { checked_object(&body) }
+    if body.trim_ascii().is_empty() { Ok(T::default()) } else { checked_object(body.as_bytes()) }
 }
 
 /// Decodes base64. Line breaks are skipped, because the command `base64` wraps its output.

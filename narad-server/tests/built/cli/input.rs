@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use serde_json::{Value, json};
 
 use super::stub::{Answer, Stub, narad};
-use crate::{http_support::Narad, saved::forms, secured::ROOT_PASSWORD};
+use crate::{http_support::Narad, saved::forms};
 
 fn save(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> String {
     fs::write(dir.join(name), content).unwrap();
@@ -84,13 +84,10 @@ fn certificates_and_keys_are_read_however_they_were_saved_and_an_unusable_key_sa
         narad_tls::client(narad_tls::Trust::File(Path::new(&both)), None).unwrap();
     }
     let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-    for bytes in [u32::to_le_bytes, u32::to_be_bytes] {
-        let utf32: Vec<u8> = format!("\u{feff}{cert}{key}").chars().map(u32::from).flat_map(bytes).collect();
-        assert_eq!(load(&utf32, &utf32), Ok(true));
-    }
-    for both in [format!("{}{key}", cert.trim_end()), format!("  {cert}{key}").replace('\n', "\n  ")] {
-        assert_eq!(load(both.as_bytes(), both.as_bytes()), Ok(true), "{both}");
-    }
+    let joined = format!("\u{feff}{cert}\u{feff}{key}");
+    assert_eq!(load(joined.as_bytes(), joined.as_bytes()), Ok(true));
+    let indented = format!("  {cert}{key}").replace('\n', "\n  ");
+    assert!(load(indented.as_bytes(), key.as_bytes()).unwrap_err().contains("no certificate in PEM form"));
     for (label, headers, cause) in [
         ("ENCRYPTED PRIVATE KEY", "", "passphrase"),
         ("EC PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", "passphrase"),
@@ -208,26 +205,6 @@ async fn a_new_password_is_the_same_from_a_variable_and_from_any_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_may_send_its_password_with_the_line_end_of_its_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Narad::start_in(dir, crate::secured::secure).await;
-    broker.ready().await;
-    let topics = || broker.client.get(broker.url("/v1/topics"));
-    let status =
-        async |user, password: &str| topics().basic_auth(user, Some(password)).send().await.unwrap().status();
-    // Earlier releases stored the content of a variable as it was.
-    let ann = json!({"username": "ann", "password": "stored\n"}).to_string();
-    let create = broker.client.post(broker.url("/v1/users")).basic_auth("admin", Some(ROOT_PASSWORD));
-    assert_eq!(create.body(ann).send().await.unwrap().status(), 201);
-
-    assert_eq!(status("admin", &format!("\u{feff}{ROOT_PASSWORD}\r\n")).await, 200);
-    assert_eq!(status("ann", "stored\n").await, 200);
-    assert_eq!(status("admin", "wrong\r\n").await, 401);
-    assert_eq!(status("admin", &format!("{ROOT_PASSWORD} ")).await, 401);
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_carriage_return_alone_ends_a_line_only_in_a_file_without_newlines() {
     for (saved, raw, sent) in [
         ("a\rb\r\rc", &[][..], &["a", "b", "c"][..]),
@@ -243,7 +220,7 @@ async fn a_carriage_return_alone_ends_a_line_only_in_a_file_without_newlines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_of_utf16_that_was_not_recognised_are_not_stored() {
+async fn lines_of_utf16_without_a_mark_are_not_stored() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     for (saved, sent) in [
         (utf16("Москва\r\nКиев\r\n"), &[][..]),
@@ -254,7 +231,7 @@ async fn lines_of_utf16_that_was_not_recognised_are_not_stored() {
 
         let ran = stub.narad(&["pub", "t", "--lines", "-"], &saved).await;
 
-        assert!(ran.status == 1 && ran.stderr.contains("a line is UTF-16"), "{}", ran.stderr);
+        assert!(ran.status == 1 && ran.stderr.contains("UTF-16 without a byte order mark"), "{}", ran.stderr);
         assert_eq!(stub.produced(), sent);
     }
 }
