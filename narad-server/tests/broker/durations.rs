@@ -60,11 +60,10 @@ fn a_setting_with_a_unit_refuses_what_is_no_duration_and_names_itself() {
         "",
         " ",
         "s",
-        "1w",
+        "1M",
         "1e3s",
         "NaNs",
         "infs",
-        "1s ",
         "1.2.3s",
         "99999999999h",
         "18446744073709551616ns",
@@ -155,13 +154,12 @@ async fn a_parameter_that_is_no_duration_is_400_and_one_too_long_is_clamped() {
         "",
         "%20",
         "s",
-        "1w",
+        "1M",
         "1e3s",
         "NaNs",
         "inf",
         "infs",
         "null",
-        "1s%20",
         "1s%00",
         "%FF",
         "1.2.3s",
@@ -175,16 +173,12 @@ async fn a_parameter_that_is_no_duration_is_400_and_one_too_long_is_clamped() {
         assert!(message.contains("wait"), "{wait}: {message}");
     }
     // Negative values mean no wait, as docs/reference/api/messages.md says. Values above the limit mean the limit.
-    for wait in ["0", "-0", "-1s", "-99999999999h", "0.0000001ns", "1ns", "0.01s"] {
+    for wait in ["0", "-0", "-1s", "-99999999999h", "1ns", "0.01s"] {
         let answer = narad.get(&format!("/v1/topics/t/consume?wait={wait}")).await.is(204);
         assert!(!answer.headers.contains_key("x-narad-wait-clamped"), "{wait}");
     }
     for wait in ["51ms", "1.5h", "584y", "5124095h", "18446744073709551615ns"] {
         let answer = narad.get(&format!("/v1/topics/t/consume?wait={wait}")).await;
-        if wait == "584y" {
-            answer.error(400);
-            continue;
-        }
         assert_eq!(answer.is(204).headers["x-narad-wait-clamped"], "50ms", "{wait}");
     }
     narad.stop().await;

@@ -5,7 +5,7 @@ pub(super) mod former_codecs;
 mod keys;
 mod new_keys;
 mod of_topic;
-mod stored_sizes;
+mod stored_units;
 mod wake;
 
 pub use self::configured::check_plugins;

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::{
     configured::{AGE, retention_of},
-    stored_sizes,
+    stored_units,
 };
 use crate::{BrokerError, nesting::check_depth, settings::Storage};
 
@@ -186,7 +186,7 @@ impl Plugins {
         context: &PluginContext<'_>,
     ) -> Result<(Arc<dyn Codec>, CodecSet), RegistryError> {
         // The codec for new frames comes first: if its plugin is missing, nothing else is built.
-        let build = |spec| stored_sizes::build(spec, |spec| self.registry.build_codec(spec, context));
+        let build = |spec| stored_units::build(spec, |spec| self.registry.build_codec(spec, context));
         let codec = build(self.codec_of(topic))?;
         let formers = topic.former_codecs.iter().map(build);
         let formers = formers.collect::<Result<Vec<_>, _>>()?;
@@ -242,7 +242,7 @@ impl Plugins {
         context: &PluginContext<'_>,
     ) -> Result<Arc<dyn RetentionPolicy>, RegistryError> {
         match &topic.settings.retention {
-            Some(own) => stored_sizes::build(own, |own| self.registry.build_retention(own, context)),
+            Some(own) => stored_units::build(own, |own| self.registry.build_retention(own, context)),
             None => retention_of(&self.registry, &self.settings, topic.settings.retention_ms, context),
         }
     }
