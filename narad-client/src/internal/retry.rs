@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -92,13 +93,14 @@ impl Retry {
         let mut stop = pin!(stop);
         let (mut repeated, mut refusals) = (0, 0);
         let mut away_since = None;
+        let mut backoffs = ExponentialBuilder::new().with_min_delay(FIRST_PAUSE).with_max_delay(LONGEST_BACKOFF).without_max_times().build();
         loop {
             let error = match call().await {
                 Ok(answer) => return (Ok(answer), repeated),
                 Err(error) => error,
             };
             self.has_answered |= error.status().is_some();
-            let Some(pause) = self.pause(&error, repeated) else { return (Err(error), repeated) };
+            let Some(pause) = backoffs.next().and_then(|backoff| self.pause(&error, backoff)) else { return (Err(error), repeated) };
             let fits = self.within.map(|within| begun.elapsed().saturating_add(pause) <= within);
             let has_time = if error.is_busy() {
                 refusals += 1;
@@ -123,8 +125,7 @@ impl Retry {
     }
 
     /// Returns how long to wait before a retry after `error`, or `None` if a retry would be useless.
-    fn pause(self, error: &ClientError, repeated: u32) -> Option<Duration> {
-        let backoff = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(repeated)).min(LONGEST_BACKOFF);
+    fn pause(self, error: &ClientError, backoff: Duration) -> Option<Duration> {
         if self.is_service {
             // Many clients wait for the same restart. They should not all come back at once.
             let pause = error
@@ -171,10 +172,10 @@ mod tests {
     #[test]
     fn only_a_busy_server_is_asked_again() {
         let retry = Retry::FIRST;
-        assert!(retry.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, None), 0).is_some());
-        assert!(retry.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, None), 0).is_some());
-        assert!(retry.pause(&refusal(StatusCode::INTERNAL_SERVER_ERROR, None), 0).is_none());
-        assert!(retry.pause(&refusal(StatusCode::NOT_FOUND, Some(1)), 0).is_none());
+        assert!(retry.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, None), FIRST_PAUSE).is_some());
+        assert!(retry.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, None), FIRST_PAUSE).is_some());
+        assert!(retry.pause(&refusal(StatusCode::INTERNAL_SERVER_ERROR, None), FIRST_PAUSE).is_none());
+        assert!(retry.pause(&refusal(StatusCode::NOT_FOUND, Some(1)), FIRST_PAUSE).is_none());
     }
 
     #[test]
@@ -182,10 +183,10 @@ mod tests {
         let lost = ClientError::Lost { server: "s".into(), reason: "reset".into() };
         let absent = ClientError::Unreachable { server: "s".into(), reason: "refused".into() };
         for error in [&lost, &absent] {
-            assert!(Retry::FIRST.pause(error, 0).is_none(), "{error}");
-            assert!(Retry::LATER.pause(error, 0).is_some(), "{error}");
+            assert!(Retry::FIRST.pause(error, FIRST_PAUSE).is_none(), "{error}");
+            assert!(Retry::LATER.pause(error, FIRST_PAUSE).is_some(), "{error}");
         }
-        assert!(Retry::LATER.pause(&refusal(StatusCode::NOT_FOUND, None), 0).is_none());
+        assert!(Retry::LATER.pause(&refusal(StatusCode::NOT_FOUND, None), FIRST_PAUSE).is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -229,16 +230,15 @@ mod tests {
 
     #[test]
     fn the_server_says_how_long_within_bounds() {
-        let pause = |seconds, repeated| {
-            Retry::FIRST.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, seconds), repeated).unwrap()
+        let pause = |seconds, backoff| {
+            Retry::FIRST.pause(&refusal(StatusCode::SERVICE_UNAVAILABLE, seconds), backoff).unwrap()
         };
-        assert_eq!(pause(Some(2), 0), Duration::from_secs(2));
+        assert_eq!(pause(Some(2), FIRST_PAUSE), Duration::from_secs(2));
         let unserved = refusal(StatusCode::SERVICE_UNAVAILABLE, Some(60));
-        assert!(Retry::FIRST.pause(&unserved, 0).is_none(), "waiting does not help");
+        assert!(Retry::FIRST.pause(&unserved, FIRST_PAUSE).is_none(), "waiting does not help");
         let patient = Retry { within: Some(Duration::from_secs(120)), ..Retry::FIRST };
-        assert!(patient.pause(&unserved, 0).is_none());
-        assert!(patient.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, Some(60)), 0).is_some());
-        assert_eq!(pause(None, 1), 2 * FIRST_PAUSE);
-        assert_eq!(pause(None, 31), LONGEST_BACKOFF);
+        assert!(patient.pause(&unserved, FIRST_PAUSE).is_none());
+        assert!(patient.pause(&refusal(StatusCode::TOO_MANY_REQUESTS, Some(60)), FIRST_PAUSE).is_some());
+        assert_eq!(pause(None, 2 * FIRST_PAUSE), 2 * FIRST_PAUSE);
     }
 }

@@ -2,6 +2,8 @@
 
 use std::{error::Error, fmt::Display, iter::successors, time::Duration};
 
+use backon::{BackoffBuilder, ExponentialBuilder};
+
 /// The longest time for which a broker holds a message back.
 const LONGEST_DELAY: Duration = Duration::from_secs(12 * 3600);
 /// The longest reason that a broker takes, in bytes.
@@ -63,7 +65,9 @@ impl Backoff {
 
     /// Returns the delay after this many deliveries. It doubles with each.
     pub(super) fn after(self, deliveries: u32) -> Duration {
-        self.first.saturating_mul(2u32.saturating_pow(deliveries.saturating_sub(1))).min(self.longest)
+        let delays = ExponentialBuilder::new().with_min_delay(self.first).with_max_delay(self.longest);
+        // After 64 doublings, every delay has reached the limit.
+        delays.with_max_times(deliveries.clamp(1, 64) as usize).build().last().unwrap_or(self.longest)
     }
 }
 

@@ -2,38 +2,35 @@
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+
 const FIRST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
+const DELAYS: ExponentialBuilder = ExponentialBuilder::new().with_min_delay(FIRST).with_max_delay(LONGEST).without_max_times();
 
 /// When to retry one operation, by the monotonic clock.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Backoff {
-    failed: Option<Failed>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Failed {
     retry_at: Duration,
-    delay: Duration,
+    delays: Option<ExponentialBackoff>,
 }
 
 impl Backoff {
     /// Returns when the next try is due, if that is in the future.
     pub(super) fn waits_until(&self, now: Duration) -> Option<Duration> {
-        self.failed.map(|failed| failed.retry_at).filter(|&at| at > now)
+        (self.retry_at > now).then_some(self.retry_at)
     }
 
     /// Records a failure at `now`, and returns when the next try is due.
     pub(super) fn failed(&mut self, now: Duration) -> Duration {
-        let delay = self.failed.map_or(FIRST, |before| (before.delay * 2).min(LONGEST));
-        let retry_at = now.saturating_add(delay);
-        self.failed = Some(Failed { retry_at, delay });
-        retry_at
+        let delay = self.delays.get_or_insert_with(|| DELAYS.build()).next().unwrap_or(LONGEST);
+        self.retry_at = now.saturating_add(delay);
+        self.retry_at
     }
 
     /// Records a success.
     pub(super) fn reset(&mut self) {
-        self.failed = None;
+        *self = Self::default();
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, GetOptions, ObjectStore, PutMode, PutOptions, path::Path};
@@ -235,22 +236,23 @@ pub(crate) fn token() -> Result<u64, Error> {
 /// The pauses between the attempts of one request.
 struct Retries {
     deadline: Instant,
-    pause: Duration,
+    pauses: ExponentialBackoff,
 }
 
 impl Retries {
     fn until(deadline: Instant) -> Self {
-        Self { deadline, pause: FIRST_PAUSE }
+        let pauses = ExponentialBuilder::new().with_min_delay(FIRST_PAUSE).with_max_delay(LONGEST_PAUSE);
+        Self { deadline, pauses: pauses.without_max_times().build() }
     }
 
     /// Waits before the next attempt. Returns the error if it lasts, or if there is no time for another attempt.
     async fn pause(&mut self, error: Error) -> Result<(), Error> {
-        if is_lasting(&error) || Instant::now() + self.pause >= self.deadline {
+        let pause = self.pauses.next().unwrap_or(LONGEST_PAUSE);
+        if is_lasting(&error) || Instant::now() + pause >= self.deadline {
             return Err(error);
         }
         tracing::debug!(%error, "the bucket did not answer; trying again");
-        sleep(self.pause).await;
-        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+        sleep(pause).await;
         Ok(())
     }
 }

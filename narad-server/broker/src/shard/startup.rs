@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use narad_core::{
     runtime::Runtime,
     store::{OpenFailure, TopicSpec},
@@ -82,8 +83,8 @@ enum Progress {
 pub(super) fn open_partitions(shard: &Arc<Shard>) {
     let shard = Arc::downgrade(shard);
     tokio::spawn(async move {
-        let mut pause = Duration::from_millis(100);
-        while let Some(shard) = shard.upgrade() {
+        for pause in ExponentialBuilder::new().with_min_delay(Duration::from_millis(100)).with_max_delay(Duration::from_secs(10)).without_max_times().build() {
+            let Some(shard) = shard.upgrade() else { return };
             match open_all(&shard).await {
                 Ok(failures) => {
                     let check = tokio::spawn(note_logs::end_all_lost_keys(Arc::clone(&shard)));
@@ -100,7 +101,6 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
             }
             drop(shard);
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_secs(10));
         }
     });
 }

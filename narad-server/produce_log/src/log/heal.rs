@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use narad_core::{Error, log::Log, runtime::Runtime};
 use parking_lot::Mutex;
 
@@ -69,8 +70,8 @@ impl Health {
 
 /// Tries to reopen the produce log, with growing pauses, until that works, the log is closed or its owner is dropped.
 async fn heal(health: Weak<Health>, produce_log: Log, runtime: Runtime, options: ProduceLogOptions) {
-    let mut wait = options.heal_first;
-    loop {
+    let waits = ExponentialBuilder::new().with_min_delay(options.heal_first).with_max_delay(options.heal_longest);
+    for wait in waits.without_max_times().build() {
         tokio::time::sleep(wait).await;
         if produce_log.is_closed() || health.strong_count() == 0 {
             return;
@@ -80,7 +81,6 @@ async fn heal(health: Weak<Health>, produce_log: Log, runtime: Runtime, options:
             Ok(()) => break,
             Err(error) => tracing::error!(%error, retry_in = ?wait, "the produce log could not be reopened"),
         }
-        wait = wait.saturating_mul(2).min(options.heal_longest);
     }
     tracing::info!("the produce log was reopened and takes messages again");
     let Some(health) = health.upgrade() else { return };

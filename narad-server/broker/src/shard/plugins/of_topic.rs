@@ -159,7 +159,7 @@ impl Plugins {
         // A new instance would end a running pass.
         spec.compaction = match before.filter(|(earlier, _)| earlier.compaction() == topic.compaction()) {
             Some((_, spec)) => spec.compaction.clone(),
-            None => topic.compaction().map(|own| self.registry.build(&own, &context)).transpose()?,
+            None => topic.compaction().map(|own| stored_units::build(&own, |own| self.registry.build(own, &context))).transpose()?,
         };
         // Retention deletes whole segments. If one segment could fill the quota, it would have to delete everything.
         let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));
