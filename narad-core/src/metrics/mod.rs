@@ -9,7 +9,6 @@ mod histogram;
 mod log;
 mod registry;
 pub mod series;
-pub mod text;
 mod timed;
 
 pub(crate) use self::calls::FrequentCalls;

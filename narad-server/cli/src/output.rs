@@ -10,6 +10,7 @@ use std::{
     path::Path,
 };
 
+use comfy_table::{CellAlignment, Table, presets::NOTHING};
 use narad_core::units::text::{escaped, is_control};
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -155,26 +156,14 @@ pub fn complaint(format: Format, problem: impl Display) -> String {
 /// Formats rows as a table under column names. The columns marked in `numeric` are aligned to the right.
 /// Control characters in a cell are escaped, so that each row is one line.
 pub fn table<const N: usize>(names: [&str; N], numeric: [bool; N], rows: &[[String; N]]) -> String {
-    let rows: Vec<[String; N]> =
-        rows.iter().map(|row| row.each_ref().map(|cell| escaped(cell).into_owned())).collect();
-    let mut widths = names.map(|name| name.chars().count());
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
+    let mut table = Table::new();
+    table.load_style(NOTHING).set_header(names);
+    table.add_rows(rows.iter().map(|row| row.iter().map(|cell| escaped(cell))));
+    for (column, is_numeric) in table.column_iter_mut().zip(numeric) {
+        let alignment = if is_numeric { CellAlignment::Right } else { CellAlignment::Left };
+        column.set_padding((0, 2)).set_cell_alignment(alignment);
     }
-    let mut text = String::new();
-    for row in std::iter::once(&names.map(String::from)).chain(&rows) {
-        let mut line = String::new();
-        for ((cell, width), right) in row.iter().zip(widths).zip(numeric) {
-            // Writing to a string cannot fail.
-            let _ = if right { write!(line, "{cell:>width$}  ") } else { write!(line, "{cell:<width$}  ") };
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text.truncate(text.trim_end().len());
-    text
+    table.trim_fmt()
 }
 
 /// Converts `bytes` to text that is safe to print to a terminal. Control characters are escaped, except newline and

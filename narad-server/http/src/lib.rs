@@ -3,6 +3,7 @@
 mod app;
 mod call_span;
 mod error;
+mod exposition;
 mod front_end;
 mod gate;
 mod handlers;
@@ -20,6 +21,7 @@ mod tls;
 pub use app::App;
 pub(crate) use app::{ACK, CONSUME, METRICS, OPENAPI, PATTERN_OF_NAMES, PRODUCE, PRODUCE_BATCH};
 pub use error::ApiError;
+pub use exposition::metrics_text;
 pub use front_end::{Api, Metrics};
 pub use openapi::openapi;
 pub use requests::{link::Link, peer::Peer};

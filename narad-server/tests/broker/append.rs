@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use narad_core::{
-    metrics::{series::Families, text},
+    metrics::series::Families,
     testkit::{CallKind, Failure, Fault},
 };
 use narad_server::broker::{
@@ -39,7 +39,7 @@ async fn read(session: &Session, offsets: Range<u64>) -> Vec<String> {
 async fn metrics(simulated: &Simulated) -> String {
     let mut families = Families::default();
     simulated.broker.add_all_series(&mut families).await;
-    text::text(&families)
+    narad_http::metrics_text(&families)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! Settling and rejecting leases of several partitions at once.
 
-use narad_core::metrics::{series::Families, text};
+use narad_core::metrics::series::Families;
 use narad_server::broker::{Message, PartitionId, Receipt, Settle};
 use serde_json::json;
 
@@ -46,6 +46,6 @@ async fn only_the_renewed_leases_of_a_batch_are_counted() {
 
     let mut families = Families::default();
     narad.broker.add_all_series(&mut families).await;
-    assert!(text::text(&families).contains("narad_ack_extended_total{topic=\"t\"} 5\n"));
+    assert!(narad_http::metrics_text(&families).contains("narad_ack_extended_total{topic=\"t\"} 5\n"));
     narad.stop().await;
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::{
-    metrics::{series::Families, text},
+    metrics::series::Families,
     testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, seed},
 };
 use narad_server::broker::{GroupStart, Message};
@@ -35,7 +35,7 @@ async fn counts(simulated: &Simulated) -> Vec<(&'static str, u64)> {
     let session = &simulated.session;
     let mut families = Families::default();
     simulated.broker.add_all_series(&mut families).await;
-    let metrics = text::text(&families);
+    let metrics = narad_http::metrics_text(&families);
     let metric = |name: &'static str| {
         let line = metrics.lines().find(|line| line.starts_with(name) && line.contains("\"orders\""));
         (name, line.unwrap().rsplit(' ').next().unwrap().parse().unwrap())

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     disk::Disk,
-    metrics::{series::Families, text},
+    metrics::series::Families,
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk},
 };
@@ -66,7 +66,7 @@ impl Bed {
     async fn metrics(&self) -> String {
         let mut families = Families::default();
         self.broker.add_all_series(&mut families).await;
-        text::text(&families)
+        narad_http::metrics_text(&families)
     }
 
     /// Returns the first scrape that `holds`.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use narad_core::{
-    metrics::{series::Families, text},
+    metrics::series::Families,
     runtime::{Runtime, RuntimeOptions},
 };
 use narad_server::broker::{Broker, Message, NewTopic, default_plugins, metric_names};
@@ -210,7 +210,7 @@ async fn a_look_at_partitions_keeps_no_log_open_and_closed_ones_keep_their_serie
     let look = || async {
         let mut families = Families::default();
         broker.add_all_series(&mut families).await;
-        text::text(&families)
+        narad_http::metrics_text(&families)
     };
     let lag = "narad_consumer_lag_messages{topic=\"t\",partition=\"0\"} 1\n";
     let closed = async {

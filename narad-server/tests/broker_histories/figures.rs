@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use narad_core::metrics::{series::Families, text};
+use narad_core::metrics::series::Families;
 
 use crate::{
     history::{History, Patience},
@@ -47,7 +47,7 @@ impl History {
         for broker in self.machine.brokers() {
             let mut families = Families::default();
             broker.add_all_series(&mut families).await;
-            metrics += &text::text(&families);
+            metrics += &narad_http::metrics_text(&families);
         }
         metrics
     }

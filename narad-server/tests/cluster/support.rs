@@ -7,7 +7,7 @@ use std::{
 
 use narad_bucket::testkit::{Faults, SimBucket};
 use narad_core::{
-    metrics::{series::Families, text},
+    metrics::series::Families,
     testkit::{CallKind, Failure, Fault, seed},
 };
 use narad_server::{
@@ -187,7 +187,7 @@ pub(crate) async fn is_degraded(cluster: &SimCluster, node: &str, by: &str) -> b
 pub(crate) async fn series(cluster: &SimCluster, node: &str) -> String {
     let mut families = Families::default();
     cluster.nodes[node].broker.add_all_series(&mut families).await;
-    text::text(&families)
+    narad_http::metrics_text(&families)
 }
 
 /// Returns the series of the epochs of all shards.

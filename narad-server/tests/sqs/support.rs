@@ -4,7 +4,7 @@ use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
 
 use narad_core::{
     disk::Disk,
-    metrics::{series::Families, text},
+    metrics::series::Families,
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
     testkit::{ManualClock, SimDisk, seed},
@@ -269,7 +269,7 @@ impl Bed {
         let count = |line: &str| {
             line.strip_prefix("narad_produce_rejections_total")?.split_once(' ')?.1.parse::<u64>().ok()
         };
-        text::text(&families).lines().filter_map(count).sum()
+        narad_http::metrics_text(&families).lines().filter_map(count).sum()
     }
 
     pub(crate) fn disk_has(&self, path: &str) -> bool {

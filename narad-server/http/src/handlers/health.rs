@@ -7,11 +7,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use narad_broker::{Readiness, Session, security::Access};
-use narad_core::metrics::text as exposition;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{ApiError, App};
+use crate::{exposition, ApiError, App};
 
 /// The answer of `/healthz`.
 #[derive(Serialize, JsonSchema)]
@@ -54,6 +53,6 @@ pub(crate) async fn ready(
 
 /// Answers with the metrics as Prometheus text.
 pub(crate) async fn metrics(Extension(session): Extension<Session>) -> Response {
-    let text = exposition::text(&session.metrics().await);
+    let text = exposition::metrics_text(&session.metrics().await);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
 }

@@ -10,7 +10,6 @@ use narad_broker::{
     settings::BrokerSettings,
 };
 use narad_core::{
-    metrics::text,
     origin,
     plugin::{BatchedSync, NoConfig, Registry, SilentWake},
     runtime::{Runtime, RuntimeOptions},
@@ -126,7 +125,7 @@ impl Bed {
     pub(crate) async fn metrics(&self) -> String {
         let mut families = Families::default();
         self.broker.add_all_series(&mut families).await;
-        text::text(&families)
+        narad_http::metrics_text(&families)
     }
 
     /// Shuts down in order, and starts again at another port.
