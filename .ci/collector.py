@@ -80,6 +80,7 @@ def collect(protocol, span_names):
         "OTEL_EXPORTER_OTLP_PROTOCOL": protocol,
         "OTEL_LOGS_EXPORTER": "otlp",
         "OTEL_METRIC_EXPORT_INTERVAL": "1000",
+        "OTEL_BSP_SCHEDULE_DELAY": "200",
     }
 
     def ask(path, body=None):

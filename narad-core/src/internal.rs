@@ -6,6 +6,6 @@ pub use crate::format::name::{Rewritten, SegmentName};
 #[cfg(feature = "engine")]
 pub mod trace {
     pub use crate::trace::{
-        Parent, QUICK, Sampled, Scope, has_sampler, int, is_traced, is_untraced, sample, set_sampler, step,
+        Parent, QUICK, Scope, int, is_traced, is_untraced, sample, set_sampler, step,
     };
 }

@@ -1,14 +1,7 @@
 //! What all crates share to trace a request: its scope, its steps, and the sampler. Nothing here affects behaviour.
 //!
-//! A request that is not sampled creates no span of its own. The broker's exporter also understands these fields of a span:
-//!
-//! | field | meaning |
-//! | --- | --- |
-//! | `otel.trace_id` | [`sample`] has chosen the span, and returned this id |
-//! | `otel.parent_id`, `otel.trace_state` | its parent in another process |
-//! | `otel.link` | a link: 16 bytes of a trace id, 8 of a span id, and a byte that is 1 if this process exports that span |
-//! | `otel.only_if_linked` | the span has no parent, and is exported only if it is linked with a sampled span |
-//! | `waited_ns` | the span began so many nanoseconds before it was created |
+//! A request that is not sampled creates no span of its own. The broker's exporter lets a span with the field
+//! `waited_ns` begin so many nanoseconds before it was created.
 
 use std::{cell::Cell, fmt::Display, future::poll_fn, pin::Pin, sync::OnceLock, time::Duration};
 
@@ -26,18 +19,7 @@ pub struct Parent {
     pub is_sampled: bool,
 }
 
-/// The decision about a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sampled {
-    /// The request is traced under this trace id.
-    Yes(u128),
-    /// The request creates no span.
-    No,
-    /// The broker's exporter is not in use. The program's own subscriber decides, if there is one.
-    Unknown,
-}
-
-type Sampler = Box<dyn Fn(Option<Parent>) -> Option<u128> + Send + Sync>;
+type Sampler = Box<dyn Fn(Option<Parent>) -> bool + Send + Sync>;
 
 static SAMPLER: OnceLock<Sampler> = OnceLock::new();
 
@@ -45,19 +27,14 @@ thread_local! {
     static IS_UNTRACED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Sets the sampler of the process, unless there is one. It returns the trace id of a request that is to be traced.
+/// Sets the sampler of the process, unless there is one. It returns true for a request that is to be traced.
 pub fn set_sampler(sampler: Sampler) {
     _ = SAMPLER.set(sampler);
 }
 
-/// Returns true if the broker's exporter receives the spans.
-pub fn has_sampler() -> bool {
-    SAMPLER.get().is_some()
-}
-
-/// Decides if a request is traced.
-pub fn sample(parent: Option<Parent>) -> Sampled {
-    SAMPLER.get().map_or(Sampled::Unknown, |sampler| sampler(parent).map_or(Sampled::No, Sampled::Yes))
+/// Returns true if a request is to be traced. Without the broker's exporter, the program's own subscriber decides later.
+pub fn sample(parent: Option<Parent>) -> bool {
+    SAMPLER.get().is_none_or(|sampler| sampler(parent))
 }
 
 /// Returns true within a request that is not traced. Its work must not begin a trace of its own.
@@ -82,7 +59,7 @@ fn named_step(name: &dyn Display) -> Span {
     tracing::trace_span!("step", otel.name = %name)
 }
 
-/// Converts a number for a field. Other exporters than the broker's turn unsigned numbers into text.
+/// Converts a number for a field. An unsigned one would be exported as text.
 pub fn int(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }
@@ -103,7 +80,7 @@ impl Scope {
     /// Returns the scope of a request. With the broker's exporter, a disabled span means that it is not sampled.
     /// Another subscriber may only have filtered that span out, and still want those below it.
     pub fn of_request(span: Span) -> Self {
-        Self { is_untraced: span.is_disabled() && has_sampler(), span }
+        Self { is_untraced: span.is_disabled() && SAMPLER.get().is_some(), span }
     }
 
     /// Calls `work` in this scope.

@@ -61,8 +61,6 @@ pub(super) struct QueuedCommit {
     pub(super) batch: Batch,
     /// The caller's span, unless the observer has the spans.
     span: Span,
-    /// True if the batch comes from requests of which none is traced.
-    pub(super) is_untraced: bool,
     /// Receives the batch's offsets.
     pub(super) observer: Option<Arc<dyn CommitObserver>>,
     /// See [`CommitObserver::expects`].
@@ -153,11 +151,9 @@ impl QueuedCommit {
     fn new(batch: Batch, observer: Option<Arc<dyn CommitObserver>>, waiter: Waiter) -> Self {
         let callers = observer.as_ref().map_or(1, |observer| observer.callers());
         let expected = observer.as_ref().and_then(|observer| observer.expects());
-        let (span, is_untraced) = match observer.as_ref().and_then(|observer| observer.spans()) {
-            Some(spans) => (Span::none(), spans.is_empty()),
-            None => (Span::current(), trace::is_untraced()),
-        };
-        Self { batch, span, is_untraced, observer, expected, callers, waiter }
+        let has_spans = observer.as_ref().is_some_and(|observer| observer.spans().is_some());
+        let span = if has_spans { Span::none() } else { Span::current() };
+        Self { batch, span, observer, expected, callers, waiter }
     }
 
     /// Returns the spans of the callers that wait for the batch.

@@ -65,19 +65,18 @@ impl Recovering {
 impl Inner {
     /// Creates the span of a commit, which begins with the time that it has `waited` for the sync policy.
     ///
-    /// If only one caller is traced, it is a child of that caller's span. Otherwise it has no parent, and it is linked
-    /// with the callers in both directions.
+    /// It is a child of the first traced caller's span, so the sampler keeps it. If it has several callers, it is linked
+    /// with them in both directions.
     pub(super) fn commit_span(&self, members: &[QueuedCommit], waited: Duration) -> Span {
         let callers = members.iter().flat_map(QueuedCommit::spans);
         let is_shared = callers.clone().nth(1).is_some();
-        let parent = callers.clone().next().filter(|_| !is_shared).and_then(Span::id);
+        let parent = callers.clone().next().and_then(Span::id);
         let waited_ns = (waited >= QUICK).then(|| int(waited.as_nanos()));
         let span = tracing::debug_span!(
             parent: parent,
             "log.commit",
             log = %self.options.identity,
             codec = self.codecs().writing.name(),
-            otel.only_if_linked = members.iter().all(|member| member.is_untraced).then_some(true),
             waited_ns,
             batches = int(members.len()),
             records = Empty,

@@ -9,7 +9,7 @@ use std::{
 use narad_broker::{Broker, metric_names, series::Labels};
 use narad_tls::{
     Trust, Validity, certificates, client_with_key,
-    internal::{client_verifier, client_with_system_trust},
+    client_verifier, client_with_system_trust,
     private_key, read_pem,
 };
 use parking_lot::Mutex;

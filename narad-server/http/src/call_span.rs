@@ -15,15 +15,13 @@ impl CallSpan {
         if LevelFilter::current() < Level::DEBUG {
             return Self(Span::none());
         }
-        Self(incoming(None, |origin| {
+        Self(incoming(None, || {
             tracing::debug_span!(
                 parent: None,
                 "request",
                 otel.name = %method,
                 otel.kind = "server",
                 otel.status_code = Empty,
-                otel.trace_id = origin.trace_id,
-                otel.link = Empty,
                 rpc.system.name = system,
                 rpc.method = method,
                 rpc.response.status_code = Empty,

@@ -1,12 +1,11 @@
 //! Creates tracing spans for requests. Their names follow OpenTelemetry's conventions for HTTP.
 
 use axum::http::{HeaderMap, header::HOST};
-use narad_core::internal::trace::has_sampler;
 use narad_produce_log::{internal::incoming, spans};
 use opentelemetry::trace::{SpanContext, TraceContextExt};
 use tracing::{
     Level, Span,
-    field::{Empty, display},
+    field::Empty,
     level_filters::LevelFilter,
 };
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -25,7 +24,7 @@ pub fn request(
     if LevelFilter::current() < Level::DEBUG {
         return Span::none();
     }
-    incoming(parent(headers), |origin| {
+    incoming(parent(headers), || {
         let (address, port) = headers.get(HOST).and_then(|host| host.to_str().ok()).map(split_host).unzip();
         tracing::debug_span!(
             parent: None,
@@ -33,10 +32,6 @@ pub fn request(
             otel.name = %Name { method, route },
             otel.kind = "server",
             otel.status_code = Empty,
-            otel.trace_id = origin.trace_id,
-            otel.parent_id = origin.parent_id,
-            otel.trace_state = origin.trace_state.as_deref(),
-            otel.link = Empty,
             http.request.method = if is_other(method) { "_OTHER" } else { method },
             http.request.method_original = Empty,
             http.route = route,
@@ -79,13 +74,8 @@ pub fn routed(span: &Span, method: &'static str, route: &str) {
     if span.is_disabled() {
         return;
     }
-    let name = Name { method, route: Some(route) };
-    if has_sampler() {
-        span.record("otel.name", display(name));
-    } else {
-        // For `tracing-opentelemetry`, the name of a span that has begun is no longer a field.
-        span.context().span().update_name(name.to_string());
-    }
+    // The name of a span that has begun is no longer a field.
+    span.context().span().update_name(Name { method, route: Some(route) }.to_string());
     span.record("http.route", route);
 }
 

@@ -13,7 +13,7 @@ use narad_broker::{
     series::{Labels, Metric},
 };
 use narad_core::units::secret::Secret;
-use narad_tls::{Validity, certificates, internal::client_verifier, private_key};
+use narad_tls::{Validity, certificates, client_verifier, private_key};
 use parking_lot::RwLock;
 use rustls::{ServerConfig, crypto::ring};
 use tokio::{

@@ -50,7 +50,7 @@ pub mod internal {
     pub use crate::{
         handle::{append_at, clear_of_all_working, count_waiting, finish_topic},
         lanes::Waiting,
-        trace_context::{Origin, incoming},
+        trace_context::incoming,
     };
 }
 

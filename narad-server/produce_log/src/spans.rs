@@ -72,7 +72,6 @@ pub fn of_group(operation: Operation, name: &str, topic: &str, group: Option<&st
         otel.name = format_args!("{} {topic}", operation.name()),
         otel.kind = operation.span_kind(),
         otel.status_code = Empty,
-        otel.link = Empty,
         messaging.system = "narad",
         messaging.destination.name = topic,
         messaging.operation.name = name,
@@ -128,14 +127,12 @@ pub fn offset(span: &Span, first: Offset) {
 
 /// Creates the span of a call that the node `from` has made within the span `traceparent`.
 pub fn call_of_node(call: &str, from: &str, traceparent: &str) -> Span {
-    incoming(remote(traceparent, None), |origin| {
+    incoming(remote(traceparent, None), || {
         tracing::debug_span!(
             parent: None,
             "call",
             otel.name = call,
             otel.kind = "server",
-            otel.trace_id = origin.trace_id,
-            otel.parent_id = origin.parent_id,
             narad.caller = from,
         )
     })

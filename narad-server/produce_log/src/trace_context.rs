@@ -1,6 +1,6 @@
-//! Joins spans to those of other processes, with the broker's exporter and with a program's own subscriber.
+//! Joins spans to those of other processes.
 
-use narad_core::internal::trace::{self, Parent, Sampled};
+use narad_core::internal::trace::{self, Parent};
 use opentelemetry::{
     Context,
     trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState},
@@ -8,49 +8,28 @@ use opentelemetry::{
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// The values of the fields `otel.trace_id`, `otel.parent_id` and `otel.trace_state`.
-#[derive(Debug, Default)]
-pub struct Origin {
-    /// The trace that the sampler has chosen.
-    pub trace_id: Option<u128>,
-    /// The span of the other process.
-    pub parent_id: Option<u64>,
-    /// What vendors have added to the trace.
-    pub trace_state: Option<String>,
-}
-
 /// Creates the span of a request that arrives from another process, unless the request is not sampled.
-pub fn incoming(parent: Option<SpanContext>, create: impl FnOnce(Origin) -> Span) -> Span {
+pub fn incoming(parent: Option<SpanContext>, create: impl FnOnce() -> Span) -> Span {
     let asked = parent.as_ref().map(|parent| Parent {
         trace_id: u128::from_be_bytes(parent.trace_id().to_bytes()),
         is_sampled: parent.is_sampled(),
     });
-    match trace::sample(asked) {
-        Sampled::No => Span::none(),
-        Sampled::Yes(trace_id) => create(Origin {
-            trace_id: Some(trace_id),
-            parent_id: parent.as_ref().map(|parent| u64::from_be_bytes(parent.span_id().to_bytes())),
-            trace_state: parent.map(|parent| parent.trace_state().header()).filter(|state| !state.is_empty()),
-        }),
-        Sampled::Unknown => {
-            let span = create(Origin::default());
-            if let Some(parent) = parent {
-                // This fails only if tracing is off.
-                _ = span.set_parent(Context::new().with_remote_span_context(parent));
-            }
-            span
-        }
+    if !trace::sample(asked) {
+        return Span::none();
     }
+    let span = create();
+    if let Some(parent) = parent {
+        // This fails only if tracing is off.
+        _ = span.set_parent(Context::new().with_remote_span_context(parent));
+    }
+    // Begins the trace now, while the sampler's choice is the last one of this thread.
+    drop(span.context());
+    span
 }
 
 /// Links the span to another trace as its cause.
 pub fn link(span: &Span, cause: SpanContext) {
-    if !trace::has_sampler() {
-        return span.add_link(cause);
-    }
-    let is_exported_here = u8::from(cause.is_sampled() && !cause.is_remote());
-    let bytes = [&cause.trace_id().to_bytes()[..], &cause.span_id().to_bytes(), &[is_exported_here]].concat();
-    span.record("otel.link", &*bytes);
+    span.add_link(cause);
 }
 
 /// Returns the current trace context, if there is a trace and it is sampled.
@@ -64,8 +43,7 @@ pub fn current() -> Option<SpanContext> {
 
 /// Returns the current span as a `traceparent`, for a call to another node. `None` outside a trace.
 pub fn traceparent() -> Option<String> {
-    let context = if trace::has_sampler() { Context::current() } else { Span::current().context() };
-    let span = context.span().span_context().clone();
+    let span = Span::current().context().span().span_context().clone();
     span.is_valid()
         .then(|| format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), span.trace_flags().to_u8()))
 }

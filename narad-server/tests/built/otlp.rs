@@ -27,6 +27,7 @@ fn sending_to(endpoint: &str, data_dir: &std::path::Path) -> Command {
         .env("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
         .env("OTEL_EXPORTER_OTLP_TIMEOUT", "2000")
         .env("OTEL_METRIC_EXPORT_INTERVAL", "500")
+        .env("OTEL_BSP_SCHEDULE_DELAY", "50")
         .env("OTEL_LOGS_EXPORTER", "otlp")
         .env("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment.name=a%20test")
         .env("NARAD_NODE_ID", "node-7");
@@ -116,7 +117,7 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     assert_eq!((kind_of("send t"), kind_of("receive t")), (SpanKind::Producer, SpanKind::Consumer));
     let receive = received.spans.iter().find(|span| span.name == "receive t").unwrap();
     assert_eq!(of(receive, "messaging.narad.offset").as_deref(), Some("0"));
-    assert!(received.logs.iter().all(|log| log.time_unix_nano > 0));
+    assert!(received.logs.iter().all(|log| log.observed_time_unix_nano > 0));
     let send = named("send t");
     assert_eq!(send.parent_span_id, request.span_id);
     for (key, expected) in [
@@ -195,7 +196,8 @@ async fn a_shared_commit_and_its_producers_link_to_each_other() {
         let caller = received.spans.iter().find(|span| span.span_id == link.span_id).unwrap();
         assert!(caller.links.iter().any(|back| back.span_id == commit.span_id), "{caller:?}");
     }
-    assert!(commit.parent_span_id.is_empty() && commit.links.iter().all(|link| hex(&link.trace_id) == TRACE));
+    assert!(commit.links.iter().any(|link| link.span_id == commit.parent_span_id));
+    assert!(commit.links.iter().all(|link| hex(&link.trace_id) == TRACE));
     assert!(broker.terminate().await.success());
 }
 
@@ -292,6 +294,29 @@ async fn a_request_that_is_not_sampled_leaves_no_span() {
     names.sort_unstable();
     assert_eq!(names, ["POST /v1/topics/{topic}/produce", "send t"]);
     assert!(spans.iter().any(|span| span.name == "log.commit" && hex(&span.trace_id) == TRACE));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ratio_is_applied_once_and_its_traces_are_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(Manner::Takes).await.unwrap();
+    let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
+    command.env("OTEL_TRACES_SAMPLER", "traceidratio").env("OTEL_TRACES_SAMPLER_ARG", "0.5");
+    let broker = Broker::spawn(command).unwrap();
+    broker.ready().await;
+    broker.create_topic("t").await;
+    let client = broker.client("t");
+
+    for _ in 0..800 {
+        assert_eq!(client.produce("", "x").await.status, 202);
+    }
+    assert!(broker.terminate().await.success());
+
+    let spans = receiver.received().spans;
+    let count = |name: &str| spans.iter().filter(|span| span.name == name).count();
+    // Seven standard deviations from a half, and eight from a quarter.
+    assert!((300..500).contains(&count("send t")), "{}", count("send t"));
+    assert_eq!(count("POST /v1/topics/{topic}/produce"), count("send t"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -512,7 +537,7 @@ async fn an_endpoint_that_cannot_be_used_is_said_and_the_broker_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_of_the_collector_loses_no_span() {
+async fn spans_arrive_again_after_a_restart_of_the_collector() {
     use std::sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -541,11 +566,11 @@ async fn a_restart_of_the_collector_loses_no_span() {
         assert!(begun.elapsed() < Duration::from_secs(30), "no attempt failed");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(client.produce("", "after a failure").await.status, 202);
     is_back.store(true, Ordering::SeqCst);
+    until(&receiver, |received| !received.metrics.is_empty()).await;
+    assert_eq!(client.consume("?wait=10s").await.status, 200);
 
-    until(&receiver, |received| received.spans.iter().filter(|span| span.name == "send t").count() == 2)
-        .await;
+    until(&receiver, |received| received.spans.iter().any(|span| span.name == "receive t")).await;
     assert!(broker.terminate().await.success());
 }
 

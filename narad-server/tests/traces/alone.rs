@@ -17,7 +17,9 @@ pub(crate) fn alone(test: impl Future<Output = ()>) {
     command
         .args([std::thread::current().name().unwrap(), "--exact", "--nocapture"])
         .env_clear()
-        .env(ALONE, "1");
+        .env(ALONE, "1")
+        .env("OTEL_BSP_SCHEDULE_DELAY", "100")
+        .env("OTEL_BSP_MAX_QUEUE_SIZE", "100000");
     command.envs(env::vars_os().filter(|(name, _)| name == ROTEL || name == "NARAD_SEED"));
     let output = command.output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);

@@ -1,4 +1,5 @@
-//! With the broker's exporter, custom routes and hooks find their trace in OpenTelemetry's current context.
+//! With the broker's exporter, custom routes and hooks find their trace in OpenTelemetry's current context,
+//! and their own spans join it.
 
 use axum::{Router, routing::get};
 use narad_server::{
@@ -8,6 +9,7 @@ use narad_server::{
     telemetry,
 };
 use opentelemetry::{Context, trace::TraceContextExt};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use crate::{
     alone::alone,
@@ -19,7 +21,10 @@ use crate::{
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
 fn current_trace() -> String {
-    Context::current().span().span_context().trace_id().to_string()
+    let trace = Context::current().span().span_context().trace_id();
+    let own = tracing::info_span!(target: "my_broker", "own");
+    assert_eq!(own.context().span().span_context().trace_id(), trace);
+    trace.to_string()
 }
 
 /// Refuses each message, with its trace as the reason.

@@ -8,16 +8,8 @@ mod verifier;
 
 pub use self::{
     cause::innermost,
-    client_config::{Trust, client, client_with_key},
+    client_config::{Trust, client, client_with_key, client_with_system_trust},
     pem::{authorities, certificates, private_key, read_pem},
     validity::Validity,
+    verifier::{client_verifier, server_verifier},
 };
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{
-        client_config::client_with_system_trust,
-        verifier::{client_verifier, server_verifier},
-    };
-}

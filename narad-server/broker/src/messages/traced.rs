@@ -24,15 +24,12 @@ pub(crate) fn request_scope(name: &str, headers: Option<&Headers>) -> Scope {
     if parent.is_none() && (is_traced() || is_untraced()) {
         return Scope::current();
     }
-    Scope::of_request(incoming(parent, |origin| {
+    Scope::of_request(incoming(parent, || {
         tracing::debug_span!(
             parent: None,
             "request",
             otel.name = name,
             otel.kind = "server",
-            otel.trace_id = origin.trace_id,
-            otel.parent_id = origin.parent_id,
-            otel.trace_state = origin.trace_state,
         )
     }))
 }

@@ -25,6 +25,8 @@ use crate::{
 
 /// The module that writes the audit lines.
 const AUDIT_TARGET: &str = "narad_security::audit";
+/// What the names of OpenTelemetry's crates begin with.
+const EXPORTER_TARGET: &str = "opentelemetry";
 
 /// Creates the layer that writes log lines, and the handle on the repeats it suppresses.
 pub(crate) fn layer<S>(settings: &Log) -> (Box<dyn Layer<S> + Send + Sync>, Arc<dyn Repeated>)
@@ -36,6 +38,10 @@ where
     // A quieter log keeps its audit lines. Only `off` removes them.
     if filter.would_enable(AUDIT_TARGET, &Level::ERROR) {
         filter = filter.with_target(AUDIT_TARGET, Level::INFO);
+    }
+    // Below WARN, the exporter would log its endpoint, which may have a secret.
+    if filter.would_enable(EXPORTER_TARGET, &Level::INFO) {
+        filter = filter.with_target(EXPORTER_TARGET, Level::WARN);
     }
     let (steady, format) = (Arc::<Steady>::default(), settings.format);
     let lines = tracing_subscriber::fmt::layer()

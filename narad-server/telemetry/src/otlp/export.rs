@@ -1,15 +1,14 @@
-//! Starts and stops the tasks that send to the collector.
+//! Starts and stops what sends to the collector.
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{internal::trace::set_sampler, metrics::series::Source};
+use narad_core::metrics::series::Source;
+use narad_tls::innermost;
 use opentelemetry::KeyValue;
-use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
-use opentelemetry_sdk::Resource;
-use prost::Message;
+use opentelemetry_sdk::{Resource, logs::SdkLoggerProvider, trace::SdkTracerProvider};
 use tokio::{
-    sync::watch,
-    task::JoinHandle,
+    sync::oneshot,
+    task::{JoinHandle, spawn_blocking},
     time::{Instant, MissedTickBehavior, interval_at, timeout_at},
 };
 use tracing::Subscriber;
@@ -17,27 +16,23 @@ use tracing_subscriber::{Layer, registry::LookupSpan};
 
 use super::{
     Targets, Unusable,
-    gate::Gate,
-    logs,
-    queue::{self, ended},
-    requests::encoded,
+    connection::Connection,
+    exporters, logs,
     series::Writer,
-    settings::{Signal, Target, pairs},
+    settings::{Target, pairs},
     traces,
-    transport::Transport,
 };
 
-/// The tasks that send telemetry. Without a [`shutdown`](Self::shutdown), they end with the process and lose what is
-/// queued.
+/// What sends telemetry. Without a [`shutdown`](Self::shutdown), it ends with the process and loses what is queued.
 #[derive(Debug)]
 pub(crate) struct Otlp {
-    pub(super) resource: Resource,
-    pub(super) metrics: Option<Target>,
-    pub(super) interval: Duration,
-    /// `None` if no traces are sent.
-    sampler: Option<Arc<traces::Sampler>>,
-    ending: watch::Sender<bool>,
-    tasks: Vec<JoinHandle<()>>,
+    resource: Resource,
+    metrics: Option<Target>,
+    interval: Duration,
+    traces: Option<SdkTracerProvider>,
+    logs: Option<SdkLoggerProvider>,
+    /// The task that sends metrics. It makes its last send once the sender is dropped.
+    series: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
 /// The layers of a subscriber.
@@ -50,116 +45,64 @@ impl Otlp {
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
     {
         let resource = resource(node);
-        let mut otlp = Self {
-            resource,
-            metrics: targets.metrics,
-            interval: targets.interval,
-            sampler: None,
-            ending: watch::Sender::new(false),
-            tasks: Vec::new(),
-        };
-        let mut layers: Layers<S> = Vec::new();
-        if let Some(target) = &targets.traces {
-            match Transport::new(Signal::Traces, target) {
-                Ok(transport) => layers.push(otlp.trace(transport)),
-                Err(reason) => unusable.push(Unusable { name: "traces over OTLP".to_owned(), reason }),
-            }
-        }
-        if let Some(target) = &targets.logs {
-            match Transport::new(Signal::Logs, target) {
-                Ok(transport) => layers.push(otlp.log(transport)),
-                Err(reason) => unusable.push(Unusable { name: "logs over OTLP".to_owned(), reason }),
-            }
-        }
-        (otlp, layers)
-    }
-
-    fn trace<S>(&mut self, transport: Transport) -> Box<dyn Layer<S> + Send + Sync>
-    where
-        S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
-    {
-        let gate = Gate::new();
-        let sampler = Arc::clone(self.sampler.insert(Arc::default()));
-        let (layer, spans) = traces::layer(sampler, gate.clone());
-        let resource = encodable(self.attributes());
-        let want = move |more| gate.set(more);
-        let ending = self.ending.subscribe();
-        self.tasks.push(tokio::spawn(async move {
-            let send = |batch: Vec<_>| transport.deliver(traces::requests(&batch, &resource), &ending);
-            queue::send_all(spans, ending.clone(), want, send).await;
-        }));
-        layer
-    }
-
-    fn log<S>(&mut self, transport: Transport) -> Box<dyn Layer<S> + Send + Sync>
-    where
-        S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
-    {
-        let (layer, events) = logs::layer(&self.resource);
-        let resource = self.attributes();
-        let ending = self.ending.subscribe();
-        self.tasks.push(tokio::spawn(async move {
-            let send = |batch: Vec<_>| transport.deliver(encoded(logs::request(&batch, &resource)), &ending);
-            queue::send_all(events, ending.clone(), |_| {}, send).await;
-        }));
-        layer
+        let mut refuse = |name: &str, reason| unusable.push(Unusable { name: format!("{name} over OTLP"), reason });
+        let traces = targets.traces.and_then(|target| {
+            let exporter = exporters::spans(&target).map_err(|reason| refuse("traces", reason)).ok()?;
+            Some(traces::provider(exporter, resource.clone()))
+        });
+        let logs = targets.logs.and_then(|target| {
+            let exporter = exporters::logs(&target).map_err(|reason| refuse("logs", reason)).ok()?;
+            Some(SdkLoggerProvider::builder().with_batch_exporter(exporter).with_resource(resource.clone()).build())
+        });
+        let layers = traces.iter().map(traces::layer).chain(logs.iter().map(logs::layer)).collect();
+        (Self { resource, metrics: targets.metrics, interval: targets.interval, traces, logs, series: None }, layers)
     }
 
     /// Lets requests ask the sampler before they create a span. Call it once the layers are those of the process.
     pub(crate) fn sample_requests(&self) {
-        let Some(sampler) = self.sampler.clone() else { return };
-        set_sampler(Box::new(move |parent| {
-            let (trace_id, is_sampled) = sampler.decide(parent);
-            is_sampled.then_some(trace_id)
-        }));
+        if self.traces.is_some() {
+            traces::sample_requests();
+        }
     }
 
     /// Sends the metrics of `source` at regular intervals and once at the end.
     pub(crate) fn send_series(&mut self, source: Arc<dyn Source>) {
         let Some(target) = self.metrics.take() else { return };
-        let transport = match Transport::new(Signal::Metrics, &target) {
-            Ok(transport) => transport,
+        let connection = match Connection::new(&target) {
+            Ok(connection) => connection,
             Err(reason) => return warn_of(&[Unusable { name: "metrics over OTLP".to_owned(), reason }]),
         };
-        let writer = Writer::new(encodable(self.attributes()));
-        let (mut ending, every) = (self.ending.subscribe(), self.interval);
-        self.tasks.push(tokio::spawn(async move {
-            let mut ticks = interval_at(Instant::now() + every, every);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            loop {
-                let last = tokio::select! {
-                    _ = ticks.tick() => false,
-                    () = ended(&mut ending) => true,
-                };
-                let requests = writer.requests(&source.collect().await);
-                let requests = requests.into_iter().map(|request| request.encode_to_vec().into()).collect();
-                if !transport.deliver(requests, &ending).await || last {
-                    return;
+        let writer = Writer::new(&self.resource);
+        let mut ticks = interval_at(Instant::now() + self.interval, self.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (end, mut ended) = oneshot::channel();
+        let task = tokio::spawn(async move {
+            let mut is_last = false;
+            while !is_last {
+                tokio::select! {
+                    _ = ticks.tick() => {}
+                    _ = &mut ended => is_last = true,
+                }
+                for request in writer.requests(&source.collect().await) {
+                    let sent = connection.send(&target, request).await;
+                    exporters::report("export_metrics", sent.map_err(|error| innermost(&*error).to_string()));
                 }
             }
-        }));
+        });
+        self.series = Some((end, task));
     }
 
     /// Sends what is queued, until `deadline` at the latest.
     pub(crate) async fn shutdown(self, deadline: Instant) {
-        self.ending.send_replace(true);
-        for mut task in self.tasks {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let traces = self.traces.map(|traces| spawn_blocking(move || _ = traces.shutdown_with_timeout(left)));
+        let logs = self.logs.map(|logs| spawn_blocking(move || _ = logs.shutdown_with_timeout(left)));
+        let series = self.series.map(|(_end, task)| task);
+        for mut task in [traces, logs, series].into_iter().flatten() {
             if timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
             }
         }
-    }
-
-    fn attributes(&self) -> ResourceAttributesWithSchema {
-        (&self.resource).into()
-    }
-}
-
-/// Converts the resource for the requests of spans and metrics.
-fn encodable(attributes: ResourceAttributesWithSchema) -> opentelemetry_proto::tonic::resource::v1::Resource {
-    opentelemetry_proto::tonic::resource::v1::Resource {
-        attributes: attributes.attributes.0,
-        ..Default::default()
     }
 }
 

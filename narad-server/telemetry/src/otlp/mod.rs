@@ -1,20 +1,15 @@
 //! Sends spans, metrics and, if configured, the log to an OTLP collector.
 //!
-//! A request is repeated until the collector takes or refuses it. Queues are bounded, no spans are created while
-//! their queue is full, the measured code never waits, and a shutdown ends by its deadline.
+//! Spans and the log go through OpenTelemetry's SDK and exporter. The SDK takes no finished histograms, so metrics have
+//! a plain send of their own.
 
-mod delivery;
+mod connection;
 mod export;
-mod gate;
-mod grpc;
-mod http;
+mod exporters;
 mod logs;
-mod queue;
-mod requests;
 mod series;
 mod settings;
 mod traces;
-mod transport;
 
 pub(super) use self::export::{Otlp, warn_of};
 pub(crate) use self::settings::{Targets, Unusable, targets};

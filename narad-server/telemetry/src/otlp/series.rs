@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use narad_core::metrics::{
     HistogramSnapshot,
     series::{self, Families, Kind, Labels, Sample, Value},
-    text::seconds,
 };
+use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 use opentelemetry_proto::tonic::{
     collector::metrics::v1::ExportMetricsServiceRequest,
     common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value},
@@ -29,8 +29,9 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(resource: Resource) -> Self {
-        Self { resource, start: unix_nanos() }
+    pub(super) fn new(resource: &opentelemetry_sdk::Resource) -> Self {
+        let attributes = ResourceAttributesWithSchema::from(resource).attributes.0;
+        Self { resource: Resource { attributes, ..Resource::default() }, start: unix_nanos() }
     }
 
     /// Builds requests for all metrics, as many as needed.
@@ -158,6 +159,10 @@ fn unit(name: &str) -> &'static str {
     COUNTED.iter().find(|(word, _)| has(word)).map_or("", |(_, unit)| unit)
 }
 
+fn seconds(nanos: u64) -> f64 {
+    nanos as f64 / 1e9
+}
+
 fn unix_nanos() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
@@ -181,7 +186,7 @@ mod tests {
             families.add(TOPIC_BYTES, &Labels::new([("topic", &topic.to_string())]), topic);
         }
         families.add(BOOT, &Labels::none(), Duration::from_secs(2));
-        let requests = Writer::new(Resource::default()).requests(&families);
+        let requests = Writer::new(&opentelemetry_sdk::Resource::builder_empty().build()).requests(&families);
         assert_eq!(requests.len(), 3);
         let points: usize = requests
             .iter()

@@ -2,9 +2,9 @@
 //!
 //! Uses only its arguments and opens no connection.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
-use hyper::Uri;
+use http::Uri;
 
 use crate::settings::{OtlpProtocol, Telemetry, unusable_collector};
 
@@ -35,24 +35,6 @@ impl Signal {
             Self::Logs => "v1/logs",
         }
     }
-
-    /// Returns the path of the gRPC method.
-    pub(super) const fn method(self) -> &'static str {
-        match self {
-            Self::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
-            Self::Metrics => "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
-            Self::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
-        }
-    }
-
-    /// The failure kind under which undelivered batches are counted.
-    pub(super) const fn failed(self) -> &'static str {
-        match self {
-            Self::Traces => "export_traces",
-            Self::Metrics => "export_metrics",
-            Self::Logs => "export_logs",
-        }
-    }
 }
 
 /// The destination of one signal.
@@ -62,7 +44,7 @@ pub(crate) struct Target {
     pub(super) endpoint: String,
     pub(super) protocol: OtlpProtocol,
     /// Header names and values, which may be secrets.
-    pub(super) headers: Vec<(String, String)>,
+    pub(super) headers: HashMap<String, String>,
     pub(super) timeout: Duration,
     /// A file with the CA certificates to trust instead of the system's.
     pub(super) certificate: Option<String>,
@@ -246,7 +228,7 @@ impl Reading<'_> {
     }
 }
 
-fn headers(text: &str) -> Vec<(String, String)> {
+fn headers(text: &str) -> HashMap<String, String> {
     pairs(text).into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()
 }
 
@@ -332,7 +314,7 @@ mod tests {
             ("http://setting:4317", Duration::from_millis(250))
         );
         let headers = [("authorization", "Basic abc"), ("x", "1")].map(|(n, v)| (n.to_owned(), v.to_owned()));
-        assert_eq!(metrics.headers, headers);
+        assert_eq!(metrics.headers, HashMap::from(headers));
         assert!(!format!("{metrics:?}").contains("abc"), "headers may be secrets");
     }
 

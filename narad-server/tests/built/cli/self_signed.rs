@@ -27,8 +27,8 @@ fn it_must_be_the_trusted_one_and_have_the_name_and_the_dates() {
     let passes = |shown: &str, trusted: &str, host: &'static str| {
         let shown = &narad_tls::certificates(shown.as_bytes()).unwrap()[0];
         let name = ServerName::try_from(host).unwrap();
-        let of_server = narad_tls::internal::server_verifier(trusted.as_bytes()).unwrap();
-        let of_client = narad_tls::internal::client_verifier(trusted.as_bytes()).unwrap();
+        let of_server = narad_tls::server_verifier(trusted.as_bytes()).unwrap();
+        let of_client = narad_tls::client_verifier(trusted.as_bytes()).unwrap();
         [
             of_server.verify_server_cert(shown, &[], &name, &[], UnixTime::now()).is_ok(),
             of_client.verify_client_cert(shown, &[], UnixTime::now()).is_ok(),
