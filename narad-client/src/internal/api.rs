@@ -239,7 +239,12 @@ impl Client {
     /// Returns the answer if it has the status that the broker gives to such a request. The caller checks the body.
     pub(super) async fn send(&self, request: Request) -> Result<Response> {
         let success = request.success;
-        let response = request.send().await.map_err(|failure| self.failed(failure))?;
+        self.checked(success, request.send().await)
+    }
+
+    /// Returns the answer if it is the broker's `success`.
+    pub(super) fn checked(&self, success: Success, answer: std::result::Result<Response, Failure>) -> Result<Response> {
+        let response = answer.map_err(|failure| self.failed(failure))?;
         let status = response.status;
         if status.is_success() {
             return self.check_success(success, status, &response.body, &response.path).map(|()| response);
@@ -257,7 +262,7 @@ impl Client {
     }
 
     /// Returns an error unless an answer from 200 to 299 is the `expected` one.
-    pub(super) fn check_success(
+    fn check_success(
         &self,
         expected: Success,
         status: StatusCode,
@@ -284,7 +289,7 @@ impl Client {
         }
     }
 
-    pub(super) fn failed(&self, failure: Failure) -> ClientError {
+    fn failed(&self, failure: Failure) -> ClientError {
         let server = self.name();
         match failure {
             Failure::Invalid(reason) => ClientError::Request(reason),

@@ -12,7 +12,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::{
     HeaderMap, Method, StatusCode,
     body::Incoming,
-    header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT},
+    client::conn::http1::SendRequest,
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, USER_AGENT},
 };
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -94,7 +95,7 @@ impl Success {
 }
 
 /// A request that is being built. A part that is not valid is reported by [`send`](Self::send).
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Request {
     connections: Connections,
     method: Method,
@@ -190,28 +191,31 @@ impl Request {
         &self.url
     }
 
-    /// Returns the request as the bytes of HTTP/1.1.
-    pub(super) fn encode(self) -> Result<Bytes, Failure> {
-        let body = self.body.map_err(Failure::Invalid)?;
-        let (method, path) = (self.method, &self.url[Position::BeforePath..Position::AfterQuery]);
-        let (host, length) = (self.url.authority(), body.len());
-        let mut bytes =
-            format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}\r\n").into_bytes();
-        for (name, value) in &self.headers {
-            bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
-        }
-        Ok([&bytes, &b"\r\n"[..], &body].concat().into())
+    /// Sends the request over the pool, and waits for the complete answer.
+    pub(super) async fn send(self) -> Result<Response, Failure> {
+        let request = self.to(self.url.as_str())?;
+        let answer = timeout(self.time, self.connections.request(request)).await.map_err(timed_out)?;
+        self.complete(answer.map_err(|error| failure(&error, error.is_connect()))?).await
     }
 
-    /// Sends the request, and waits for the complete answer.
-    pub(super) async fn send(self) -> Result<Response, Failure> {
-        let mut request = hyper::Request::new(Full::new(self.body.map_err(Failure::Invalid)?));
-        *request.method_mut() = self.method;
-        *request.uri_mut() =
-            self.url.as_str().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
-        *request.headers_mut() = self.headers;
-        let answer = timeout(self.time, self.connections.request(request)).await.map_err(timed_out)?;
-        let (head, body) = answer.map_err(|error| failure(&error, error.is_connect()))?.into_parts();
+    /// Like [`send`](Self::send), over this connection.
+    pub(super) async fn send_over(&self, connection: &mut SendRequest<Full<Bytes>>) -> Result<Response, Failure> {
+        let mut request = self.to(&self.url[Position::BeforePath..Position::AfterQuery])?;
+        request.headers_mut().extend(self.url.authority().parse().map(|host| (HOST, host)));
+        let answer = timeout(self.time, connection.send_request(request)).await.map_err(timed_out)?;
+        self.complete(answer.map_err(|error| failure(&error, false))?).await
+    }
+
+    fn to(&self, target: &str) -> Result<hyper::Request<Full<Bytes>>, Failure> {
+        let mut request = hyper::Request::new(Full::new(self.body.clone().map_err(Failure::Invalid)?));
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = target.parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
+        *request.headers_mut() = self.headers.clone();
+        Ok(request)
+    }
+
+    async fn complete(&self, answer: hyper::Response<Incoming>) -> Result<Response, Failure> {
+        let (head, body) = answer.into_parts();
         let began = Instant::now();
         let body = match download(body, self.time).await {
             // The status says enough.

@@ -3,7 +3,6 @@
 //! A thin typed client of `/v1`, with one method per route and one error type. It never retries a request by itself.
 //! The command `narad` and the public types of this crate are built on it.
 
-mod answer;
 mod api;
 pub mod batch;
 pub mod cluster;
