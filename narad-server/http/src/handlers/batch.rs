@@ -1,9 +1,6 @@
 //! Produces up to a thousand messages, all or none.
 
 mod binary;
-mod quick;
-mod string;
-mod unread;
 
 use std::{borrow::Cow, fmt, time::Duration};
 
@@ -157,11 +154,7 @@ fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
         Cow::Borrowed(part) => body.slice_ref(part.as_bytes()),
         Cow::Owned(converted) => converted.into(),
     };
-    let parsed = match quick::read(&body) {
-        Some(messages) => Parsed { messages, expected: None },
-        None => read_each(&body)?,
-    };
-    Ok(parsed.detached_from(&body))
+    Ok(read_each(&body)?.detached_from(&body))
 }
 
 fn parse_binary(body: &Bytes) -> Result<Parsed, ApiError> {

@@ -7,15 +7,13 @@ use std::{
 
 use axum::http::StatusCode;
 use base64::{Engine, display::Base64Display, engine::general_purpose::STANDARD};
-use jiter::Jiter;
 use narad_core::{
     format::{Headers, Record},
     identity::PartitionId,
 };
 use narad_queue::leases::Receipt;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::Serialize;
-use serde_json::value::RawValue;
+use serde::{Serialize, de::IgnoredAny};
 
 use crate::{ApiError, requests::headers::JsonHeaders};
 
@@ -185,16 +183,10 @@ enum Payload<'a> {
 fn classify(record: &Record) -> (&'static str, Payload<'_>) {
     match std::str::from_utf8(&record.payload) {
         _ if record.null_payload => ("null", Payload::Json("null")),
-        Ok(text) if is_json(text) => ("json", Payload::Json(text)),
+        Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => ("json", Payload::Json(text)),
         Ok(text) => ("text", Payload::Text(text)),
         Err(_) => ("binary", Payload::Binary(&record.payload)),
     }
-}
-
-/// Returns true if `text` is valid JSON. jiter is faster, but refuses rare JSON, such as very deep nesting.
-fn is_json(text: &str) -> bool {
-    let mut json = Jiter::new(text.as_bytes());
-    (json.next_skip().is_ok() && json.finish().is_ok()) || serde_json::from_str::<&RawValue>(text).is_ok()
 }
 
 #[cfg(test)]

@@ -10,13 +10,9 @@
 
 #[path = "../../src/bare_log.rs"]
 mod bare_log;
-#[path = "../../../../narad-server/http/src/handlers/batch/string.rs"]
-mod string;
 #[path = "../../../../narad-server/produce_log/src/thread_lender.rs"]
 #[expect(dead_code, reason = "this server never notes that it is busy")]
 mod thread_lender;
-#[path = "../../../../narad-server/http/src/handlers/batch/unread.rs"]
-mod unread;
 
 use std::{
     env,
@@ -44,7 +40,6 @@ use tokio::{
     runtime::{Builder, Handle},
     sync::{Semaphore, oneshot},
 };
-use unread::Unread;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 /// Takes the bytes of a request, and answers how many of its messages are already in their partition.
@@ -204,18 +199,19 @@ async fn serve(mut stream: TcpStream, log: Arc<Log>, committer: Option<Committer
 }
 
 fn payloads_of_batch(request: &[u8]) -> Option<Vec<u8>> {
-    let (_, body) = simdutf8::basic::from_utf8(request).ok()?.split_once("\r\n\r\n")?;
-    let (mut json, mut bytes) = (Unread(body), Vec::with_capacity(body.len()));
-    json.require(["{"])?;
-    json.name()?;
-    json.require(["["])?;
-    while bytes.is_empty() || json.take(",") {
-        // The payload is the only field.
-        json.require([r#"{"payload":"#])?;
-        bytes.extend_from_slice(json.value()?.as_bytes());
-        json.require(["}"])?;
+    #[derive(serde::Deserialize)]
+    struct Batch<'a> {
+        #[serde(borrow)]
+        messages: Vec<Message<'a>>,
     }
-    Some(bytes)
+    #[derive(serde::Deserialize)]
+    struct Message<'a> {
+        #[serde(borrow)]
+        payload: &'a serde_json::value::RawValue,
+    }
+    let (_, body) = str::from_utf8(request).ok()?.split_once("\r\n\r\n")?;
+    let batch: Batch<'_> = serde_json::from_str(body).ok()?;
+    Some(batch.messages.iter().map(|message| message.payload.get()).collect::<String>().into_bytes())
 }
 
 async fn produce(mut bytes: Vec<u8>, log: &Arc<Log>, committer: Option<&Committer>) -> Result<()> {
