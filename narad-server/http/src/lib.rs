@@ -14,7 +14,6 @@ mod request_span;
 mod requests;
 mod router;
 pub mod settings;
-mod shortcut;
 pub mod spans;
 mod tls;
 

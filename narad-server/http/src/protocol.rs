@@ -23,7 +23,6 @@ use crate::{
     listen,
     requests::headers,
     settings::Http,
-    shortcut::Shortcut,
 };
 
 /// Answers the requests of a listener.
@@ -32,12 +31,6 @@ pub trait Protocol: Send + Sync + 'static {
     fn answer<B>(&self, request: Request<B>, peer: Peer, link: Link) -> impl Future<Output = Response> + Send
     where
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static;
-
-    /// Returns a faster way to answer requests with the path and headers of this one.
-    #[doc(hidden)]
-    fn shortcut(&self, _: Request<()>) -> Option<Shortcut> {
-        None
-    }
 }
 
 impl Protocol for Routes {
@@ -48,9 +41,6 @@ impl Protocol for Routes {
         Self::answer(self, request, peer, link)
     }
 
-    fn shortcut(&self, head: Request<()>) -> Option<Shortcut> {
-        Self::shortcut(self, head)
-    }
 }
 
 /// Serves `protocol` until `stop` begins, and then finishes its requests. Uses the limits of connections in `settings`.

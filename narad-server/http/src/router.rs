@@ -27,7 +27,6 @@ use crate::{
     gate::{Admitted, admit::is_open, counting::Counted, prepare, unsent},
     handlers::{messages, settle},
     requests::{form::Form, params::NamePath},
-    shortcut::Shortcut,
 };
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -61,12 +60,6 @@ impl Routes {
         Self { app, access, router, carry_messages }
     }
 
-    /// Returns a shortcut if `head` is that of a single produce.
-    pub(crate) fn shortcut(&self, head: Request<()>) -> Option<Shortcut> {
-        let (Single::Produce, NamePath(topic)) = self.single(&head)? else { return None };
-        Shortcut::new(&self.app, self.access, topic, head)
-    }
-
     fn single<B>(&self, request: &Request<B>) -> Option<(Single, NamePath)> {
         self.carry_messages.then(|| Single::find(request.method(), request.uri().path()))?
     }
@@ -95,7 +88,7 @@ impl Routes {
         let counted = Counted::new(&self.app, path, &request);
         let answer = pin!(async {
             let Admitted { query, session, body, held: _held } =
-                prepare(&self.app, self.access, path, peer, &mut request, None).await?;
+                prepare(&self.app, self.access, path, peer, &mut request).await?;
             // Dropping the request tells the connection to watch for a client that leaves.
             Ok(match route {
                 Single::Produce => {
@@ -158,7 +151,7 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
     let counted = Counted::new(&app, path, &request);
     let answer = async {
         let Admitted { session, body, held: _held, .. } =
-            prepare(&app, access, path, peer, &mut request, None).await?;
+            prepare(&app, access, path, peer, &mut request).await?;
         request.extensions_mut().insert(session.clone());
         let is_read = request.method() == Method::GET;
         let response = next.run(request.map(|_| Body::from(body))).await;

@@ -51,7 +51,7 @@ mod openapi;
 mod quotas;
 mod reads;
 mod redrive;
-mod repeated_heads;
+mod kept_connections;
 mod schemas;
 mod seek;
 mod small_messages;

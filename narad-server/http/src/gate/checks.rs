@@ -1,5 +1,4 @@
-//! The checks of a request, in their order. Every request of [`Routes`](crate::Routes) passes them, also one that takes
-//! the shortcut. Add a new check here.
+//! The checks of a request, in their order. Every request of [`Routes`](crate::Routes) passes them. Add a new check here.
 
 use axum::{
     http::Request,
@@ -20,24 +19,13 @@ pub(crate) struct Admitted {
     pub(crate) held: Held,
 }
 
-/// The query and body of a request that repeats the head of an earlier one. The body has arrived with the head, and is
-/// too small to count against the memory for bodies.
-pub(crate) struct Repeat {
-    pub(crate) query: Query,
-    pub(crate) body: Bytes,
-}
-
 /// Checks the request and its caller, and reads the body. The error is the answer that refuses the request.
-///
-/// With `repeat`, `request` is the kept head, which has an old query and `Content-Length`. So a check of the query or
-/// the body belongs at the end.
 pub(crate) async fn prepare<B>(
     app: &App,
     access: Access,
     path: Option<&str>,
     peer: Peer,
     request: &mut Request<B>,
-    repeat: Option<Repeat>,
 ) -> Result<Admitted, Response>
 where
     B: hyper::body::Body<Data = Bytes> + Unpin,
@@ -48,16 +36,11 @@ where
     }
     let caller = admit::log_in(app, access, path, request).await?;
     let session = app.broker().session(caller).at(peer.0);
-    let admitted = if let Some(Repeat { query, body }) = repeat {
-        Admitted { query, session, body, held: Held::default() }
-    } else {
-        // Even an empty body can arrive late, in chunks.
-        let may_change = access == Access::Users && !request.body().is_end_stream();
-        let (body, held) =
-            body::collect(app, path, &session, request).await.map_err(ApiError::into_response)?;
-        let session = if may_change { admit::renew(app, session).await? } else { session };
-        Admitted { query: Query::parse(request.uri().query().unwrap_or_default()), session, body, held }
-    };
-    query::check(path, request.method(), &admitted.query).map_err(ApiError::into_response)?;
-    Ok(admitted)
+    // Even an empty body can arrive late, in chunks.
+    let may_change = access == Access::Users && !request.body().is_end_stream();
+    let (body, held) = body::collect(app, path, &session, request).await.map_err(ApiError::into_response)?;
+    let session = if may_change { admit::renew(app, session).await? } else { session };
+    let query = Query::parse(request.uri().query().unwrap_or_default());
+    query::check(path, request.method(), &query).map_err(ApiError::into_response)?;
+    Ok(Admitted { query, session, body, held })
 }

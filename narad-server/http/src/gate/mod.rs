@@ -9,4 +9,4 @@ mod head;
 mod query;
 pub(crate) mod unsent;
 
-pub(crate) use checks::{Admitted, Repeat, prepare};
+pub(crate) use checks::{Admitted, prepare};

@@ -83,7 +83,7 @@ pub(crate) fn begin_produce<'a>(
 }
 
 /// Returns a message with the key, time, partition and expected offset of `query`.
-pub(crate) fn message(
+fn message(
     query: &Query,
     headers: Headers,
     trace: Headers,

@@ -3,7 +3,6 @@
 mod bodies;
 mod connection;
 mod self_wake;
-mod simple;
 mod timed_io;
 mod validity;
 

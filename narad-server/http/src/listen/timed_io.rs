@@ -5,7 +5,6 @@ mod closing;
 mod socket;
 
 use std::{
-    future::poll_fn,
     io::{self, IoSlice},
     mem::MaybeUninit,
     pin::Pin,
@@ -32,7 +31,7 @@ use crate::Link;
 /// if it pipelined more requests first.
 const AHEAD: usize = 16 << 10;
 /// A response of at most this many bytes is copied into one piece.
-pub(super) const JOINED: usize = 1 << 10;
+const JOINED: usize = 1 << 10;
 
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
@@ -70,11 +69,7 @@ enum Phase {
 
 impl Activity {
     pub(super) fn request_began(&self) {
-        self.begin(Phase::Body);
-    }
-
-    fn begin(&self, phase: Phase) {
-        *self.phase.lock() = phase;
+        *self.phase.lock() = Phase::Body;
         self.link.request_began();
     }
 
@@ -161,12 +156,6 @@ impl<S> TimedIo<S> {
         (io, activity)
     }
 
-    /// Makes `bytes` the next ones to be read.
-    pub(super) fn put_back(&mut self, bytes: &[u8]) {
-        let later = std::mem::replace(&mut self.ahead, bytes.into());
-        self.ahead.unsplit(later);
-    }
-
     /// Ready once the client has exceeded the time for a head or between two requests.
     fn poll_overdue(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(by) = self.activity.deadline() else { return Poll::Pending };
@@ -217,18 +206,6 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
         self.noted(read)
     }
 
-    /// Runs a request that has arrived whole. Fails if the connection breaks meanwhile.
-    pub(super) fn run<F: Future>(
-        &mut self,
-        mut request: Pin<&mut F>,
-    ) -> impl Future<Output = io::Result<F::Output>> {
-        self.activity.begin(Phase::Request);
-        poll_fn(move |cx| match request.as_mut().poll(cx) {
-            Poll::Pending => self.look_ahead(cx).map(Err),
-            ready => ready.map(Ok),
-        })
-    }
-
     /// Reads ahead while nothing else is reading, to notice when the client leaves. Ready with an error if the connection
     /// breaks.
     fn look_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
@@ -245,18 +222,6 @@ impl<S: AsyncRead + Unpin> TimedIo<S> {
             self.activity.link.client_left();
         }
         Poll::Pending
-    }
-}
-
-impl<S: AsyncWrite + Unpin> TimedIo<S> {
-    /// Flushes, and leaves the idle timeout to the next read.
-    pub(super) fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let poll = Pin::new(&mut self.stream).poll_flush(cx);
-        // hyper ends a request once it has the response, which can be long before this flush.
-        if matches!(poll, Poll::Ready(Ok(()))) && self.activity.deadline().is_some() {
-            self.activity.link.request_ended();
-        }
-        self.timed_write(cx, poll)
     }
 }
 
@@ -341,7 +306,12 @@ impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = std::task::ready!(self.poll_sent(cx));
+        let poll = Pin::new(&mut self.stream).poll_flush(cx);
+        // hyper ends a request once it has the response, which can be long before this flush.
+        if matches!(poll, Poll::Ready(Ok(()))) && self.activity.deadline().is_some() {
+            self.activity.link.request_ended();
+        }
+        let flushed = std::task::ready!(self.timed_write(cx, poll));
         // hyper flushes at the end of each poll, but reads only while it needs bytes. It does not read after a response
         // that it wrote at once, nor during a request if it has already read the next one. So the idle timeout starts
         // here. This is also where a client that pipelined a second request and left is detected.

@@ -1,29 +1,22 @@
-//! A client must not be able to tell whether hyper serves it.
+//! How a connection begins and ends, and which requests run.
 
-use std::{
-    pin::Pin,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::io;
 
-use axum::{BoxError, body::Body, http::StatusCode, response::IntoResponse};
+use axum::{BoxError, body::Body, http::StatusCode, response::Response};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
-use hyper::{
-    body::{Frame, SizeHint},
-    ext::ReasonPhrase,
-};
 use narad_broker::front_end::Stopper;
+use parking_lot::Mutex;
 use tokio::{
-    io::{AsyncReadExt, DuplexStream, duplex},
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     time::{Instant, sleep},
 };
 
 use super::*;
 
 const MOMENT: Duration = Duration::from_millis(10);
-const POST: &str = "POST /echo?a=1 HTTP/1.1\r\nHost: x\r\nX-A: 1\r\nx-a:\r\nContent-Length: 05\r\n\r\nhello";
+const POST: &str = "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello";
 
 /// Answers as the path says, and notes what happens.
 #[derive(Default)]
@@ -46,49 +39,20 @@ impl Protocol for Mirror {
         }
         let stream = || Body::from_stream(futures_util::stream::iter(["a", "b"].map(io::Result::Ok)));
         match parts.uri.path() {
-            "/204" => StatusCode::NO_CONTENT.into_response(),
-            "/204-body" => (StatusCode::NO_CONTENT, "body").into_response(),
-            "/304" => (StatusCode::NOT_MODIFIED, "body").into_response(),
-            "/599" => StatusCode::from_u16(599).unwrap().into_response(),
-            "/102" => StatusCode::PROCESSING.into_response(),
-            "/reason" => axum::Extension(ReasonPhrase::from_static(b"Fine")).into_response(),
-            "/close" => [("connection", "close")].into_response(),
-            "/date" => [("date", "today")].into_response(),
-            "/length" => ([("content-length", "4")], "body").into_response(),
-            "/chunked" => ([("transfer-encoding", "chunked")], "body").into_response(),
             "/stream" => stream().into_response(),
-            "/pieces" => Response::new(Body::new(Pieces(2))),
             "/large" => "x".repeat(100_000).into_response(),
             "/slow" => sleep(3 * MOMENT).map(IntoResponse::into_response).await,
-            "/wait" => link.left().map(IntoResponse::into_response).await,
             _ => body.unwrap_or_default().into_response(),
         }
     }
 }
 
-/// A body of a known length that comes byte by byte.
-struct Pieces(u64);
-
-impl hyper::body::Body for Pieces {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let left = self.0.checked_sub(1).inspect(|&left| self.0 = left);
-        Poll::Ready(left.map(|left| Ok(Frame::data(left.to_string().into()))))
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.0)
-    }
-}
-
-fn connect(stopper: &Stopper) -> (DuplexStream, Connection<DuplexStream, Mirror>) {
-    let ((client, server), peer) = (duplex(32 << 10), SocketAddr::from(([127, 0, 0, 1], 1)));
-    (client, Connection::new(server, peer, Arc::default(), Arc::default(), stopper.stop()))
+/// Returns the client's end of a connection, what serves the other end, and the notes of that.
+fn connect(stopper: &Stopper) -> (DuplexStream, impl Future<Output = ()> + use<>, Arc<Mirror>) {
+    let (client, server) = duplex(32 << 10);
+    let mirror = Arc::<Mirror>::default();
+    let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+    (client, serve(server, peer, Arc::clone(&mirror), Arc::default(), stopper.stop()), mirror)
 }
 
 fn get(path: &str) -> String {
@@ -103,20 +67,14 @@ enum Then {
     Stop,
 }
 
-/// Returns the lines that the client reads, the requests that ran, and after how many seconds the connection ended.
-async fn talk(pieces: &[&[u8]], then: Then, only_hyper: bool) -> (Vec<String>, Vec<String>, u64) {
-    let (stopper, began, mut answers) = (Stopper::default(), Instant::now(), Vec::new());
-    let (mut client, connection) = connect(&stopper);
-    let mirror = Arc::clone(&connection.protocol);
-    let server = tokio::spawn(async move {
-        if only_hyper {
-            drop(connection.serve_with_hyper(Rest::FirstRequest).await)
-        } else {
-            drop(connection.serve().await)
-        }
-    });
+/// Returns the statuses that the client reads, how many requests ran, and after how many seconds the connection ended.
+async fn talk(pieces: &[&str], then: Then) -> (Vec<u16>, usize, u64) {
+    let stopper = Stopper::default();
+    let began = Instant::now();
+    let (mut client, connection, mirror) = connect(&stopper);
+    let server = tokio::spawn(connection);
     for piece in pieces {
-        _ = client.write_all(piece).await;
+        _ = client.write_all(piece.as_bytes()).await;
         sleep(MOMENT).await;
     }
     match then {
@@ -124,68 +82,11 @@ async fn talk(pieces: &[&[u8]], then: Then, only_hyper: bool) -> (Vec<String>, V
         Then::Silence => {}
         Then::Stop => stopper.begin(Instant::now()),
     }
-    client.read_to_end(&mut answers).await.unwrap();
+    let mut answers = String::new();
+    client.read_to_string(&mut answers).await.unwrap();
     server.await.unwrap();
-    let timeless = |line: &str| match line.strip_prefix("date: ").map(httpdate::parse_http_date) {
-        Some(Ok(date)) if date.elapsed().unwrap_or_default().as_secs() < 3600 => "date: now".to_owned(),
-        _ => line.to_owned(),
-    };
-    let lines = String::from_utf8_lossy(&answers).split("\r\n").map(timeless).collect();
-    (lines, mirror.0.lock().clone(), began.elapsed().as_secs())
-}
-
-async fn assert_as_hyper(pieces: &[&[u8]], then: Then) {
-    let sent: Vec<_> = pieces.iter().map(|piece| piece.escape_ascii().to_string()).collect();
-    assert_eq!(talk(pieces, then, false).await, talk(pieces, then, true).await, "{sent:?}, {then:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn usual_requests_need_no_hyper() {
-    let (mut client, mut connection) = connect(&Stopper::default());
-    let requests = [POST, &get("/204"), "GET /length HTTP/1.1\r\nhost: x\r\nConnection: Keep-Alive\r\n\r\n"];
-    client.write_all(requests.concat().as_bytes()).await.unwrap();
-    client.shutdown().await.unwrap();
-
-    assert!(matches!(connection.serve_simple().await, Ok(None)));
-    assert_eq!(connection.protocol.0.lock().len(), 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn each_kind_of_response_is_written_as_hyper_does() {
-    let paths = "/ /204 /204-body /304 /599 /102 /reason /close /date /length /chunked /stream /pieces /large /slow /wait";
-    for request in paths.split(' ').map(get) {
-        assert_as_hyper(&[[POST, &request, POST].concat().as_bytes(), POST.as_bytes()], Then::HalfClose)
-            .await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn each_kind_of_request_is_read_as_hyper_does() {
-    let headers = [
-        "content-length: 5\r\ncontent-length: 5",
-        "content-length: 5\r\ncontent-length: 4",
-        "content-length: 5, 5",
-        "content-length:",
-        "content-length: 18446744073709551615",
-        "content-length: 3\r\ntransfer-encoding: chunked",
-        "transfer-encoding: chunked",
-        "content-length: 5\r\nexpect: 100-continue",
-        "content-length: 5\r\nconnection: close",
-        "content-length: 5\r\nconnection: keep-alive, close",
-        "content-length: 5\r\nupgrade: h2c",
-        &format!("{}content-length: 5", "a: b\r\n".repeat(100)),
-        &format!("a: {}\r\ncontent-length: 5", "b".repeat(9000)),
-    ];
-    let requests = headers.map(|headers| format!("POST / HTTP/1.1\r\nhost: x\r\n{headers}\r\n\r\n0\r\n\r\n"));
-    let others = [
-        "HEAD /length HTTP/1.1\r\nhost: x\r\n\r\n",
-        "GET / HTTP/1.0\r\n\r\n",
-        "\r\n",
-        "GET http://x/ HTTP/1.1\nhost: x\n\n",
-    ];
-    for request in requests.iter().map(String::as_str).chain(others) {
-        assert_as_hyper(&[[POST, request, POST].concat().as_bytes()], Then::HalfClose).await;
-    }
+    let statuses = answers.split("HTTP/1.").skip(1).map(|answer| answer[2..5].parse().unwrap()).collect();
+    (statuses, mirror.0.lock().len(), began.elapsed().as_secs())
 }
 
 #[tokio::test(start_paused = true)]
@@ -203,72 +104,55 @@ async fn a_request_runs_only_with_one_host_and_no_transfer_coding_but_chunked() 
     ] {
         let request = format!("POST / {head}\r\n\r\n0\r\n\r\n");
 
-        let (lines, ran, _) = talk(&[request.as_bytes()], Then::HalfClose, false).await;
+        let (statuses, ran, _) = talk(&[&request], Then::HalfClose).await;
 
-        assert_eq!(lines[0].split(' ').nth(1), Some(status), "{head}");
-        assert_eq!(ran.len(), usize::from(status == "200"), "{head}");
+        assert_eq!((statuses[0].to_string().as_str(), ran), (status, usize::from(status == "200")), "{head}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_with_any_byte_changed_is_read_as_hyper_does() {
-    for at in 0..POST.len() {
-        for byte in *b"\0\t\n\r +-09:a\x7f\xff" {
-            let mut requests = POST.repeat(2).into_bytes();
-            requests[at] = byte;
-            assert_as_hyper(&[&requests], Then::HalfClose).await;
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn requests_may_be_split_or_end_anywhere() {
+async fn requests_may_be_split_anywhere() {
     let requests = [POST, &get("/slow"), POST].concat();
-    for (first, rest) in (0..requests.len()).map(|at| requests.as_bytes().split_at(at)) {
-        assert_as_hyper(&[first, rest], Then::HalfClose).await;
-        assert_as_hyper(&[first], Then::HalfClose).await;
+    for (first, rest) in (0..requests.len()).map(|at| requests.split_at(at)) {
+        assert_eq!(talk(&[first, rest], Then::HalfClose).await, (vec![200; 3], 3, 0), "{first}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_and_a_stop_end_a_connection_as_with_hyper() {
-    for then in [Then::Silence, Then::Stop] {
-        for sent in [
-            "",
-            "GET /",
-            POST,
-            &format!("{POST}\r\n"),
-            &get("/slow"),
-            &get("/stream"),
-            &(get("/slow") + POST),
-        ] {
-            assert_as_hyper(&[sent.as_bytes()], then).await;
-            assert_as_hyper(&[POST.as_bytes(), sent.as_bytes()], then).await;
-        }
+async fn silence_ends_a_connection_after_the_timeout_of_its_phase() {
+    let http = Http::default();
+
+    assert_eq!(talk(&[POST], Then::Silence).await, (vec![200], 1, http.idle_timeout.0.as_secs()));
+    assert_eq!(talk(&[POST, "GET /"], Then::Silence).await, (vec![200], 1, http.read_header_timeout.0.as_secs()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_ends_a_connection_once_its_running_request_is_answered() {
+    for (sent, answers) in [("", 0), (POST, 1), (&get("/slow"), 1), (&get("/stream"), 1)] {
+        assert_eq!(talk(&[sent], Then::Stop).await, (vec![200; answers], answers, 0), "{sent}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_connection_may_be_silent_for_the_idle_timeout_unless_it_comes_during_a_stop() {
-    assert_eq!(talk(&[], Then::Silence, false).await.2, Http::default().idle_timeout.0.as_secs());
+    assert_eq!(talk(&[], Then::Silence).await.2, Http::default().idle_timeout.0.as_secs());
 
     let (stopper, began) = (Stopper::default(), Instant::now());
     stopper.begin(began);
-    let (_client, late) = connect(&stopper);
+    let (_client, late, _) = connect(&stopper);
 
-    late.serve().await.unwrap_err();
+    late.await;
     assert_eq!(began.elapsed().as_secs(), LATE_SILENCE.as_secs());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lease_goes_back_if_its_response_cannot_be_written() {
     for path in ["/?lease", "/large?lease", "/stream?lease"] {
-        let (mut client, connection) = connect(&Stopper::default());
-        let mirror = Arc::clone(&connection.protocol);
+        let (mut client, connection, mirror) = connect(&Stopper::default());
         client.write_all(get(path).as_bytes()).await.unwrap();
         drop(client);
 
-        connection.serve().await.unwrap_err();
+        connection.await;
 
         assert_eq!(mirror.0.lock().last().unwrap(), "given back", "{path}");
     }
@@ -276,8 +160,8 @@ async fn a_lease_goes_back_if_its_response_cannot_be_written() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_may_finish_a_refused_body_but_not_for_ever() {
-    let (mut client, connection) = connect(&Stopper::default());
-    let (server, began, mut answer) = (tokio::spawn(connection.serve()), Instant::now(), String::new());
+    let (mut client, connection, _) = connect(&Stopper::default());
+    let (server, began, mut answer) = (tokio::spawn(connection), Instant::now(), String::new());
     client.write_all(b"POST /refuse HTTP/1.1\r\nhost: x\r\ncontent-length: 9000000\r\n\r\n").await.unwrap();
 
     client.write_all(&vec![0; 5_000_000]).await.unwrap();
@@ -289,5 +173,5 @@ async fn a_client_may_finish_a_refused_body_but_not_for_ever() {
         sleep(MOMENT).await;
     }
     assert_eq!(began.elapsed().as_secs(), 2);
-    server.await.unwrap().unwrap();
+    server.await.unwrap();
 }

@@ -1,7 +1,6 @@
-//! A connection takes a shortcut for produces that repeat their path and headers. A client must not be able to tell.
+//! A produce over a connection that is kept gets what one over a new connection gets.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use narad_http::{App, protocol::Protocol, settings::Http};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::{
@@ -99,16 +98,6 @@ async fn answers_messages_and_metrics_are_those_of_new_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_ack_is_no_produce() {
-    let narad = Narad::start().await;
-    narad.create("t").await;
-    let mut client = Producer::new(&narad, "host: localhost").await;
-
-    assert_eq!(client.post("t/ack", "x").await, client.post("t/ack", "x").await);
-    narad.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn each_produce_sees_the_current_topic_grants_and_password() {
     let (narad, grants) = (Secured::start().await, json!([{"action": "produce", "patterns": ["t"]}]));
     narad.user("ann", "secret", grants).await;
@@ -128,14 +117,3 @@ async fn each_produce_sees_the_current_topic_grants_and_password() {
     narad.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_routes_that_carry_messages_have_a_shortcut_and_it_shows_no_credentials() {
-    let narad = Narad::start().await;
-    let app = App::new(narad.server.broker().clone(), Http::default());
-    let head =
-        axum::http::Request::post("/v1/topics/t/produce").header("authorization", "secret").body(()).unwrap();
-
-    assert!(app.clone().metrics_routes().shortcut(head.clone()).is_none());
-    assert!(!format!("{:?}", app.routes().shortcut(head).unwrap()).contains("secret"));
-    narad.stop().await;
-}
