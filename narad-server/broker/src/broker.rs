@@ -21,6 +21,7 @@ use crate::{
     memory::Memory,
     node::{Node, OpenDisk, ShardHost},
     parts::Parts,
+    routing::calls,
     session::Session,
     settings::BrokerSettings,
     shard::{Common, Gauges, Readiness},
@@ -187,7 +188,7 @@ impl Broker {
         &self,
         open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
     ) {
-        self.0.shards.set_backup_stores(open);
+        calls::snapshots::set_backup_stores(&self.0.shards, open);
     }
 }
 
@@ -285,7 +286,7 @@ impl Broker {
 
     /// Returns numbers for the metrics. Answers within seconds, even if the disk hangs.
     pub async fn gauges(&self) -> Gauges {
-        self.0.shards.gauges().await
+        calls::reports::gauges(&self.0.shards).await
     }
 
     /// Waits until the writes that have begun in this process have their outcome. For tests whose clock jumps.

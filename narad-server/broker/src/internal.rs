@@ -17,8 +17,7 @@ pub use crate::{
         check_may_apply, parse_start,
     },
     hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
-    routing::{NewRestore, RestoreReport},
-    session::{ack_dead_letter, begin_restore, purge_topic, read_run, restore_report, seek},
+    routing::calls::restores::{NewRestore, RestoreReport},
     shard::{Seek, SeekTo, is_needed_for, separate_from_backup},
 };
 

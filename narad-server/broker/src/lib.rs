@@ -81,7 +81,7 @@ pub use self::{
     },
     node::{Leave, ShardHost},
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
-    routing::{GroupPartition, OffsetGroup},
+    routing::calls::offset_groups::{GroupPartition, OffsetGroup},
     session::{
         Appender, Appending, Consumed, Consumer, Coordinator, FailedPartitions, OwnerWatch, Producer,
         Received, RosterWatch, Session,

@@ -13,7 +13,7 @@ use crate::{
     messages::{Copies, Messages},
     node::Node,
     observe::{AuditLog, Observer},
-    routing::Shards,
+    routing::{Shards, calls::offset_groups::upkeep::expire_offset_groups},
     settings::BrokerSettings,
     tasks::keep_a_blocking_thread,
     topics::Topics,
@@ -65,7 +65,7 @@ impl Parts {
                 }
             };
             keep_a_blocking_thread(&shards);
-            shards.expire_offset_groups();
+            expire_offset_groups(&shards);
             let body_bytes = settings.max_request_memory_bytes.unwrap_or(256 << 20);
             let memory = Memory::new(body_bytes);
             let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), memory.clone(), &settings));

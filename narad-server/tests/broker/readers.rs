@@ -6,7 +6,7 @@ use narad_broker::internal::{Declarations, apply_at_start};
 use narad_server::broker::{
     Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Readiness,
     backup::BackupState,
-    internal::{Seek, SeekTo, seek},
+    internal::{Seek, SeekTo},
 };
 use serde_json::json;
 
@@ -241,7 +241,7 @@ async fn ms_22_an_expired_group_can_be_moved_and_is_not_new() {
 
     let to_the_end =
         Seek { group: Some("g".to_owned()), partition: None, to: SeekTo::Latest, is_dry_run: false };
-    seek(&narad.session, "t", to_the_end).await.unwrap();
+    narad.session.seek("t", to_the_end).await.unwrap();
     narad.put("t", message("next")).await;
 
     let (_, is_new) = narad.consumer("t", "").create_group("g", GroupStart::Earliest).await.unwrap();

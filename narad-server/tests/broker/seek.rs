@@ -28,7 +28,7 @@ async fn try_seek(
 ) -> Result<Sought, BrokerError> {
     let group = Some(group.to_owned()).filter(|name| !name.is_empty());
     let seek = Seek { group, partition: Some(PartitionId(0)), to, is_dry_run };
-    Ok(internal::seek(&narad.session, "t", seek).await?[0])
+    Ok(narad.session.seek("t", seek).await?[0])
 }
 
 async fn seek(narad: &Simulated, group: &str, to: SeekTo) -> Sought {
@@ -36,7 +36,7 @@ async fn seek(narad: &Simulated, group: &str, to: SeekTo) -> Sought {
 }
 
 async fn purge(narad: &Simulated, is_dry_run: bool) -> u64 {
-    internal::purge_topic(&narad.session, &narad.session.topic("t").await.unwrap(), is_dry_run).await.unwrap()
+    narad.session.purge_topic(&narad.session.topic("t").await.unwrap(), is_dry_run).await.unwrap()
 }
 
 /// Starts a broker with the topic `t` and its group `g`.
@@ -238,7 +238,7 @@ async fn sk_04_a_purge_that_fails_in_the_metadata_says_that_the_messages_are_del
     let topic = narad.session.topic("t").await.unwrap();
     narad.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("meta.redb").onwards());
 
-    let error = internal::purge_topic(&narad.session, &topic, false).await.unwrap_err();
+    let error = narad.session.purge_topic(&topic, false).await.unwrap_err();
 
     assert!(matches!(&error, BrokerError::InDoubt(why) if why.contains("has deleted 5 messages")), "{error}");
 }

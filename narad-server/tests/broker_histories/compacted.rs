@@ -378,7 +378,7 @@ impl Compacted {
                 ReadRun { partition, from: Offset::ZERO, max: 50, max_bytes: 1 << 20, wait: Duration::ZERO };
             loop {
                 let (run, is_compacted) =
-                    retried(async || internal::read_run(&session.consumer(topic)?, request).await).await;
+                    retried(async || session.consumer(topic)?.read_compacted_run(request).await).await;
                 assert!(
                     is_compacted || run.next.since(request.from) == run.records.len() as u64,
                     "{run:?} has a loss"

@@ -24,12 +24,11 @@ impl History {
         let session = self.machine.session();
         let named = Some(group.to_owned()).filter(|_| group != DEFAULT);
         let request = Seek { group: named, partition: None, to, is_dry_run: false };
-        let sought =
-            match until_answered(async || internal::seek(&session, name, request.clone()).await).await {
-                // Retention would wait for a default group that was never used.
-                Err(BrokerError::Invalid { name: key, .. }) if key == "group" && group == DEFAULT => return,
-                sought => sought.unwrap(),
-            };
+        let sought = match until_answered(async || session.seek(name, request.clone()).await).await {
+            // Retention would wait for a default group that was never used.
+            Err(BrokerError::Invalid { name: key, .. }) if key == "group" && group == DEFAULT => return,
+            sought => sought.unwrap(),
+        };
         self.note(format!("seek {group:?} of {name} to {to:?}: {sought:?}"));
         let topic = self.model.topic(name);
         topic.was_asked |= group == DEFAULT;
@@ -57,8 +56,7 @@ impl History {
             return;
         }
         let session = self.machine.session();
-        let deleted =
-            internal::purge_topic(&session, &session.topic(name).await.unwrap(), false).await.unwrap();
+        let deleted = session.purge_topic(&session.topic(name).await.unwrap(), false).await.unwrap();
         self.note(format!("purge {name}: {deleted}"));
         let topic = self.model.topic(name);
         for (group, state) in &mut topic.groups {

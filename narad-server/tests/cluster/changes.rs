@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use narad_broker::internal::{NewRestore, begin_restore};
+use narad_broker::internal::NewRestore;
 use narad_core::{
     runtime::{Runtime, RuntimeOptions},
     testkit::{SimDisk, seed},
@@ -148,7 +148,7 @@ fn cl_30_each_change_needs_the_grants_that_the_leader_knows() {
             ann.order(Order::Place { shard: 1, node: "a".to_owned() }).await,
             ann.begin_backup("sim://backup").await.map(drop),
             ann.cancel_backup("id").await.map(drop),
-            begin_restore(&ann, restore_of_t()).await.map(drop),
+            ann.begin_restore(restore_of_t()).await.map(drop),
         ];
         for (index, outcome) in outcomes.iter().enumerate() {
             assert!(matches!(outcome, Err(BrokerError::Forbidden(_))), "change {index}: {outcome:?}");
@@ -164,7 +164,7 @@ fn cl_30_a_login_that_has_ended_begins_no_restore() {
         let ann = log_in(&cluster, "c", "ann").await;
         cluster.session("a").set_password("ann", "another password".into(), None).await.unwrap();
 
-        assert_eq!(begin_restore(&ann, restore_of_t()).await.unwrap_err().kind(), ErrorKind::Forbidden);
+        assert_eq!(ann.begin_restore(restore_of_t()).await.unwrap_err().kind(), ErrorKind::Forbidden);
     });
 }
 

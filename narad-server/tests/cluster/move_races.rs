@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use narad_broker::internal::purge_topic;
 use narad_server::broker::{BrokerError, NewTopic, PartitionId, Session, Topic};
 use serde_json::{from_value, json};
 use tokio::time::sleep;
@@ -56,7 +55,7 @@ fn sk_04_a_purge_of_a_topic_follows_a_move_during_its_count() {
     simulate(async {
         let (cluster, session, topic) = one_message_at_c().await;
 
-        let deleted = beside_a_move(&cluster, "purge_topic", purge_topic(&session, &topic, false)).await;
+        let deleted = beside_a_move(&cluster, "purge_topic", session.purge_topic(&topic, false)).await;
 
         assert_eq!(deleted.unwrap(), 1);
     });
@@ -76,7 +75,7 @@ fn sk_04_a_purge_of_a_topic_is_not_repeated_after_a_move() {
             move_to(&cluster, "t", PartitionId(0), "a").await;
         };
 
-        let outcome = tokio::join!(purge_topic(&session, &topic, false), moved).0;
+        let outcome = tokio::join!(session.purge_topic(&topic, false), moved).0;
 
         assert!(
             matches!(&outcome, Err(BrokerError::InDoubt(why)) if why.contains("has moved")),

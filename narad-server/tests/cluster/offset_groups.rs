@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use narad_broker::internal::{NewRestore, begin_restore, restore_report};
+use narad_broker::internal::NewRestore;
 use narad_core::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
     Coordinator, ErrorKind, GroupMember, Offset, PartitionId, Position, Session,
     backup::BackupState,
-    internal::{Seek, SeekTo, seek},
+    internal::{Seek, SeekTo},
 };
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -49,7 +49,7 @@ fn cl_32_any_node_shows_moves_and_deletes_an_offset_group_also_after_a_hand_over
         let lag = format!("narad_consumer_lag_messages{{topic=\"t\",partition=\"{at_c}\"}} 1\n");
         until("the group stands in for the default one", async || series(&cluster, "c").await.contains(&lag))
             .await;
-        assert_eq!(seek(&other, "t", rewind.clone()).await.unwrap_err().kind(), ErrorKind::Conflict);
+        assert_eq!(other.seek("t", rewind.clone()).await.unwrap_err().kind(), ErrorKind::Conflict);
 
         cluster.stop("b").await;
         coordinator_after(&cluster, &name, "b").await;
@@ -59,7 +59,7 @@ fn cl_32_any_node_shows_moves_and_deletes_an_offset_group_also_after_a_hand_over
             consumer.offset_groups().await.unwrap().first().is_some_and(|group| group.lag() == Some(3))
         })
         .await;
-        assert_eq!(seek(&other, "t", rewind).await.unwrap().iter().map(|one| one.repeated).sum::<u64>(), 3);
+        assert_eq!(other.seek("t", rewind).await.unwrap().iter().map(|one| one.repeated).sum::<u64>(), 3);
         assert_eq!(consumer.offset_groups().await.unwrap()[0].lag(), Some(6));
         consumer.delete_group(&group).await.unwrap();
         assert_eq!(consumer.offset_groups().await.unwrap(), []);
@@ -91,7 +91,7 @@ fn cl_32_retention_waits_for_an_offset_group_of_another_node() {
         let to_the_end =
             Seek { group: Some("g".to_owned()), partition: None, to: SeekTo::Latest, is_dry_run: false };
         session.consumer("t").unwrap().create_group("g", Default::default()).await.unwrap();
-        seek(&session, "t", to_the_end).await.unwrap();
+        session.seek("t", to_the_end).await.unwrap();
 
         // The cluster skips this time. Retention looks once a minute.
         sleep(Duration::from_secs(70)).await;
@@ -143,8 +143,8 @@ fn cl_32_a_restored_topic_has_its_offset_groups_and_a_copy_has_them_expired() {
         for (new_name, listed) in [(None, 2), (Some("copy"), 0)] {
             let from = "sim://backup".to_owned();
             let new = NewRestore { from, topic: "t".to_owned(), new_name: new_name.map(str::to_owned) };
-            let id = begin_restore(&session, new).await.unwrap().id;
-            let outcome = async || restore_report(&session, id.clone()).await.unwrap().outcome;
+            let id = session.begin_restore(new).await.unwrap().id;
+            let outcome = async || session.restore_report(id.clone()).await.unwrap().outcome;
             until("the restore ends", async || outcome().await.is_some()).await;
 
             outcome().await.unwrap().unwrap();

@@ -2,7 +2,7 @@
 
 use std::{path::Path, pin::pin, sync::Arc, time::Duration};
 
-use narad_broker::internal::{NewRestore, begin_restore, restore_report};
+use narad_broker::internal::NewRestore;
 use narad_bucket::{BucketSnapshot, shards};
 use narad_core::{
     disk::{Disk, FileExt, OpenMode},
@@ -64,12 +64,12 @@ async fn after_a_delete(settings: Value) -> SimCluster {
 async fn begin(cluster: &SimCluster, new_name: Option<&str>) -> Result<String, BrokerError> {
     let new =
         NewRestore { from: BACKUP.to_owned(), topic: "t".to_owned(), new_name: new_name.map(str::to_owned) };
-    Ok(begin_restore(&cluster.session("c"), new).await?.id)
+    Ok(cluster.session("c").begin_restore(new).await?.id)
 }
 
 /// Waits until a restore has ended, and asks another node than `begin`.
 async fn outcome(cluster: &SimCluster, id: &str) -> Result<(), String> {
-    let look = async || restore_report(&cluster.session("b"), id.to_owned()).await.unwrap().outcome;
+    let look = async || cluster.session("b").restore_report(id.to_owned()).await.unwrap().outcome;
     until("the restore ends", async || look().await.is_some()).await;
     look().await.unwrap().map(|damaged| assert_eq!(damaged.unwrap_or_default(), [""; 0]))
 }
@@ -238,7 +238,7 @@ fn a_restore_that_the_death_of_the_leader_interrupts_leaves_nothing_and_can_be_r
 
         kill_leader(&mut cluster).await;
 
-        let error = restore_report(&cluster.session("b"), id).await.unwrap_err();
+        let error = cluster.session("b").restore_report(id).await.unwrap_err();
         assert!(error.to_string().contains("nothing was restored"), "{error}");
         until_topics_are(&cluster, 0, &[]).await;
         restore(&cluster, None).await.unwrap();
@@ -256,7 +256,7 @@ fn the_next_leader_knows_that_a_restore_has_finished() {
         kill_leader(&mut cluster).await;
 
         outcome(&cluster, &id).await.unwrap();
-        let report = restore_report(&cluster.session("b"), id).await.unwrap();
+        let report = cluster.session("b").restore_report(id).await.unwrap();
         assert_eq!(report.outcome, Some(Ok(None)), "it cannot know of damage");
         assert_is_filled(&cluster.session("c"), "t").await;
     });

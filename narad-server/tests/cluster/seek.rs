@@ -31,11 +31,11 @@ fn sk_02_a_seek_and_a_purge_last_over_a_takeover() {
         fill(&session).await;
         let one =
             Seek { partition: Some(partition_at(&cluster, &topic, "b")), ..to(SeekTo::Offset(1.into())) };
-        assert_eq!(internal::seek(&session, "t", one).await.unwrap()[0].skipped, 1);
-        let skipped = internal::seek(&session, "t", to(SeekTo::Latest)).await.unwrap();
+        assert_eq!(session.seek("t", one).await.unwrap()[0].skipped, 1);
+        let skipped = session.seek("t", to(SeekTo::Latest)).await.unwrap();
         assert_eq!(skipped.iter().map(|one| one.skipped).sum::<u64>(), 2);
 
-        let back = internal::seek(&session, "t", to(SeekTo::Earliest)).await.unwrap();
+        let back = session.seek("t", to(SeekTo::Earliest)).await.unwrap();
         kill(&mut cluster, "b").await;
 
         assert_eq!(
@@ -43,7 +43,7 @@ fn sk_02_a_seek_and_a_purge_last_over_a_takeover() {
             [(0, 1), (1, 1), (2, 1)]
         );
         assert_eq!(receive(&session, 0..3).await.len(), 3);
-        assert_eq!(internal::purge_topic(&session, &topic, false).await.unwrap(), 3);
+        assert_eq!(session.purge_topic(&topic, false).await.unwrap(), 3);
         kill(&mut cluster, "a").await;
         for partition in 0..3 {
             assert_eq!(contents(&session, "t", PartitionId(partition)).await, [""; 0]);

@@ -25,7 +25,11 @@ use narad_security::secrets::masked_url;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{BrokerError, routing::Shards, tasks::blocking};
+use crate::{
+    BrokerError,
+    routing::{Shards, calls},
+    tasks::blocking,
+};
 
 /// How many reports of earlier backups are kept.
 const KEPT: usize = 20;
@@ -111,7 +115,7 @@ pub(super) fn check_place(shards: &Shards, field: &'static str, to: &str) -> Res
         Some("give the password in the broker's environment, not in the URL")
     } else if is_url {
         let none = "this broker takes only directories";
-        (!shards.has_backup_stores()).then_some(none)
+        (!calls::snapshots::has_backup_stores(shards)).then_some(none)
     } else if shards.is_node() {
         Some("any node of a cluster may need it, so give the URL of an object store")
     } else {
@@ -191,7 +195,7 @@ impl Backups {
     /// Writes the backup, and sets the outcome if it succeeds.
     fn back_up(&self, job: &Job) -> io::Result<()> {
         let disk = Arc::clone(self.runtime.disk());
-        let target = self.shards.backup_target(&job.to)?;
+        let target = calls::snapshots::backup_target(&self.shards, &job.to)?;
         if target.can_link && is_inside(&*disk, &target.dir, &self.data_dir) {
             return Err(io::Error::other(format!("{} is in the data directory", job.to)));
         }
@@ -215,7 +219,7 @@ impl Backups {
             let topics = self.shards.topics().iter().map(|hosted| hosted.topic.name.to_string()).collect();
             Manifest::new(self.runtime.clock().unix_ms(), topics)
         };
-        let Some(snapshot) = self.shards.only_snapshot().transpose()? else {
+        let Some(snapshot) = calls::snapshots::only_snapshot(&self.shards).transpose()? else {
             let about = about();
             let (parts, paused) = self.write_parts(job, reserve)?;
             return Ok((finish(about, parts, target)?, paused));
@@ -232,7 +236,9 @@ impl Backups {
     /// Lets each shard write its part, until the job is cancelled.
     fn write_parts(&self, job: &Job, reserve: u64) -> io::Result<(Vec<Part>, Duration)> {
         let (shards, to, (sender, outcome)) = (Arc::clone(&self.shards), job.to.clone(), mpsc::channel());
-        let writing = tokio::spawn(async move { _ = sender.send(shards.write_parts(&to, reserve).await) });
+        let writing = tokio::spawn(async move {
+            _ = sender.send(calls::snapshots::write_parts(&shards, &to, reserve).await)
+        });
         let (parts, paused) = loop {
             match outcome.recv_timeout(LOOK) {
                 Ok(written) => break written.map_err(io::Error::other)?,

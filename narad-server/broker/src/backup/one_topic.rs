@@ -21,7 +21,10 @@ use parking_lot::Mutex;
 use super::job::check_place;
 use crate::{
     BrokerError,
-    routing::{NewRestore, RestoreReport, Restorer, Served, Shards},
+    routing::{
+        Served, Shards, calls,
+        calls::restores::{NewRestore, RestoreReport, Restorer},
+    },
     shard::BackedUp,
     tasks::run_to_completion,
     topics::Topics,
@@ -71,7 +74,7 @@ impl Restorer for Restores {
 impl Restores {
     pub(crate) fn start(shards: Arc<Shards>, topics: Arc<Topics>) -> Arc<Self> {
         let restores = Arc::new(Self { shards, topics, reports: Mutex::default(), is_closed: false.into() });
-        restores.shards.set_restorer(Arc::<Self>::downgrade(&restores));
+        calls::restores::set_restorer(&restores.shards, Arc::<Self>::downgrade(&restores));
         restores
     }
 
@@ -84,7 +87,7 @@ impl Restores {
         caller: Caller,
         NewRestore { from, topic, new_name }: NewRestore,
     ) -> Result<RestoreReport, BrokerError> {
-        let first = self.shards.first_when_open().await?;
+        let first = calls::restores::first_when_open(&self.shards).await?;
         check_place(&self.shards, "from", &from)?;
         let (is_copy, name) = (new_name.is_some(), new_name.unwrap_or_else(|| topic.clone()));
         if TopicName::new(&name).is_err() || check_topic_name(&name).is_err() {
@@ -97,9 +100,7 @@ impl Restores {
             let reason = format!("an earlier restore has left the directory {name}: adopt it");
             return Err(BrokerError::ClusterRefuses(reason));
         }
-        let backup = self
-            .shards
-            .backup_target(&from)
+        let backup = calls::snapshots::backup_target(&self.shards, &from)
             .map_err(|error| BrokerError::invalid("from", error.to_string()))?;
         let adoption = rand::random_range(1..=u32::MAX);
         let report = RestoreReport { id: id_of(adoption), topic: name.clone(), outcome: None };

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     BrokerError,
+    routing::calls,
     topics::{Outcome, TopicEntry, TopicLife},
 };
 
@@ -110,8 +111,12 @@ impl Messages {
         entry.hosted.check_served()?;
         let mut wait = Waiting::begin(&entry.life, &*self.clock);
         let consumed = match way {
-            Way::Anywhere(runs) => self.shards.consume(&entry.hosted, group, request, runs).await,
-            Way::Here(shard) => self.shards.consume_here(&entry.hosted, group, shard, request).await,
+            Way::Anywhere(runs) => {
+                calls::leases::consume(&self.shards, &entry.hosted, group, request, runs).await
+            }
+            Way::Here(shard) => {
+                calls::leases_here::consume_here(&self.shards, &entry.hosted, group, shard, request).await
+            }
         };
         wait.outcome = match &consumed {
             Ok(deliveries) if !deliveries.is_empty() => Some(Outcome::Hit),

@@ -21,11 +21,11 @@ use narad_queue::{
 };
 use tracing::Instrument;
 
-use super::{Messages, encrypted::check_stays_encrypted, settle::lease_error, traced};
+use super::{Messages, encrypted::check_stays_encrypted, traced};
 use crate::{
     BrokerError,
     keys::{Homes, Key},
-    shard::Outcomes,
+    routing::calls,
     topics::TopicEntry,
 };
 
@@ -42,10 +42,6 @@ const DEAD: &str = "narad-dead-";
 /// The prefix of the same headers for the first death of a message that died again.
 const FIRST: &str = "narad-first-";
 pub(super) const FIRST_TOPIC: &str = "narad-first-topic";
-/// The default reason of a reject.
-const REJECTED: &str = "rejected";
-/// The maximum length of a reason, in bytes.
-const MAX_REASON: usize = 1024;
 
 /// Copies the dead messages of a broker.
 #[derive(Debug)]
@@ -83,7 +79,7 @@ impl Messages {
         check_stays_encrypted(&entry, target, "dead_letter")?;
         let _copying = entry.hosted.copying_dead_letters();
         if is_queue(&entry.topic) {
-            self.shards.expect_default_group(&target.hosted).await;
+            calls::default_group::expect_default_group(&self.shards, &target.hosted).await;
         }
         let keys: Vec<_> =
             letters.iter().map(|letter| Key::of_copy(letter.record.key.clone(), None)).collect();
@@ -105,51 +101,6 @@ impl Messages {
             });
         }
         join_all(stores).await.into_iter().collect()
-    }
-
-    /// Moves leased messages to the dead-letter topic at once. The outcome of one can be `LeaseGone`, or `Waiting` if it
-    /// is moved later.
-    ///
-    /// # Errors
-    /// `NoDeadLetter` or `DeadLetterGone` if there is no such topic, and the leases stay.
-    pub(crate) async fn reject(
-        &self,
-        topic: &str,
-        group: Option<&str>,
-        receipts: &[Receipt],
-        reason: Option<&str>,
-    ) -> Result<Outcomes, BrokerError> {
-        let reason = reason.unwrap_or(REJECTED);
-        if reason.len() > MAX_REASON {
-            return Err(BrokerError::invalid(
-                "reason",
-                format!("{} bytes; at most {MAX_REASON}", reason.len()),
-            ));
-        }
-        let entry = self.topics.get(topic).await?;
-        let span = traced::settling_each("reject", &entry, group, receipts.len());
-        let rejected = pin!(self.reject_of(&entry, group, receipts, reason)).instrument(span.clone()).await;
-        rejected
-            .inspect(|outcomes| traced::failed_if_any(&span, outcomes))
-            .inspect_err(|error| traced::failed(&span, error))
-    }
-
-    async fn reject_of(
-        &self,
-        entry: &TopicEntry,
-        group: Option<&str>,
-        receipts: &[Receipt],
-        reason: &str,
-    ) -> Result<Outcomes, BrokerError> {
-        let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
-        if let Err(BrokerError::NoTopic(_)) = self.topics.get(&name).await {
-            return Err(BrokerError::DeadLetterGone {
-                topic: Arc::clone(&entry.topic.name),
-                dead_letter: name,
-            });
-        }
-        let outcomes = self.shards.reject(&entry.hosted, group, receipts, reason).await;
-        Ok(outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect())
     }
 }
 

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     BrokerError,
+    routing::{calls, calls::reads::EndOf},
     shard::ReadRun,
     topics::{TopicEntry, name_for},
 };
@@ -60,7 +61,7 @@ impl Messages {
         let others = self.topics.with_copies_of(&source.topic).await?;
         if !others.is_empty() {
             // A copy may have read a message before it was erased.
-            self.shards.finish_topic(&source.hosted).await?;
+            calls::compaction::finish_topic(&self.shards, &source.hosted).await?;
         }
         let names =
             others.iter().map(|other| other.topic.name.as_bytes()).chain([source.topic.name.as_bytes()]);
@@ -76,7 +77,7 @@ impl Messages {
                 continue;
             }
             let more = self.erase_in(other, key.clone()).await?;
-            self.shards.finish_topic(&other.hosted).await?;
+            calls::compaction::finish_topic(&self.shards, &other.hosted).await?;
             done.removed_records = done.removed_records.saturating_add(more.removed_records);
             done.replaced_bytes = done.replaced_bytes.saturating_add(more.replaced_bytes);
             done.written_bytes = done.written_bytes.saturating_add(more.written_bytes);
@@ -99,15 +100,15 @@ impl Messages {
         key: &Bytes,
     ) -> Result<BTreeSet<Origin>, BrokerError> {
         let hosted = &entry.hosted;
-        self.shards.finish_topic(hosted).await?;
+        calls::compaction::finish_topic(&self.shards, hosted).await?;
         let mut origins = BTreeSet::new();
         for partition in hosted.partitions() {
-            let end = self.shards.end(hosted, partition).await?;
+            let end = self.shards.at_partition(&hosted.topic, partition, EndOf).await?;
             let mut from = Offset::ZERO;
             while from < end {
                 let request =
                     ReadRun { partition, from, max: STEP, max_bytes: STEP_BYTES, wait: Duration::ZERO };
-                let run = self.shards.read_run(hosted, request).await?;
+                let run = calls::reads::read_run(&self.shards, hosted, request).await?;
                 for record in run.records.iter().filter(|record| record.key == *key && !record.null_payload) {
                     origins.insert(self.origin_of_copy(family, entry, record).await);
                     if origins.contains(&Origin::Unknown) {

@@ -15,6 +15,10 @@ use super::{
 };
 use crate::{
     BrokerError,
+    routing::{
+        calls,
+        calls::reads::{EndOf, FindTime},
+    },
     shard::{Hosted, ReadRun},
 };
 
@@ -26,7 +30,7 @@ const READ_BYTES: usize = 4 << 20;
 const MOST_READS: usize = 100;
 
 impl Messages {
-    /// See [`ack_dead_letter`](crate::internal::ack_dead_letter).
+    /// See [`ack_dead_letter`](crate::Consumer::ack_dead_letter).
     pub(crate) fn ack_dead_letter<'a>(
         &'a self,
         topic: &'a str,
@@ -71,11 +75,15 @@ impl Messages {
         since_ms: i64,
         origin: &[(&str, Option<&str>)],
     ) -> Result<Vec<Receipt>, BrokerError> {
-        self.shards.arrived(hosted).await;
+        calls::reads::arrived(&self.shards, hosted).await;
         let mut copies = Vec::new();
         for partition in hosted.partitions() {
-            let mut from = self.shards.offset_at(hosted, partition, since_ms).await?.offset;
-            let end = self.shards.end(hosted, partition).await?;
+            let mut from = self
+                .shards
+                .at_partition(&hosted.topic, partition, FindTime { unix_ms: since_ms })
+                .await?
+                .offset;
+            let end = self.shards.at_partition(&hosted.topic, partition, EndOf).await?;
             for _ in 0..MOST_READS {
                 if from >= end {
                     break;
@@ -87,7 +95,7 @@ impl Messages {
                     max_bytes: READ_BYTES,
                     wait: Duration::ZERO,
                 };
-                let run = self.shards.read_run(hosted, read).await?;
+                let run = calls::reads::read_run(&self.shards, hosted, read).await?;
                 for record in &run.records {
                     if has_headers(record, origin) {
                         copies.push(Receipt { partition, offset: record.offset, nonce: 0 });

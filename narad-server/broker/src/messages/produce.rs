@@ -21,7 +21,13 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{KeyState, Origin},
+    routing::{
+        calls,
+        calls::{
+            offset_groups::census::has_offset_group,
+            writes::{KeyState, Origin},
+        },
+    },
     shard::{FirstRun, IdempotencyKey},
     tasks::{run_to_completion, within},
     topics::TopicEntry,
@@ -45,9 +51,14 @@ impl Messages {
         let (mut staged, turn) = self.stage(&entry, messages, &homes, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         self.admit(&entry, &mut staged, payer).await.inspect_err(refused)?;
-        write(&entry, staged, |staged| self.shards.produce(&entry.hosted, staged, first_run), |()| true)
-            .await
-            .inspect_err(refused)
+        write(
+            &entry,
+            staged,
+            |staged| calls::writes::produce(&self.shards, &entry.hosted, staged, first_run),
+            |()| true,
+        )
+        .await
+        .inspect_err(refused)
     }
 
     /// Like [`produce`](Self::produce), but stores nothing if a request with this key was stored before. Once it has
@@ -62,7 +73,7 @@ impl Messages {
         Box::pin(async move {
             let work = async {
                 let entry = self.topics.get(topic).await?;
-                let first_run = match self.shards.claim_key(&entry.hosted, key).await? {
+                let first_run = match calls::writes::claim_key(&self.shards, &entry.hosted, key).await? {
                     KeyState::Stored => return Ok(()),
                     KeyState::Claimed(first_run) => first_run,
                     KeyState::PerShard => return self.produce_parts_once(&entry, messages, payer, key).await,
@@ -104,7 +115,7 @@ impl Messages {
             wait_for_original(entry, refusal).await;
         }
         // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
-        if admitted.is_err() && self.shards.is_stored(&entry.hosted, used, key).await {
+        if admitted.is_err() && calls::writes::is_stored(&self.shards, &entry.hosted, used, key).await {
             return Ok(());
         }
         admitted.inspect_err(|refusal| self.note_refusal(entry, &staged, refusal))?;
@@ -119,7 +130,7 @@ impl Messages {
         key: Option<&IdempotencyKey>,
         origin: Origin,
     ) -> Result<(), BrokerError> {
-        let store = |staged| self.shards.store(&entry.hosted, staged, key, origin);
+        let store = |staged| calls::writes::store(&self.shards, &entry.hosted, staged, key, origin);
         write(entry, staged, store, |&is_new| is_new).await.map(drop)
     }
 
@@ -148,12 +159,7 @@ impl Messages {
         let homes = self.topics.place_keys(&entry, &messages).await?;
         let (mut staged, _) = self.stage(&entry, messages, &homes, None)?;
         self.admit(&entry, &mut staged, payer).await?;
-        let append = |staged| async {
-            match expected {
-                Some(expected) => self.shards.append_at(&entry.hosted, partition, staged, expected).await,
-                None => self.shards.append(&entry.hosted, staged).await,
-            }
-        };
+        let append = |staged| calls::writes::append(&self.shards, &entry.hosted, staged, expected);
         let first = write(&entry, staged, append, |_| true).await?;
         Ok(first..first.saturating_add(count))
     }
@@ -202,7 +208,7 @@ impl Messages {
         let is_delayed = |one: &Staged| !one.headers.is_empty() && one.headers.get(DELIVER_AT).is_some();
         if let Some(index) = staged.iter().position(is_delayed)
             // If a coordinator does not answer, the message is taken. Its group then waits, and loses nothing.
-            && self.shards.has_offset_group(&entry.topic).await == Some(true)
+            && has_offset_group(&self.shards, &entry.topic).await == Some(true)
         {
             return Err(holds_up_offset_group(entry).at(index));
         }

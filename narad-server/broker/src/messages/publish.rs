@@ -11,7 +11,12 @@ use super::{
     produce::write,
     quotas::{count_refusal, wait_for_original},
 };
-use crate::{BrokerError, routing::by_partition, shard::Once, topics::TopicEntry};
+use crate::{
+    BrokerError,
+    routing::{by_partition, calls, calls::queues::IsRepeat},
+    shard::Once,
+    topics::TopicEntry,
+};
 
 /// The most bytes of a payload and all headers together.
 const MAX_BYTES: usize = MAX_PAYLOAD_BYTES + MAX_HEADER_BYTES;
@@ -93,7 +98,7 @@ impl Messages {
                 .inspect_err(|refusal| count_refusal(&entry, &staged, refusal))
                 .inspect_err(refused)?,
         }
-        self.shards.expect_default_group(&entry.hosted).await;
+        calls::default_group::expect_default_group(&self.shards, &entry.hosted).await;
         let _admitted = names.iter().any(Option::is_some).then(|| entry.life.admitted.begin());
         staged.iter_mut().for_each(|one| one.pinned = true);
         if staged.is_sorted_by(|one, next| one.partition == next.partition) {
@@ -115,7 +120,7 @@ impl Messages {
         let mut new = Vec::new();
         for (one, &name) in staged.iter().zip(names) {
             if let Some(name) = name {
-                match self.shards.is_repeat(&entry.hosted, one.partition, name).await {
+                match self.shards.at_partition(&entry.topic, one.partition, IsRepeat { name }).await {
                     Ok(true) => continue,
                     Ok(false) => {}
                     Err(_) => {
@@ -167,11 +172,17 @@ impl Messages {
         names: Vec<Option<Once>>,
     ) -> Result<Vec<Option<u128>>, BrokerError> {
         if names.iter().all(Option::is_none) {
-            write(entry, staged, |staged| self.shards.append(&entry.hosted, staged), |_| true).await?;
+            write(
+                entry,
+                staged,
+                |staged| calls::writes::append(&self.shards, &entry.hosted, staged, None),
+                |_| true,
+            )
+            .await?;
             return Ok(vec![None; names.len()]);
         }
         // Only the produce log can store a message and its name in one commit.
-        let store = |staged| self.shards.store_once(&entry.hosted, staged, names);
+        let store = |staged| calls::queues::store_once(&self.shards, &entry.hosted, staged, names);
         Box::pin(write(entry, staged, store, |marks| marks.contains(&None))).await
     }
 }

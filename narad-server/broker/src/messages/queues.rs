@@ -3,6 +3,7 @@
 use std::{
     pin::pin,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use narad_core::units::count::counted;
@@ -10,8 +11,16 @@ use narad_meta::{TableChange, TopicChange};
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
 use tracing::Instrument;
 
-use super::{LONGEST_LEASE, Messages, settle::lease_error, traced};
-use crate::{BrokerError, shard::PURGE, topics::TopicEntry};
+use super::{LONGEST_LEASE, Messages, traced};
+use crate::{
+    BrokerError,
+    routing::{
+        calls,
+        calls::queues::{MoveDead, Purge},
+    },
+    shard::{LeaseChange, PURGE},
+    topics::TopicEntry,
+};
 
 impl Messages {
     /// Waits for the messages that are on their way to a topic. Returns true if a partition has all its leases.
@@ -22,7 +31,7 @@ impl Messages {
     ) -> Result<bool, BrokerError> {
         let entry = self.topics.get(topic).await?;
         self.dead_letters_moved(&entry).await?;
-        Ok(self.shards.prepare_receive(&entry.hosted, group).await)
+        Ok(calls::queues::prepare_receive(&self.shards, &entry.hosted, group).await)
     }
 
     /// Waits for the dead letters that come to a topic, and for those that hold up their keys in it.
@@ -32,7 +41,8 @@ impl Messages {
         let senders = self.topics.dead_letter_senders(name).await?;
         let moves = senders.iter().chain(own).map(|sender| async {
             if let Ok(sender) = self.topics.get(sender).await {
-                self.shards.dead_moved(&sender.hosted).await;
+                // Shards that are away are left out.
+                self.shards.at_each_shard(&sender.topic, MoveDead, Duration::ZERO).await;
             }
         });
         futures_util::future::join_all(moves.collect::<Vec<_>>()).await;
@@ -46,7 +56,7 @@ impl Messages {
     ) -> Result<Backlog, BrokerError> {
         entry.hosted.check_served()?;
         self.dead_letters_moved(entry).await?;
-        self.shards.backlog(&entry.hosted, since_ms).await
+        calls::queues::backlog(&self.shards, &entry.hosted, since_ms).await
     }
 
     pub(crate) async fn amend(
@@ -56,30 +66,15 @@ impl Messages {
         changes: &[(Receipt, Amend)],
         proof: Proof,
     ) -> Result<Vec<Amended>, BrokerError> {
-        if changes.iter().any(|(_, how)| matches!(how, Amend::Renew(length) if *length > LONGEST_LEASE)) {
-            return Err(BrokerError::invalid("visibility", "a lease lasts at most 12 hours"));
-        }
-        let entry = self.topics.get(topic).await?;
-        let span = traced::settling_each(traced::name_of_all(changes), &entry, group, changes.len());
-        let amended =
-            pin!(self.shards.amend(&entry.hosted, group, changes, proof)).instrument(span.clone()).await;
-        let outcomes = amended.map_err(lease_error).inspect_err(|error| traced::failed(&span, error))?;
-        if outcomes.contains(&Amended::LeaseGone) {
-            traced::failed(&span, &BrokerError::LeaseGone);
-        }
-        for change in changes.iter().zip(&outcomes) {
-            if let ((_, Amend::Renew(length)), Amended::Done) = change {
-                let counter = if length.is_zero() { &entry.life.released } else { &entry.life.extended };
-                counter.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-        Ok(outcomes)
+        let changes: Vec<_> =
+            changes.iter().map(|&(receipt, how)| (receipt, LeaseChange::Amend(how, proof))).collect();
+        self.change_leases(topic, group, &changes).await?.into_iter().collect()
     }
 
     pub(crate) async fn purge(&self, topic: &str, group: Option<&str>) -> Result<(), BrokerError> {
         let entry = self.topics.get(topic).await?;
         entry.hosted.check_served()?;
-        self.shards.purge(&entry.hosted, group).await?;
+        self.shards.at_topic(&entry.topic, Purge { group: group.map(str::to_owned) }).await?;
         self.forget_names(entry).await
     }
 
@@ -89,7 +84,7 @@ impl Messages {
         entry: Arc<TopicEntry>,
         is_dry_run: bool,
     ) -> Result<u64, BrokerError> {
-        let purged = self.shards.purge_topic(&entry.hosted, is_dry_run).await;
+        let purged = calls::seek::purge_topic(&self.shards, &entry.hosted, is_dry_run).await;
         // After a partial purge, the name of a purged message would keep its repeat out too.
         if is_dry_run || !matches!(purged, Ok(_) | Err(BrokerError::InDoubt(_))) {
             return purged;

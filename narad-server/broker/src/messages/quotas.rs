@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tracing::Instrument;
 
 use super::Messages;
-use crate::{BrokerError, topics::TopicEntry};
+use crate::{BrokerError, routing::calls, topics::TopicEntry};
 
 /// The longest wait of a refusal for other requests. Their disk or their shard may hang.
 const ORIGINAL_WAIT: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ impl Messages {
         let is_free = caller.is_none() && owner.is_none() && entry.rates.is_none();
         if is_free && entry.topic.settings.max_bytes == 0 {
             // A quota may have been lifted.
-            self.shards.want_room(&entry.hosted, None, false);
+            calls::writes::want_room(&self.shards, &entry.hosted, None, false);
             return Ok(());
         }
         Ok(self.count(entry, staged, caller.as_ref(), owner).instrument(step("quota")).await?)
@@ -94,7 +94,7 @@ impl Messages {
         if amount.bytes <= *most {
             // A shard forgets this when it opens again, so it hears it once a second.
             let repeats = before.is_none_or(|before| before.as_secs() != now.as_secs());
-            self.shards.want_room(&entry.hosted, Some(amount.bytes), repeats);
+            calls::writes::want_room(&self.shards, &entry.hosted, Some(amount.bytes), repeats);
         }
     }
 
@@ -110,7 +110,9 @@ impl Messages {
             let max_bytes = entry.topic.settings.max_bytes;
             let mut storages = Vec::new();
             if max_bytes > 0 {
-                let measure = async { self.shards.stored_bytes(vec![Arc::clone(&entry.hosted)]).await };
+                let measure = async {
+                    calls::reports::stored_bytes(&self.shards, vec![Arc::clone(&entry.hosted)]).await
+                };
                 entry.life.storage.refresh(clock.monotonic(), measure).await;
                 storages.push((Scope::Topic(Arc::clone(&entry.topic.name)), &entry.life.storage, max_bytes));
             }
@@ -118,7 +120,7 @@ impl Messages {
                 let measure = async {
                     let mut topics = self.shards.topics();
                     topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
-                    self.shards.stored_bytes(topics).await
+                    calls::reports::stored_bytes(&self.shards, topics).await
                 };
                 owner.storage.refresh(clock.monotonic(), measure).await;
                 storages.push((Scope::User(Arc::clone(name)), &owner.storage, owner.most));
@@ -134,7 +136,7 @@ impl Messages {
             }
             *entry.life.full_at.lock() = None;
             if entry.hosted.use_room(staged) {
-                self.shards.want_room(&entry.hosted, None, true);
+                calls::writes::want_room(&self.shards, &entry.hosted, None, true);
             }
             rates().for_each(|rates| rates.take(amount, now));
             storages.iter().for_each(|(_, storage, _)| storage.add(amount.bytes));

@@ -26,7 +26,17 @@ use super::{
     publish::fits_envelope,
     staging::check_takes_produce,
 };
-use crate::{BrokerError, keys::Key, shard::Hosted, tasks::for_partitions, topics::TopicEntry};
+use crate::{
+    BrokerError,
+    keys::Key,
+    routing::{
+        calls,
+        calls::{leases::Pick, reads::EndOf, settle},
+    },
+    shard::{Hosted, LeaseChange},
+    tasks::for_partitions,
+    topics::TopicEntry,
+};
 
 /// How many messages are read and moved at a time.
 const BATCH: usize = 100;
@@ -110,13 +120,14 @@ impl Messages {
                 refusal: None,
             };
             // A message that was just rejected may still be in the produce log.
-            self.shards.arrived(&entry.hosted).await;
+            calls::reads::arrived(&self.shards, &entry.hosted).await;
             let hosted = &entry.hosted;
             let end_of = |partition: PartitionId| async move {
                 let given =
                     before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
                 // A partition that cannot be opened fails the redrive only when its turn comes.
-                let end = self.shards.end(hosted, partition).await.unwrap_or(Offset::MAX);
+                let end =
+                    self.shards.at_partition(&hosted.topic, partition, EndOf).await.unwrap_or(Offset::MAX);
                 Ok::<_, BrokerError>(given.map(|given| (partition, end.min(given))))
             };
             let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
@@ -153,7 +164,10 @@ impl Messages {
             // An empty partition is asked too: that tells retention that the default group is in use.
             while redrive.moved < max && (next < end || next == Offset::ZERO) {
                 let most = BATCH.min(max - redrive.moved);
-                let mut waiting = self.shards.pick(&redrive.from.hosted, partition, next, most).await?;
+                let mut waiting = self
+                    .shards
+                    .at_partition(&redrive.from.topic, partition, Pick { from: next, most })
+                    .await?;
                 let Some(last) = waiting.last() else { break };
                 next = last.record.offset.saturating_add(1);
                 let later =
@@ -291,7 +305,8 @@ impl Messages {
 
     async fn settle_all(&self, topic: &Hosted, leases: Vec<Receipt>, how: Settle) {
         // This fails if the topic was deleted meanwhile, or if its shard is away. The leases then run out.
-        _ = self.shards.settle_each(topic, None, &leases, how).await;
+        let changes: Vec<_> = leases.into_iter().map(|receipt| (receipt, LeaseChange::Settle(how))).collect();
+        _ = settle::change_leases(&self.shards, topic, None, &changes).await;
     }
 
     /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or

@@ -6,6 +6,10 @@ use super::{Messages, headers::hide_own};
 use crate::{
     BrokerError,
     error::check_time,
+    routing::{
+        calls,
+        calls::reads::{FindTime, Read},
+    },
     shard::{ReadRun, Replayed, SparseRun},
 };
 
@@ -18,7 +22,7 @@ impl Messages {
         offset: Offset,
     ) -> Result<Replayed, BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let mut found = self.shards.read(&entry.hosted, partition, offset).await?;
+        let mut found = self.shards.at_partition(&entry.topic, partition, Read { offset }).await?;
         if let Replayed::Record(record) = &mut found {
             hide_own(record);
         }
@@ -28,7 +32,7 @@ impl Messages {
     /// Reads consecutive messages.
     pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<SparseRun, BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let mut run = self.shards.read_run(&entry.hosted, request).await?;
+        let mut run = calls::reads::read_run(&self.shards, &entry.hosted, request).await?;
         run.records.iter_mut().for_each(hide_own);
         Ok(run)
     }
@@ -42,6 +46,6 @@ impl Messages {
     ) -> Result<OffsetAt, BrokerError> {
         let unix_ms = check_time("time", unix_ms)?;
         let entry = self.topics.get(topic).await?;
-        self.shards.offset_at(&entry.hosted, partition, unix_ms).await
+        self.shards.at_partition(&entry.topic, partition, FindTime { unix_ms }).await
     }
 }

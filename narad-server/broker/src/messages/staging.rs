@@ -17,6 +17,7 @@ use crate::{
     BrokerError,
     error::check_time,
     keys::{Homes, Key, Keyed},
+    routing::calls,
     topics::{TopicEntry, Turn},
 };
 
@@ -167,7 +168,9 @@ impl Messages {
         let is_for_any_partition = match refusal {
             BrokerError::Quota(Exceeded::Waiting { .. }) => false,
             BrokerError::Quota(_) | BrokerError::Message { .. } => true,
-            BrokerError::DiskFull | BrokerError::ReplicaAway => self.shards.has_one_disk(&entry.hosted),
+            BrokerError::DiskFull | BrokerError::ReplicaAway => {
+                calls::writes::has_one_disk(&self.shards, &entry.hosted)
+            }
             _ => false,
         };
         if let Some(turn) = turn.filter(|_| is_for_any_partition) {

@@ -5,7 +5,7 @@ use narad_core::{format::Headers, log::Compacted};
 use narad_produce_log::Staged;
 
 use super::{MAX_KEY_BYTES, Message, Messages, produce::write};
-use crate::{BrokerError, tasks::for_partitions, topics::TopicEntry};
+use crate::{BrokerError, routing::calls, tasks::for_partitions, topics::TopicEntry};
 
 impl Message {
     /// Checks that a tombstone has a key and no payload.
@@ -32,15 +32,21 @@ impl Messages {
         let hosted = &entry.hosted;
         hosted.check_erases(&key)?;
         // A message that an earlier release has accepted can still be rerouted, and would land behind a tombstone.
-        self.shards.finish_topic(hosted).await?;
+        calls::compaction::finish_topic(&self.shards, hosted).await?;
         let key = &key;
         // Producers may have picked any partition, and the topic may have grown before it had a policy.
         let append = |partition| async move {
             let empty = hosted.staged(partition, key.clone(), Bytes::new(), Headers::default())?;
             let tombstone = Staged { null_payload: true, ..empty };
-            write(entry, vec![tombstone], |staged| self.shards.append(hosted, staged), |_| true).await
+            write(
+                entry,
+                vec![tombstone],
+                |staged| calls::writes::append(&self.shards, hosted, staged, None),
+                |_| true,
+            )
+            .await
         };
         for_partitions(hosted.partitions(), append).await?;
-        self.shards.compact(hosted).await
+        calls::compaction::compact(&self.shards, hosted).await
     }
 }

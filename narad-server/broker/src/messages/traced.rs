@@ -8,11 +8,11 @@ use narad_produce_log::{
     internal::incoming,
     spans::{self, Operation},
 };
-use narad_queue::leases::{Amend, Receipt, Settle};
+use narad_queue::leases::{Amended, Receipt};
 use tracing::Span;
 
-use super::headers::trace_context;
-use crate::{BrokerError, ErrorKind, topics::TopicEntry};
+use super::{headers::trace_context, settle::name_of};
+use crate::{BrokerError, ErrorKind, shard::{LeaseChange, LeaseOutcomes}, topics::TopicEntry};
 
 /// The most links of a span for a batch of records.
 const MAX_LINKS: usize = 128;
@@ -43,36 +43,13 @@ pub(super) fn link_senders<'h>(span: &Span, headers: impl Iterator<Item = &'h He
     }
 }
 
-/// Creates the span of a call that settles leases. `name` tells its kinds apart.
-pub(super) fn settling(name: &str, entry: &TopicEntry, group: Option<&str>) -> Span {
-    spans::of_group(Operation::Settle, name, &entry.topic.name, group)
-}
-
-/// Like [`settling`], for a list of `count` leases.
-pub(super) fn settling_each(name: &str, entry: &TopicEntry, group: Option<&str>, count: usize) -> Span {
-    let span = settling(name, entry, group);
-    span.record("messaging.batch.message_count", int(count));
+/// Creates the span of a call that changes leases. It has the name that all changes have, or `settle` if they differ.
+pub(super) fn settling(changes: &[(Receipt, LeaseChange)], entry: &TopicEntry, group: Option<&str>) -> Span {
+    let mut names = changes.iter().map(|(_, how)| name_of(how));
+    let name = names.next().filter(|first| names.all(|name| name == *first)).unwrap_or("settle");
+    let span = spans::of_group(Operation::Settle, name, &entry.topic.name, group);
+    span.record("messaging.batch.message_count", int(changes.len()));
     span
-}
-
-pub(super) fn name_of(how: Settle) -> &'static str {
-    match how {
-        Settle::Ack => "ack",
-        Settle::Extend => "extend",
-        Settle::Release { .. } => "nack",
-        Settle::Undelivered => "release",
-    }
-}
-
-/// Returns the name that all changes have, or `settle` if they differ.
-pub(super) fn name_of_all(changes: &[(Receipt, Amend)]) -> &'static str {
-    let mut names = changes.iter().map(|(_, how)| match how {
-        Amend::Ack => "ack",
-        Amend::Renew(length) if length.is_zero() => "nack",
-        Amend::Renew(_) => "extend",
-        _ => "settle",
-    });
-    names.next().filter(|first| names.all(|name| name == *first)).unwrap_or("settle")
 }
 
 /// Marks the span as failed, with the kind of the error as `error.type`.
@@ -93,8 +70,10 @@ pub(super) fn failed(span: &Span, error: &BrokerError) {
 }
 
 /// Marks the span with the first error of `outcomes`, if there is one.
-pub(super) fn failed_if_any(span: &Span, outcomes: &[Result<(), BrokerError>]) {
-    if let Some(error) = outcomes.iter().find_map(|outcome| outcome.as_ref().err()) {
-        failed(span, error);
-    }
+pub(super) fn failed_if_any(span: &Span, outcomes: &LeaseOutcomes) {
+    let error = outcomes.iter().find_map(|outcome| match outcome {
+        Ok(Amended::LeaseGone) => Some(&BrokerError::LeaseGone),
+        outcome => outcome.as_ref().err(),
+    });
+    error.inspect(|error| failed(span, error));
 }

@@ -14,7 +14,7 @@ use super::{Node, moves, open::shards_in_use, status};
 use crate::{
     BrokerError,
     link::wire::{self, Header},
-    routing::{self, COPIES_WAIT, Call, CallBack, HAND_OVER, Shards, calls},
+    routing::{ANSWER_ANY, COPIES_WAIT, CallBack, HAND_OVER, answered, calls},
     shard::OtherShards,
 };
 
@@ -99,7 +99,7 @@ impl ShardHost {
             let hosted = self.0.shards.home.topic(&topic.name).await.ok().flatten();
             unserved.extend(hosted.and_then(|hosted| hosted.check_served().err()));
         }
-        unserved.extend(self.0.shards.check_own_keys(&topics).await.err());
+        unserved.extend(calls::keys::check_own_keys(&self.0.shards, &topics).await.err());
         unserved
     }
 
@@ -148,8 +148,8 @@ impl ShardHost {
                 Err(error) => return wire::not_understood(error),
             };
             let shards = &self.0.shards;
-            let answer = routing::answer_named(shards, &header, arguments)
-                .or_else(|| answer_named(shards, &header, arguments));
+            let answer =
+                ANSWER_ANY(shards, &header, arguments).or_else(|| ANSWER(shards, &header, arguments));
             match answer {
                 Some(answer) => answer.await,
                 None => wire::not_understood(wire::unreadable(format!("there is no call {}", header.call))),
@@ -158,4 +158,11 @@ impl ShardHost {
     }
 }
 
-calls!(moves::ListFiles, moves::ReadFile, moves::ReadKeys, moves::Freeze, status::Status, status::EtcdKeys);
+answered!(
+    moves::ListFiles,
+    moves::ReadFile,
+    moves::ReadKeys,
+    moves::Freeze,
+    status::Status,
+    status::EtcdKeys
+);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     BrokerError,
     cluster::NodeStatus,
-    routing::{At, Call, HAND_OVER, Shards},
+    routing::{At, Call, HAND_OVER, Shards, calls},
     shard::Readiness,
 };
 
@@ -34,7 +34,7 @@ pub(super) fn etcd_keys_of_another(shards: &Shards) -> BoxFuture<'_, Option<Byte
 }
 
 async fn status(shards: &Shards) -> NodeStatus {
-    let (gauges, readiness) = tokio::join!(shards.gauges(), shards.readiness());
+    let (gauges, readiness) = tokio::join!(calls::reports::gauges(shards), calls::reports::readiness(shards));
     let degraded = match readiness {
         Readiness::Ready { degraded } => degraded,
         Readiness::Starting { reason } => vec![reason],

@@ -16,7 +16,10 @@ use parking_lot::Mutex;
 
 use super::Observer;
 use crate::{
-    routing::{Counts, TopicTotals},
+    routing::{
+        calls,
+        calls::totals::{Counts, TopicTotals},
+    },
     shard::PartitionGauges,
     tasks::periodically,
     topics::TopicEntry,
@@ -183,7 +186,7 @@ impl Observer {
 
     /// Returns the totals and the lag of each topic, without samples.
     async fn activity_now(&self) -> Vec<(Incarnation, TopicActivity)> {
-        let (own, others) = tokio::join!(self.totals(), self.shards.totals_of_others());
+        let (own, others) = tokio::join!(self.totals(), calls::totals::totals_of_others(&self.shards));
         let mut by_topic: HashMap<Incarnation, Vec<TopicTotals>> = HashMap::new();
         own.into_iter().chain(others).for_each(|totals| by_topic.entry(totals.id).or_default().push(totals));
         let of = |entry: Arc<TopicEntry>| {
@@ -207,7 +210,7 @@ impl Observer {
         }
         let begun = Instant::now();
         // Ages are not needed, so no record is read.
-        let gauges = self.shards.partition_gauges(Duration::ZERO).await;
+        let gauges = calls::reports::partition_gauges(&self.shards, Duration::ZERO).await;
         Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
     }
 }

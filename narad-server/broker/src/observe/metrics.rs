@@ -21,6 +21,7 @@ use parking_lot::RwLock;
 use super::{Observer, group_series, metric_names, offset_group_series};
 use crate::{
     node,
+    routing::{calls, calls::offset_groups::reports::offset_groups_here},
     shard::{Gauges, PartitionGauges},
     topics::{Outcome, TopicEntry},
 };
@@ -61,20 +62,22 @@ impl Observer {
             for calls in engine.plugin_calls() {
                 plugin(&calls, out);
             }
-            let gauges = self.shards.partition_gauges(READING).await;
-            let offset_groups = self.shards.offset_groups_here().await;
+            let gauges = calls::reports::partition_gauges(&self.shards, READING).await;
+            let offset_groups = offset_groups_here(&self.shards).await;
             partition_gauges(&gauges, out);
             let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
             for entry in &entries {
                 let partitions = by_topic.get(&entry.topic.name).copied().unwrap_or_default();
-                let (groups, count) =
-                    (self.shards.groups(&entry.hosted), self.shards.partitions_here(&entry.topic));
+                let (groups, count) = (
+                    self.shards.groups(&entry.hosted),
+                    calls::reports::partitions_here(&self.shards, &entry.topic),
+                );
                 group_series::add(entry, groups, partitions, count, out);
                 if let Some(groups) = offset_groups.get(&*entry.topic.name) {
                     offset_group_series::add(&entry.topic.name, groups.values(), out);
                 }
             }
-            if let Some((calls, metadata_age)) = self.shards.node_figures() {
+            if let Some((calls, metadata_age)) = calls::reports::node_figures(&self.shards) {
                 out.add(metric_names::CLUSTER_METADATA_AGE, &Labels::none(), metadata_age);
                 for ((call, outcome), count) in calls {
                     out.add(
@@ -91,7 +94,7 @@ impl Observer {
                     out.add(metric_names::CLUSTER_MOVES, &Labels::new([("state", state.name())]), count);
                 }
             }
-            self.whole(&self.shards.gauges().await, out).await;
+            self.whole(&calls::reports::gauges(&self.shards).await, out).await;
             for collect in self.extra_series.0.read().iter() {
                 collect(out);
             }
@@ -104,7 +107,7 @@ impl Observer {
         out.add(metric_names::DISPATCH_BACKLOG, &none, gauges.backlog);
         out.add(metric_names::PRODUCE_LOG_FAILED, &none, u64::from(gauges.produce_log_failed));
         out.add_known(metric_names::DATA_DIR_AVAILABLE, &none, gauges.available_bytes);
-        let usage = self.shards.usage().await;
+        let usage = calls::reports::usage(&self.shards).await;
         out.add_known(metric_names::BOOT_DURATION, &none, usage.startup);
         if let Some(seen) = usage.files {
             out.add(metric_names::DATA_DIR_SIZE, &none, seen.bytes);

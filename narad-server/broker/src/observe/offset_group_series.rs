@@ -3,7 +3,7 @@
 use narad_core::metrics::series::{Families, Labels};
 
 use super::{group_series::NAMED_GROUPS, metric_names};
-use crate::routing::OffsetGroup;
+use crate::routing::calls::offset_groups::OffsetGroup;
 
 /// The label that the groups beyond the first ones share. No group can have this name.
 const OTHERS: &str = "*:*";

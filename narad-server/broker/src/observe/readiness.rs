@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::BoxFuture;
 
 use super::Observer;
-use crate::{BrokerError, shard::Readiness, topics::TopicEntry};
+use crate::{BrokerError, routing::calls, shard::Readiness, topics::TopicEntry};
 
 /// How long a topic counts as full after a refusal. Producers are told to try again after one minute.
 const FULL_FOR: Duration = Duration::from_secs(120);
@@ -25,9 +25,9 @@ impl Observer {
             if self.is_stopping.load(Ordering::Relaxed) {
                 return Readiness::Starting { reason: "the server is shutting down".to_owned() };
             }
-            let mut readiness = self.shards.readiness().await;
+            let mut readiness = calls::reports::readiness(&self.shards).await;
             if let Readiness::Ready { degraded } = &mut readiness {
-                if let Some(reason) = self.shards.why_clients_should_leave() {
+                if let Some(reason) = calls::reports::why_clients_should_leave(&self.shards) {
                     degraded.insert(0, reason);
                     return Readiness::Starting { reason: degraded.join("; ") };
                 }

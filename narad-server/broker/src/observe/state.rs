@@ -5,7 +5,10 @@ use std::sync::{Arc, atomic::AtomicBool};
 use narad_core::runtime::Runtime;
 
 use super::{activity::ActivityLog, metrics::ExtraSeries};
-use crate::{routing::Shards, topics::Topics};
+use crate::{
+    routing::{Shards, calls},
+    topics::Topics,
+};
 
 /// Reports on the topics and the shard of a broker. Changes nothing.
 pub(crate) struct Observer {
@@ -29,7 +32,7 @@ impl Observer {
             extra_series,
             is_stopping: AtomicBool::new(false),
         });
-        observer.shards.set_counts(Arc::<Self>::downgrade(&observer));
+        calls::totals::set_counts(&observer.shards, Arc::<Self>::downgrade(&observer));
         observer.sample_periodically();
         observer
     }

@@ -1,4 +1,4 @@
-//! Answers the calls of other nodes, and lists those of this folder.
+//! Answers the calls of other nodes.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -9,12 +9,10 @@ use narad_produce_log::spans;
 use tokio::time::sleep;
 
 use super::{
-    Shards, append_at,
+    Shards,
     call::{At, Call, CallBack, End},
-    changes, compaction, holds, keys, leader, leases, local, looks, metadata, offset_groups, own_tables,
-    queues, reads, reports, restores, seek,
+    calls, holds, leader, local, metadata,
     served::Served,
-    settle, snapshots, totals, trim, writes,
 };
 use crate::{
     BrokerError,
@@ -79,102 +77,46 @@ impl Shards {
     }
 }
 
-/// Implements [`Routed`](super::Routed) for each call, and defines `answer_named`.
-macro_rules! calls {
-    ($($call:ty),*) => {
+/// Answers the call that a header names, or returns `None` if its list does not have that call.
+pub(crate) type Answerer = for<'a> fn(&'a Arc<Shards>, &'a Header, &'a [u8]) -> Option<BoxFuture<'a, Bytes>>;
+
+/// Lists the calls of a file: implements [`Routed`](super::Routed) for each, and defines their [`Answerer`] `ANSWER`.
+macro_rules! answered {
+    ($($call:ty),* $(,)?) => {
         $(impl $crate::routing::Routed for $call {
             fn boxed(
                 self,
-                shards: &Arc<Shards>,
+                shards: &std::sync::Arc<$crate::routing::Shards>,
                 shard: u32,
-                patience: Duration,
-            ) -> BoxFuture<'_, Result<Self::Answer, BrokerError>> {
+                patience: std::time::Duration,
+            ) -> futures_util::future::BoxFuture<'_, Result<Self::Answer, $crate::BrokerError>> {
                 Box::pin(shards.call_unboxed(shard, self, patience))
             }
         })*
 
-        /// Answers the call that `header` names. Returns `None` if this list does not have it.
-        pub(crate) fn answer_named<'a>(
-            shards: &'a Arc<Shards>,
-            header: &'a Header,
-            arguments: &'a [u8],
-        ) -> Option<BoxFuture<'a, Bytes>> {
-            match &*header.call {
-                $(<$call>::NAME => Some(Box::pin(shards.answer::<$call>(header, arguments))),)*
-                _ => None,
-            }
-        }
+        pub(crate) const ANSWER: $crate::routing::Answerer = |shards, header, arguments| match &*header.call {
+            $(<$call as $crate::routing::Call>::NAME => Some(Box::pin(shards.answer::<$call>(header, arguments))),)*
+            _ => None,
+        };
     };
 }
-pub(crate) use calls;
+pub(crate) use answered;
 
-calls!(
+/// Answers any call of this folder.
+pub(crate) const ANSWER_ANY: Answerer = |shards, header, arguments| {
+    [ANSWER].iter().chain(calls::ANSWERERS).find_map(|answer| answer(shards, header, arguments))
+};
+
+answered!(
     End,
     Ping,
     CallBack,
-    writes::Store,
-    writes::Append,
-    append_at::AppendAt,
-    trim::Trim,
-    seek::SeekGroup,
-    seek::PurgeTopic,
-    offset_groups::moves::ChangeOffsetGroup,
-    offset_groups::reports::ListOffsetGroups,
-    offset_groups::reports::KeptOffsets,
-    offset_groups::census::TakeCensus,
-    offset_groups::census::HasGroup,
-    offset_groups::corrections::RestoreGroups,
-    crate::shard::Cut,
-    writes::IsStored,
-    writes::WantRoom,
-    leases::Lease,
-    leases::Pick,
-    looks::Look,
-    looks::LeaseAny,
-    settle::SettleAll,
-    settle::Reject,
-    queues::StoreOnce,
-    queues::IsRepeat,
-    queues::AmendAll,
-    queues::Purge,
-    queues::Count,
-    queues::MoveDead,
-    queues::PrepareReceive,
-    reads::Read,
-    reads::ReadMany,
-    reads::FindTime,
-    reads::Arrive,
-    reads::EndOf,
-    reads::Starts,
-    changes::CatchUp,
-    changes::CheckPlugins,
-    changes::CheckKeys,
-    changes::Prepare,
-    changes::AcceptLoss,
-    changes::RemoveFiles,
-    changes::ForgetDeleted,
-    compaction::CheckCompaction,
-    compaction::Finish,
-    compaction::Compact,
     holds::Hold,
     holds::StillHolds,
-    keys::EncodeProbe,
-    keys::DecodeProbes,
     leader::RunChange,
     local::Version,
     metadata::Fetch,
     metadata::Change,
     metadata::Confirm,
     metadata::IsDeleted,
-    own_tables::ReadOwnTable,
-    own_tables::ChangeOwnTable,
-    reports::Stats,
-    reports::LastUse,
-    reports::Lags,
-    reports::StoredBytes,
-    totals::ChangedTotals,
-    restores::AskRestore,
-    snapshots::BeginPart,
-    snapshots::IsHeld,
-    snapshots::AwaitPart
 );

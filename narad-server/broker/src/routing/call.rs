@@ -74,7 +74,7 @@ pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 }
 
-/// A call that nodes answer. [`calls!`](super::calls) implements it.
+/// A call that nodes answer. [`answered!`](super::answered) implements it.
 ///
 /// Its method is neither generic nor `async`. So only this crate compiles the call, its route and its encoding.
 pub(crate) trait Routed: Call {
@@ -113,6 +113,12 @@ pub(crate) struct At {
 impl At {
     pub(crate) fn shard(&self) -> &Arc<Shard> {
         &self.served.shard
+    }
+
+    /// Fails unless this node is known to own the shard. A node that was paused must not give out or settle messages
+    /// that another node has by now.
+    pub(super) fn check_proof(&self) -> Result<(), BrokerError> {
+        self.shard().role().number().map_or(Ok(()), |shard| self.shards.check_proof(shard))
     }
 
     /// Looks a topic up, with its current settings and groups.
@@ -290,23 +296,6 @@ impl Shards {
             select_ok(pings).await.map(drop)?;
         }
         Ok(begun.elapsed())
-    }
-
-    /// Runs a call at each shard of `topic`. Begins again if a partition has moved meanwhile, because both of its shards
-    /// may have left it out.
-    pub(super) async fn call_all_partitions<C: Routed + Clone>(
-        self: &Arc<Self>,
-        topic: &Topic,
-        call: C,
-    ) -> Result<Vec<C::Answer>, BrokerError> {
-        let mut moved: Option<Arc<Topic>> = None;
-        loop {
-            let topic = moved.as_deref().unwrap_or(topic);
-            let answers = self.call_each(&topic.shards(), call.clone(), HAND_OVER).await;
-            let answers = answers.into_iter().collect::<Result<_, _>>()?;
-            let Some(now) = self.after_move(topic).await else { return Ok(answers) };
-            moved = Some(now);
-        }
     }
 
     /// Runs a call at each other node. Returns the outcomes of those that answer within `patience`.

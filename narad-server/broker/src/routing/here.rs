@@ -7,7 +7,7 @@ use tokio::{sync::OwnedRwLockReadGuard, time::Instant};
 
 use super::{
     Shards,
-    call::{At, TopicRef},
+    call::{At, Call, TopicRef},
 };
 use crate::{
     BrokerError,
@@ -43,6 +43,18 @@ impl Shards {
             return Err(BrokerError::Moved(shard));
         }
         Ok(Here { shard: Arc::clone(at.shard()), hosted, running })
+    }
+
+    /// Runs a call at a shard of this process.
+    pub(super) async fn run_here<C: Call>(self: &Arc<Self>, shard: u32, call: C) -> Result<C::Answer, BrokerError> {
+        let served = self.served.borrow().get(&shard).cloned().ok_or_else(|| self.not_owner(shard))?;
+        let _running = served.begin_call(call.needs_partitions()).ok_or_else(|| self.not_owner(shard))?;
+        let version = self.version();
+        let at = At { shards: Arc::clone(self), served: Arc::clone(&served), from: None, version };
+        match at.moved_to(&call).await {
+            Some(shard) => Err(self.not_owner(shard)),
+            None => at.run(call).await,
+        }
     }
 
     /// Like [`Shard::confirm_end`], at the shard of `partition` in this process.

@@ -88,39 +88,37 @@ impl Drop for Release {
     }
 }
 
-impl Shards {
-    /// See [`crate::shard::Shard::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
-    pub(crate) async fn hold_retention(self: &Arc<Self>, hosted: &Hosted) -> Held {
-        if self.is_direct(hosted) {
-            return Held(vec![Box::new(self.home.hold_retention(hosted.topic.id))]);
-        }
-        self.hold_each(&hosted.topic.shards(), Lock::Retention(TopicRef::of(&hosted.topic))).await.0
+/// See [`crate::shard::Shard::hold_retention`]. A shard that is away holds nothing: it reads the metadata when it opens.
+pub(crate) async fn hold_retention(shards: &Arc<Shards>, hosted: &Hosted) -> Held {
+    if shards.is_direct(hosted) {
+        return Held(vec![Box::new(shards.home.hold_retention(hosted.topic.id))]);
     }
+    hold_each(shards, &hosted.topic.shards(), Lock::Retention(TopicRef::of(&hosted.topic))).await.0
+}
 
-    /// Takes a lock at the leader, and catches up with the changes of its last holder.
-    pub(crate) fn hold_at_leader(self: &Arc<Self>, lock: Lock) -> BoxFuture<'_, Result<Held, BrokerError>> {
-        Box::pin(async move {
-            let release = Release::new(self, 0);
-            self.reach(self.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
-            Ok(Held(vec![Box::new(release)]))
-        })
-    }
+/// Takes a lock at the leader, and catches up with the changes of its last holder.
+pub(crate) fn hold_at_leader(shards: &Arc<Shards>, lock: Lock) -> BoxFuture<'_, Result<Held, BrokerError>> {
+    Box::pin(async move {
+        let release = Release::new(shards, 0);
+        shards.reach(shards.call(0, Hold { id: release.id, lock }, TAKEOVER).await?, TAKEOVER).await?;
+        Ok(Held(vec![Box::new(release)]))
+    })
+}
 
-    /// Takes a lock in each of `shards`. Also returns the first failure.
-    pub(super) async fn hold_each(
-        self: &Arc<Self>,
-        shards: &[u32],
-        lock: Lock,
-    ) -> (Held, Result<(), BrokerError>) {
-        let hold = |&shard: &u32| {
-            let (release, lock) = (Release::new(self, shard), lock.clone());
-            async move { (self.call(shard, Hold { id: release.id, lock }, HAND_OVER).await.map(drop), release) }
-        };
-        let holds: Vec<_> = shards.iter().map(hold).collect();
-        let (outcomes, releases): (Vec<_>, Vec<_>) =
-            futures_util::future::join_all(holds).await.into_iter().unzip();
-        (Held(vec![Box::new(releases)]), outcomes.into_iter().collect())
-    }
+/// Takes a lock in each of `shards`. Also returns the first failure.
+pub(crate) async fn hold_each(
+    shards: &Arc<Shards>,
+    numbers: &[u32],
+    lock: Lock,
+) -> (Held, Result<(), BrokerError>) {
+    let hold = |&shard: &u32| {
+        let (release, lock) = (Release::new(shards, shard), lock.clone());
+        async move { (shards.call(shard, Hold { id: release.id, lock }, HAND_OVER).await.map(drop), release) }
+    };
+    let holds: Vec<_> = numbers.iter().map(hold).collect();
+    let (outcomes, releases): (Vec<_>, Vec<_>) =
+        futures_util::future::join_all(holds).await.into_iter().unzip();
+    (Held(vec![Box::new(releases)]), outcomes.into_iter().collect())
 }
 
 /// Takes a lock until [`End`] comes with the same id. Returns the shard's version of the metadata.

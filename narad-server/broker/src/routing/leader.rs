@@ -23,7 +23,7 @@ use super::{
     metadata::{Change, SPREAD},
     served::Served,
 };
-use crate::{BrokerError, link::wire::Ping, tasks::run_to_completion};
+use crate::{BrokerError, link::wire::Ping, routing::holds::hold_at_leader, tasks::run_to_completion};
 
 /// How long a leader that gives shard 0 away waits for its running changes. The shard is served meanwhile.
 const CHANGES_WAIT: Duration = Duration::from_secs(5);
@@ -130,7 +130,7 @@ impl Shards {
                 Some(leading) => Some(Arc::clone(&leading.at.served)),
                 None => self.served.borrow().get(&0).cloned(),
             };
-            let Some(served) = served else { return self.hold_at_leader(lock).await };
+            let Some(served) = served else { return hold_at_leader(self, lock).await };
             let held = served.lock(&lock).await?;
             self.reach(served.version(), TAKEOVER).await?;
             Ok(held)

@@ -29,6 +29,13 @@ use super::{
 use crate::{
     BrokerError, ErrorKind,
     link::wire::Ping,
+    routing::{
+        calls,
+        calls::offset_groups::{
+            census::{blocking_census, has_offset_group},
+            corrections::cut_offset_groups,
+        },
+    },
     shard::{Census, Cut, OtherShards, Parcel},
 };
 
@@ -114,7 +121,7 @@ impl Leader for ToLeader {
 
 impl OtherShards for Shards {
     fn copy(self: Arc<Self>, child: &Topic, copies: Vec<Parcel>) -> BoxFuture<'_, Result<(), BrokerError>> {
-        Box::pin(async move { self.copy_to_child(child, copies).await })
+        Box::pin(async move { calls::writes::copy_to_child(&self, child, copies).await })
     }
 
     fn certain_last_use<'a>(
@@ -123,20 +130,23 @@ impl OtherShards for Shards {
         group: &'a Group,
     ) -> BoxFuture<'a, Result<Option<i64>, BrokerError>> {
         Box::pin(async move {
-            self.last_uses(topic, group).await.into_iter().try_fold(None, |last, used| Ok(last.max(used?)))
+            calls::reports::last_uses(&self, topic, group)
+                .await
+                .into_iter()
+                .try_fold(None, |last, used| Ok(last.max(used?)))
         })
     }
 
     fn census(self: Arc<Self>) -> Option<Arc<Census>> {
-        self.blocking_census()
+        blocking_census(self)
     }
 
     fn is_read_by_offset(self: Arc<Self>, topic: &Topic) -> BoxFuture<'_, Option<bool>> {
-        Box::pin(async move { self.has_offset_group(topic).await })
+        Box::pin(async move { has_offset_group(&self, topic).await })
     }
 
     fn cut(self: Arc<Self>, cut: Cut) -> BoxFuture<'static, Result<(), BrokerError>> {
-        Box::pin(self.cut_offset_groups(cut))
+        Box::pin(cut_offset_groups(self, cut))
     }
 
     fn misses_leader(&self) -> bool {

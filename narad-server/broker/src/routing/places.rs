@@ -8,32 +8,24 @@ use narad_meta::Topic;
 use super::Shards;
 use crate::{BrokerError, cluster::View};
 
-impl Shards {
-    /// Returns [`Topic::places`] for a new topic. `spread` is what its creator has asked for.
-    pub(super) async fn places(
-        &self,
-        topic: &Topic,
-        spread: Option<bool>,
-    ) -> Result<Arc<[u32]>, BrokerError> {
-        let view = self.view();
-        // Each busy shard costs its own writes to the bucket. A single broker has shards only to spread topics.
-        let is_small = topic.settings.partitions <= self.common.settings.topic.default_partitions;
-        let is_spread = spread.unwrap_or(!is_small || view.is_none());
-        let count = view.as_ref().map_or(self.common.settings.shards as usize, |view| view.owners.len());
-        if count <= 1 || topic.settings.is_local() {
-            return Ok(Arc::default());
-        }
-        let mut places = in_order(&self.summary(|all| all.loads(count)).await?, view.as_deref());
-        places.truncate(if is_spread { count } else { 1 });
-        // In a cluster, the one place also tells `spread` to leave the topic alone.
-        Ok(if places == [0] && view.is_none() { Arc::default() } else { places.into() })
+/// Returns [`Topic::places`] for a new topic. `spread` is what its creator has asked for.
+pub(crate) async fn places(
+    shards: &Shards,
+    topic: &Topic,
+    spread: Option<bool>,
+) -> Result<Arc<[u32]>, BrokerError> {
+    let view = shards.view();
+    // Each busy shard costs its own writes to the bucket. A single broker has shards only to spread topics.
+    let is_small = topic.settings.partitions <= shards.common.settings.topic.default_partitions;
+    let is_spread = spread.unwrap_or(!is_small || view.is_none());
+    let count = view.as_ref().map_or(shards.common.settings.shards as usize, |view| view.owners.len());
+    if count <= 1 || topic.settings.is_local() {
+        return Ok(Arc::default());
     }
-
-    /// Returns the current record of a topic, if a partition has moved since `before` was looked up.
-    pub(super) async fn after_move(&self, before: &Topic) -> Option<Arc<Topic>> {
-        let now = Arc::clone(&self.home.topic(&before.name).await.ok()??.topic);
-        (now.id == before.id && now.moved != before.moved).then_some(now)
-    }
+    let mut places = in_order(&shards.summary(|all| all.loads(count)).await?, view.as_deref());
+    places.truncate(if is_spread { count } else { 1 });
+    // In a cluster, the one place also tells `spread` to leave the topic alone.
+    Ok(if places == [0] && view.is_none() { Arc::default() } else { places.into() })
 }
 
 /// Returns the shard of each partition, once the topic's moves are finished.

@@ -12,8 +12,15 @@ use narad_queue::leases::DeadLetters;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    Restorer, Sessions, Summary, gather::Gathering, local::LocalShards, metadata::Following,
-    offset_groups::census::Asked, owners::view_alone, served::Served, snapshots::Parts, totals::Tallies,
+    Sessions, Summary,
+    calls::{
+        gather::Gathering, offset_groups::census::Asked, restores::Restorer, snapshots::Parts,
+        totals::Tallies,
+    },
+    local::LocalShards,
+    metadata::Following,
+    owners::view_alone,
+    served::Served,
 };
 use crate::{
     cluster::{Cluster, View},
@@ -156,6 +163,16 @@ impl Shards {
 
     pub(crate) fn node_id(&self) -> &str {
         &self.common.settings.node.id
+    }
+
+    /// Returns the cluster as this node sees it. `None` for a single broker.
+    pub(crate) fn view(&self) -> Option<Arc<View>> {
+        self.link.as_ref().map(|link| Arc::clone(&link.view.borrow()))
+    }
+
+    /// Returns true if the broker keeps its data in a bucket.
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.is_node() || self.home.has_bucket()
     }
 
     /// Returns the numbers of all shards.

@@ -8,7 +8,10 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     backup::BackupReport,
-    routing::{NewRestore, RestoreReport},
+    routing::{
+        calls,
+        calls::restores::{NewRestore, RestoreReport},
+    },
 };
 
 impl Session {
@@ -74,24 +77,24 @@ impl Session {
         })
         .await
     }
-}
 
-/// Starts to restore one topic of a backup. No existing topic is changed.
-///
-/// # Errors
-/// `Forbidden` unless the caller is an admin; `Invalid`; `TopicExists`; `ClusterRefuses` while another restore runs.
-/// Later errors are in the report.
-pub async fn begin_restore(session: &Session, new: NewRestore) -> Result<RestoreReport, BrokerError> {
-    let change = Change::new("topic.restore", new.new_name.as_ref().unwrap_or(&new.topic));
-    let change = change.with("from", masked_url(&new.from));
-    session.change(change, Request::BeginRestore(new)).await
-}
+    /// Starts to restore one topic of a backup. No existing topic is changed.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `Invalid`; `TopicExists`; `ClusterRefuses` while another restore runs.
+    /// Later errors are in the report.
+    pub async fn begin_restore(&self, new: NewRestore) -> Result<RestoreReport, BrokerError> {
+        let change = Change::new("topic.restore", new.new_name.as_ref().unwrap_or(&new.topic));
+        let change = change.with("from", masked_url(&new.from));
+        self.change(change, Request::BeginRestore(new)).await
+    }
 
-/// Returns the status of a restore.
-///
-/// # Errors
-/// `Forbidden` unless the caller is an admin; `NoRestore`.
-pub async fn restore_report(session: &Session, id: String) -> Result<RestoreReport, BrokerError> {
-    session.check_admin()?;
-    session.parts.shards.restore_report(id).await
+    /// Returns the status of a restore.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoRestore`.
+    pub async fn restore_report(&self, id: String) -> Result<RestoreReport, BrokerError> {
+        self.check_admin()?;
+        calls::restores::restore_report(&self.parts.shards, id).await
+    }
 }

@@ -17,7 +17,8 @@ use crate::{
     BrokerError,
     link::{change_refusal::ChangeRefusal, wire},
     parts::Parts,
-    routing::{Sessions, TAKEOVER},
+    routing::{Sessions, TAKEOVER, TopicRef},
+    topics::TopicEntry,
 };
 
 impl Session {
@@ -41,7 +42,17 @@ impl Session {
     /// # Errors
     /// `Forbidden`; `Away` if the leader does not answer.
     pub(super) async fn check_admin_at_leader(&self) -> Result<(), BrokerError> {
-        match self.submit(Request::CheckAdmin).await {
+        self.check_at_leader(Request::CheckAdmin).await
+    }
+
+    /// Returns the current state of `topic`, if the leader knows the caller as its owner. This node's copy may be old.
+    pub(super) async fn owned_at_leader(&self, topic: TopicRef) -> Result<Arc<TopicEntry>, BrokerError> {
+        self.check_at_leader(Request::CheckOwner(topic.clone())).await?;
+        self.still_owned(&topic).await
+    }
+
+    async fn check_at_leader(&self, check: Request) -> Result<(), BrokerError> {
+        match self.submit(check).await {
             Err(BrokerError::InDoubt(_)) => Err(BrokerError::Away(
                 "the leader has not confirmed your rights; nothing was done".to_owned(),
             )),

@@ -15,7 +15,7 @@ use narad_security::audit::Change;
 use super::{Consumer, Session, requests::Request};
 use crate::{
     BrokerError,
-    routing::TopicRef,
+    routing::{TopicRef, calls},
     shard::{ReadRun, Run},
     topics::TopicEntry,
 };
@@ -52,20 +52,13 @@ impl Session {
     ) -> BoxFuture<'_, Result<Compacted, BrokerError>> {
         let topic = TopicRef::of(topic);
         Box::pin(self.audited(audit, |session| async move {
-            let entry = session.compacted_and_owned(topic).await?;
+            let entry = session.owned_at_leader(topic).await?;
+            entry.hosted.compaction()?;
             match key {
                 Some(key) => session.parts.messages.erase(&session.caller, &entry, key).await,
-                None => session.parts.shards.compact(&entry.hosted).await,
+                None => calls::compaction::compact(&session.parts.shards, &entry.hosted).await,
             }
         }))
-    }
-
-    /// Asks the leader, because this node's copy of the rights and of the policy may be old.
-    async fn compacted_and_owned(&self, topic: TopicRef) -> Result<Arc<TopicEntry>, BrokerError> {
-        self.submit::<()>(Request::CheckOwner(topic.clone())).await?;
-        let entry = self.still_owned(&topic).await?;
-        entry.hosted.compaction()?;
-        Ok(entry)
     }
 }
 
@@ -76,12 +69,14 @@ pub(super) fn policy_name(table: &TableChange) -> Option<String> {
     Some(policy.as_ref().and_then(plugin_name).unwrap_or("none").to_owned())
 }
 
-/// Like [`Consumer::read_run`]. Also returns true if offsets are missing, and compaction has removed all of them.
-///
-/// # Errors
-/// As that call.
-pub async fn read_run(consumer: &Consumer<'_>, request: ReadRun) -> Result<(Run, bool), BrokerError> {
-    let read = consumer.read_sparse_run(request).await?;
-    let is_compacted = read.has_no_loss && read.next.since(request.from) > read.records.len() as u64;
-    Ok((Run { records: read.records, next: read.next }, is_compacted))
+impl Consumer<'_> {
+    /// Like [`Consumer::read_run`]. Also returns true if offsets are missing, and compaction has removed all of them.
+    ///
+    /// # Errors
+    /// As that call.
+    pub async fn read_compacted_run(&self, request: ReadRun) -> Result<(Run, bool), BrokerError> {
+        let read = self.read_sparse_run(request).await?;
+        let is_compacted = read.has_no_loss && read.next.since(request.from) > read.records.len() as u64;
+        Ok((Run { records: read.records, next: read.next }, is_compacted))
+    }
 }

@@ -20,9 +20,12 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     messages::Way,
-    shard::{Outcomes, ReadRun, Replayed, Run, SparseRun},
+    shard::{LeaseChange, ReadRun, Replayed, Run, SparseRun},
     topics::ConsumerGroup,
 };
+
+/// An outcome for each lease of a request, in their order.
+type Outcomes = Vec<Result<(), BrokerError>>;
 
 /// Consumes from one topic. Counts as one consume in flight from its first [`consume`](Self::consume) or
 /// [`read_run`](Self::read_run) until it is dropped.
@@ -117,7 +120,7 @@ impl<'a> Consumer<'a> {
         receipts: &[Receipt],
         reason: Option<&str>,
     ) -> Result<Outcomes, BrokerError> {
-        match self.session.parts.messages.reject(self.topic, self.group_name(), receipts, reason).await {
+        match self.change_each(receipts, LeaseChange::Reject(reason.unwrap_or("rejected").into())).await {
             Err(BrokerError::DeadLetterGone { topic, dead_letter })
                 if !self.session.caller.has_grant_for(&dead_letter) =>
             {
@@ -224,13 +227,21 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
     pub async fn settle(&self, receipt: Receipt, how: Settle) -> Result<(), BrokerError> {
-        self.session.parts.messages.settle(self.topic, self.group_name(), receipt, how).await
+        let change = [(receipt, LeaseChange::Settle(how))];
+        let outcomes = self.session.parts.messages.change_leases(self.topic, self.group_name(), &change).await?;
+        outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
     /// Like [`settle`](Self::settle), for several leases. Returns an outcome for each, in their order.
     #[doc(hidden)]
     pub async fn settle_each(&self, receipts: &[Receipt], how: Settle) -> Result<Outcomes, BrokerError> {
-        self.session.parts.messages.settle_each(self.topic, self.group_name(), receipts, how).await
+        self.change_each(receipts, LeaseChange::Settle(how)).await
+    }
+
+    async fn change_each(&self, receipts: &[Receipt], how: LeaseChange) -> Result<Outcomes, BrokerError> {
+        let changes: Vec<_> = receipts.iter().map(|&receipt| (receipt, how.clone())).collect();
+        let outcomes = self.session.parts.messages.change_leases(self.topic, self.group_name(), &changes).await?;
+        Ok(outcomes.into_iter().map(|outcome| outcome.map(drop)).collect())
     }
 
     /// Reads one message without leasing it.

@@ -9,6 +9,7 @@ use super::Session;
 use crate::{
     BrokerError,
     cluster::Owner,
+    routing::calls,
     shard::{Scope, Tables},
 };
 
@@ -56,7 +57,7 @@ impl Session {
     /// # Errors
     /// As [`coordinator_of`](Self::coordinator_of); `Away` while the coordinator is away.
     pub fn own_table<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Table, BrokerError>> {
-        Box::pin(self.parts.shards.own_table(name, TableChange::default()))
+        Box::pin(calls::own_tables::own_table(&self.parts.shards, name, TableChange::default()))
     }
 
     /// Like [`Coordinator::update_table`] for the own table of `name`, at any node.
@@ -70,7 +71,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<Table, BrokerError>> {
         Box::pin(async move {
             self.check_admin()?;
-            self.parts.shards.own_table(name, change).await
+            calls::own_tables::own_table(&self.parts.shards, name, change).await
         })
     }
 

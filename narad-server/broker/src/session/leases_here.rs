@@ -14,7 +14,7 @@ use narad_security::quotas::Amount;
 use tokio::time::Instant;
 
 use super::{Consumer, Session};
-use crate::{BrokerError, messages::Way, topics::TopicEntry};
+use crate::{BrokerError, messages::Way, routing::calls, topics::TopicEntry};
 
 /// What [`Session::consume_any_here`] got.
 #[derive(Debug, Default)]
@@ -167,7 +167,14 @@ impl Line<'_> {
     /// Leases what is there now. It looks first, because a consume that finds nothing takes a tick of the timer.
     async fn lease_now(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         let shards = &self.consumer.session.parts.shards;
-        if shards.is_empty_here(&self.entry.hosted, self.consumer.group_name(), self.shard).await {
+        if calls::leases_here::is_empty_here(
+            shards,
+            &self.entry.hosted,
+            self.consumer.group_name(),
+            self.shard,
+        )
+        .await
+        {
             return Ok(Vec::new());
         }
         self.lease(Consume { wait: Duration::ZERO, ..request }).await

@@ -26,20 +26,16 @@ mod seek;
 mod table;
 mod tokens;
 mod topics;
-mod trim;
 mod users;
 
 pub use self::{
-    admin::{begin_restore, restore_report},
     caller::Session,
-    compaction::read_run,
     consumer::Consumer,
     coordinator::Coordinator,
     leases_here::{Consumed, FailedPartitions},
     owners::OwnerWatch,
     producer::Producer,
-    queues::{Received, ack_dead_letter},
+    queues::Received,
     records::{Appender, Appending},
     roster::RosterWatch,
-    seek::{purge_topic, seek},
 };

@@ -9,7 +9,7 @@ use narad_meta::Action;
 use super::{Consumer, Coordinator};
 use crate::{
     BrokerError,
-    routing::OffsetGroup,
+    routing::calls::offset_groups::{OffsetGroup, reports::offset_groups, upkeep::check_offset_group},
     shard::{Attendance, GroupMember, Position, Positions, Scope, change_of},
 };
 
@@ -59,7 +59,7 @@ impl Coordinator {
             return Ok(Box::pin(ready(Ok(()))));
         }
         if positions.iter().any(|(_, position)| position.is_some()) {
-            parts.shards.check_offset_group(&self.tables, &self.name).await?;
+            check_offset_group(&parts.shards, &self.tables, &self.name).await?;
         }
         let change = change_of(positions, parts.runtime.clock().unix_ms());
         self.tables.queue_change(&self.name, Scope::of(&entry.topic), change).await
@@ -101,7 +101,7 @@ impl Coordinator {
         members: impl Fn() -> Vec<GroupMember> + Send + Sync + 'static,
     ) -> Result<Attendance, BrokerError> {
         self.check()?;
-        self.session.parts.shards.check_offset_group(&self.tables, &self.name).await?;
+        check_offset_group(&self.session.parts.shards, &self.tables, &self.name).await?;
         Ok(self.tables.attend(&self.name, Arc::new(members)))
     }
 
@@ -139,6 +139,6 @@ impl Consumer<'_> {
     /// `NoTopic`.
     pub async fn offset_groups(&self) -> Result<Vec<OffsetGroup>, BrokerError> {
         let parts = &self.session.parts;
-        parts.shards.offset_groups(&parts.topics.get(self.topic).await?.hosted).await
+        offset_groups(&parts.shards, &parts.topics.get(self.topic).await?.hosted).await
     }
 }

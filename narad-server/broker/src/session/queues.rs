@@ -112,22 +112,22 @@ impl Consumer<'_> {
         let (topic, group) = (self.topic.to_owned(), self.group_name().map(str::to_owned));
         self.session.change(change, Request::Purge { topic, group }).await
     }
-}
 
-/// Acks the dead letter that a message has become since the caller received it, at `received_at_ms` in Unix
-/// milliseconds. Call it when an ack was [`Settled`](Amended::Settled). It needs no grant for the dead-letter topic,
-/// and concerns its default group. It searches up to 100,000 dead letters or 400 MiB in each partition.
-///
-/// Returns `Settled` if it finds no such dead letter, and `LeaseGone` if the dead letter stays because one of the two
-/// topics is ordered.
-///
-/// # Errors
-/// `NoTopic`; a partition of the dead-letter topic is away or cannot be opened.
-pub async fn ack_dead_letter(
-    consumer: &Consumer<'_>,
-    receipt: Receipt,
-    received_at_ms: i64,
-) -> Result<Amended, BrokerError> {
-    let messages = &consumer.session.parts.messages;
-    messages.ack_dead_letter(consumer.topic, consumer.group_name(), receipt, received_at_ms).await
+    /// Acks the dead letter that a message has become since the caller received it, at `received_at_ms` in Unix
+    /// milliseconds. Call it when an ack was [`Settled`](Amended::Settled). It needs no grant for the dead-letter topic,
+    /// and concerns its default group. It searches up to 100,000 dead letters or 400 MiB in each partition.
+    ///
+    /// Returns `Settled` if it finds no such dead letter, and `LeaseGone` if the dead letter stays because one of the two
+    /// topics is ordered.
+    ///
+    /// # Errors
+    /// `NoTopic`; a partition of the dead-letter topic is away or cannot be opened.
+    pub async fn ack_dead_letter(
+        &self,
+        receipt: Receipt,
+        received_at_ms: i64,
+    ) -> Result<Amended, BrokerError> {
+        let messages = &self.session.parts.messages;
+        messages.ack_dead_letter(self.topic, self.group_name(), receipt, received_at_ms).await
+    }
 }

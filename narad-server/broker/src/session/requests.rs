@@ -17,7 +17,10 @@ use crate::{
     cluster::{LocalPartition, PartitionMove},
     link::wire,
     node,
-    routing::{NewRestore, RestoreReport, TopicRef},
+    routing::{
+        TopicRef, calls,
+        calls::restores::{NewRestore, RestoreReport},
+    },
     shard::Seek,
     topics::{ChildOf, NewTopic, TopicEdit},
     users::NewPassword,
@@ -40,11 +43,6 @@ pub(super) enum Request {
     RemoveSchema(TopicRef),
     DeleteTopic(TopicRef),
     AcceptLoss(TopicRef),
-    Trim {
-        topic: TopicRef,
-        partition: PartitionId,
-        before: Offset,
-    },
     Attach {
         parent: TopicRef,
         child: TopicRef,
@@ -167,9 +165,6 @@ impl Session {
                 Request::AcceptLoss(topic) => {
                     topics.accept_loss(self.still_owned(&topic).await?).await?.into()
                 }
-                Request::Trim { topic, partition, before } => {
-                    shards.trim(&self.still_owned(&topic).await?.hosted, partition, before).await?.into()
-                }
                 Request::Attach { parent, child, delay_ms } => {
                     let parent = self.still_owned(&parent).await?;
                     topics
@@ -200,7 +195,7 @@ impl Session {
                 }
                 Request::Seek { topic, seek } => {
                     self.check(Action::Consume, &topic)?;
-                    shards.seek(&topics.get(&topic).await?.hosted, seek).await?.into()
+                    calls::seek::seek(shards, &topics.get(&topic).await?.hosted, seek).await?.into()
                 }
                 Request::PurgeTopic { topic, is_dry_run } => {
                     parts.messages.purge_topic(self.still_owned(&topic).await?, is_dry_run).await?.into()
@@ -316,7 +311,6 @@ answers! {
     #[serde(with = "as_record")]
     User(User),
     Group((Group, bool)),
-    Offset(Offset),
     Move(PartitionMove),
     Restore(RestoreReport),
     Lost(Vec<LocalPartition>),

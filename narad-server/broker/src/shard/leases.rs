@@ -9,6 +9,8 @@ use narad_queue::{
         Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
     },
 };
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::{
     Hosted, Shard,
@@ -21,8 +23,23 @@ use crate::{BrokerError, tasks::for_partitions};
 /// How long a purge waits for accepted messages to reach their partitions.
 const ARRIVAL: Duration = Duration::from_secs(10);
 
-/// An outcome for each lease of a request, in their order.
-pub(crate) type Outcomes = Vec<Result<(), BrokerError>>;
+/// What a consumer does with a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LeaseChange {
+    Settle(Settle),
+    Amend(Amend, Proof),
+    /// Moves the message to the dead-letter topic at once, with this reason.
+    Reject(Arc<str>),
+}
+
+impl LeaseChange {
+    pub(crate) fn is_reject(&self) -> bool {
+        matches!(self, Self::Reject(_))
+    }
+}
+
+/// An outcome for each lease of a request, in their order. Only an amend has another success than `Done`.
+pub(crate) type LeaseOutcomes = Vec<Result<Amended, BrokerError>>;
 
 /// Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.
 impl Shard {
@@ -79,58 +96,42 @@ impl Shard {
         }
     }
 
-    /// Acknowledges, renews or gives back one lease.
-    pub(crate) async fn settle(
+    /// Ends or renews leases, in their order. This is the only way to do that.
+    pub(crate) async fn change_leases(
         &self,
         hosted: &Hosted,
         group: Option<&str>,
-        receipt: Receipt,
-        how: Settle,
-    ) -> Result<(), BrokerError> {
+        changes: &[(Receipt, LeaseChange)],
+    ) -> Result<LeaseOutcomes, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
-        self.common.note_busy();
-        Ok(self.queues.settle(&queue, receipt, how).await?)
-    }
-
-    /// Like [`settle`](Self::settle), for several leases.
-    pub(crate) fn settle_each(
-        &self,
-        hosted: &Hosted,
-        group: Option<&str>,
-        receipts: &[Receipt],
-        how: Settle,
-    ) -> Result<Outcomes, BrokerError> {
-        let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let mut outcomes = Vec::with_capacity(receipts.len());
-        self.queues
-            .settle_each(&queue, receipts, how, |outcome| outcomes.push(outcome.map_err(Into::into)))?;
+        if changes.len() == 1 {
+            self.common.note_busy();
+        }
+        let mut outcomes = Vec::with_capacity(changes.len());
+        let done = |outcome: Result<(), QueueError>| Ok(outcome.map(|()| Amended::Done)?);
+        let mut rest = changes;
+        while let Some((_, how)) = rest.first() {
+            // The leases of a run share a lock, and rejected ones a commit.
+            let (run, later) = rest.split_at(rest.iter().take_while(|(_, next)| next == how).count());
+            let receipts: SmallVec<[Receipt; 1]> = run.iter().map(|(receipt, _)| *receipt).collect();
+            match how {
+                LeaseChange::Settle(how) => {
+                    self.queues.settle_each(&queue, &receipts, *how, |outcome| outcomes.push(done(outcome)))?;
+                }
+                LeaseChange::Amend(how, proof) => {
+                    for receipt in receipts {
+                        hosted.check_here(receipt.partition)?;
+                        outcomes.push(Ok(Box::pin(self.queues.amend(&queue, receipt, *how, *proof)).await?));
+                    }
+                }
+                LeaseChange::Reject(reason) => {
+                    let rejected = Box::pin(self.queues.reject_each(&queue, &receipts, Arc::clone(reason))).await?;
+                    outcomes.extend(rejected.into_iter().map(done));
+                }
+            }
+            rest = later;
+        }
         Ok(outcomes)
-    }
-
-    /// Acks a message, or gives its lease a new length.
-    pub(crate) async fn amend(
-        &self,
-        hosted: &Hosted,
-        group: Option<&str>,
-        (receipt, how): (Receipt, Amend),
-        proof: Proof,
-    ) -> Result<Amended, BrokerError> {
-        let (queue, _in_use) = queue_of(self, hosted, group)?;
-        hosted.check_here(receipt.partition)?;
-        Ok(self.queues.amend(&queue, receipt, how, proof).await?)
-    }
-
-    /// Moves leased messages to the dead-letter topic at once, in their order.
-    pub(crate) async fn reject(
-        &self,
-        hosted: &Hosted,
-        group: Option<&str>,
-        receipts: &[Receipt],
-        reason: &str,
-    ) -> Result<Outcomes, BrokerError> {
-        let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let outcomes = self.queues.reject_each(&queue, receipts, reason.into()).await?;
-        Ok(outcomes.into_iter().map(|outcome| Ok(outcome?)).collect())
     }
 
     /// Takes up the leases that were open in a partition when the shard was closed. Call it before one is settled.

@@ -48,15 +48,10 @@ impl Shard {
 
     /// Like [`store`](Self::store) for messages of one partition, but returns only when they are in that partition,
     /// behind every message that was stored before. Returns the offset of the first.
-    pub(crate) async fn append(&self, hosted: &Hosted, staged: Vec<Staged>) -> Result<Offset, BrokerError> {
-        self.append_at(hosted, staged, None).await
-    }
-
-    /// Like [`append`](Self::append), but only if the first message gets the offset `expected`, if there is one.
     ///
     /// # Errors
-    /// `WrongOffset`.
-    pub(crate) async fn append_at(
+    /// `WrongOffset` if the first message would not get the offset `expected`.
+    pub(crate) async fn append(
         &self,
         hosted: &Hosted,
         staged: Vec<Staged>,

@@ -9,11 +9,10 @@ use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettin
 use narad_security::Caller;
 use tokio::sync::oneshot;
 
-use super::Planned;
-use super::Topics;
+use super::{Planned, Topics};
 use crate::{
     BrokerError,
-    routing::{HAND_OVER, Tenure, TopicRef},
+    routing::{HAND_OVER, Tenure, TopicRef, calls, calls::offset_groups::corrections::restore_offset_groups},
     shard::{BackedUp, Prepared, Shard},
 };
 
@@ -73,9 +72,9 @@ impl Topics {
         self.deletes.ended(&planned.name).await;
         let meta = self.shards.first()?.shard.metadata().clone();
         if meta.is_deleted(planned.id).await? {
-            self.shards.forget_deleted(TopicRef::of(&planned)).await?;
+            calls::changes::forget_deleted(&self.shards, TopicRef::of(&planned)).await?;
         }
-        self.shards.check_keys(staged.codec.as_ref(), None).await?;
+        calls::changes::check_keys(&self.shards, staged.codec.as_ref(), None).await?;
         let route = self.lock_routes().await?;
         let tenure = tenure.id;
         let (ended, outcome) = oneshot::channel();
@@ -199,7 +198,7 @@ impl Topics {
             self.check_compaction(caller, &topic, None).await?;
             self.check_compaction_routes(caller, &topic, &Planned::default()).await?;
             // A client that finds the topic must find its offsets too.
-            self.shards.restore_offset_groups(&topic, record).await?;
+            restore_offset_groups(&self.shards, &topic, record).await?;
         }
 
         let _held = shard.hold_retention(topic.id);
@@ -217,12 +216,12 @@ impl Topics {
         self.shards.reach(topic.version, HAND_OVER).await?;
         // Until now the topic may have counted as deleted, and a coordinator may have dropped its offsets.
         if let Some(record) = &record
-            && let Err(error) = self.shards.restore_offset_groups(&topic, record).await
+            && let Err(error) = restore_offset_groups(&self.shards, &topic, record).await
         {
             tracing::warn!(topic = %topic.name, %error, "the offset groups of a restored topic could not be checked");
         }
         let entry = self.same(&topic).await?;
-        self.shards.catch_up(&entry.hosted).await?;
+        calls::changes::catch_up(&self.shards, &entry.hosted).await?;
         if let Some(hosted) = shard.topic(&topic.name).await? {
             shard.finish_adoption(&hosted, record.is_some()).await?;
         }

@@ -4,7 +4,7 @@ use narad_meta::{GivenSettings, Table, Topic, UpTo, internal::keeps_latest};
 use narad_security::Caller;
 
 use super::{Planned, Topics};
-use crate::BrokerError;
+use crate::{BrokerError, routing::calls};
 
 impl Topics {
     /// Checks the policy of `topic`, unless the topic had the same one `before`.
@@ -19,7 +19,9 @@ impl Topics {
     ) -> Result<(), BrokerError> {
         match topic.compaction().filter(|policy| before.and_then(Topic::compaction).as_ref() != Some(policy))
         {
-            Some(policy) => self.shards.check_compaction(policy, caller.is_admin()).await,
+            Some(policy) => {
+                calls::compaction::check_compaction(&self.shards, policy, caller.is_admin()).await
+            }
             None => Ok(()),
         }
     }

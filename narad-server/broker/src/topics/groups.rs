@@ -6,7 +6,16 @@ use futures_util::{StreamExt, future::BoxFuture, stream};
 use narad_meta::{Group, GroupStart, MetaError, is_group_name};
 
 use super::{TopicEntry, Topics};
-use crate::{BrokerError, error::check_time, routing::is_offset_group, shard::total_lag};
+use crate::{
+    BrokerError,
+    error::check_time,
+    routing::{
+        calls,
+        calls::offset_groups::{is_offset_group, moves::delete_offset_group},
+        holds::hold_retention,
+    },
+    shard::total_lag,
+};
 
 /// How many groups a list describes at a time. In a cluster, each takes two round trips.
 const GROUPS_AT_ONCE: usize = 8;
@@ -55,8 +64,8 @@ impl Topics {
             }
             let (entry, name): (_, Arc<str>) = (Arc::clone(entry), name.into());
             self.change(|topics| async move {
-                let _held = topics.shards.hold_retention(&entry.hosted).await;
-                let offsets = topics.shards.starts(&entry.hosted, Some(start)).await?;
+                let _held = hold_retention(&topics.shards, &entry.hosted).await;
+                let offsets = calls::reads::starts(&topics.shards, &entry.hosted, Some(start)).await?;
                 let (topic, last_active_ms) = (entry.topic.id, topics.runtime.clock().unix_ms());
                 let wanted = Group { topic, name, id: 0, start, offsets, last_active_ms, is_expired: false };
                 let group = topics.commit(&entry, topics.store_group(&entry, &wanted)).await?;
@@ -66,7 +75,7 @@ impl Topics {
                         false,
                     ));
                 }
-                topics.shards.catch_up(&entry.hosted).await?;
+                calls::changes::catch_up(&topics.shards, &entry.hosted).await?;
                 let is_new = Group { id: 0, ..group.clone() } == wanted;
                 Ok((group, is_new))
             })
@@ -91,7 +100,7 @@ impl Topics {
     /// Ends the expiry of a group. Retention must be held.
     async fn resume_group(&self, entry: &TopicEntry, group: Group) -> Result<Group, BrokerError> {
         let mut lost = None;
-        for report in self.shards.stats(&entry.hosted, None, Some(&group.name)).await? {
+        for report in calls::reports::stats(&self.shards, &entry.hosted, None, Some(&group.name)).await? {
             let partition = report.partition;
             if report.stats.is_none() {
                 return Err(BrokerError::Away(format!("partition {partition} is not served")));
@@ -107,7 +116,7 @@ impl Topics {
         }
         let group = Group { is_expired: false, ..group };
         self.commit(entry, self.meta.touch_groups(vec![group.clone()])).await?;
-        self.shards.catch_up(&entry.hosted).await?;
+        calls::changes::catch_up(&self.shards, &entry.hosted).await?;
         let Some(lost) = lost else { return Ok(group) };
         tracing::warn!(topic = %entry.topic.name, "{lost}");
         Err(lost)
@@ -121,10 +130,10 @@ impl Topics {
     }
 
     pub(crate) async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {
-        let reports = self.shards.stats(&entry.hosted, None, Some(&group.name)).await;
+        let reports = calls::reports::stats(&self.shards, &entry.hosted, None, Some(&group.name)).await;
         let lag = reports.as_deref().ok().and_then(total_lag);
         let leased = reports.ok().and_then(|reports| reports.iter().map(|report| report.leased).sum());
-        let last_active_ms = self.shards.last_use(&entry.hosted, &group).await;
+        let last_active_ms = calls::reports::last_use(&self.shards, &entry.hosted, &group).await;
         ConsumerGroup { name: group.name, start: group.start, lag, leased, last_active_ms }
     }
 
@@ -135,13 +144,13 @@ impl Topics {
     pub(crate) async fn delete_group(self: &Arc<Self>, topic: &str, name: &str) -> Result<(), BrokerError> {
         let entry = self.get(topic).await?;
         if is_offset_group(name) {
-            return self.shards.delete_offset_group(&entry.hosted, name).await;
+            return delete_offset_group(&self.shards, &entry.hosted, name).await;
         }
         let group = self.meta.groups_of(entry.topic.id).await?.into_iter().find(|group| *group.name == *name);
         let group = group.ok_or_else(|| BrokerError::no_group(&entry.topic, name))?;
         self.change(|topics| async move {
             topics.commit(&entry, topics.meta.delete_group(group)).await?;
-            topics.shards.catch_up(&entry.hosted).await
+            calls::changes::catch_up(&topics.shards, &entry.hosted).await
         })
         .await
     }

@@ -8,7 +8,10 @@ use narad_queue::fanout::Lag;
 use narad_security::Caller;
 
 use super::{ChildOf, Planned, TopicEntry, Topics, compaction::check_parent_of, routes::RoutesLock};
-use crate::BrokerError;
+use crate::{
+    BrokerError,
+    routing::{calls, holds::hold_retention},
+};
 
 /// A child of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +46,7 @@ impl Topics {
             check_parent_of(&to.topic, &from.topic)?;
             topics.check_encrypted_copy(&caller, "parent", &from.topic, &to.topic).await?;
             Box::pin(topics.place_copies(&to.topic)).await?;
-            let _held = topics.shards.hold_retention(&parent.hosted).await;
+            let _held = hold_retention(&topics.shards, &parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let linked = topics.commit(&parent, topics.meta.attach(&child.topic.name, child.topic.id, link)).await?;
             topics.try_to_catch_up(&parent).await;
@@ -77,11 +80,11 @@ impl Topics {
         self.change(|topics| async move {
             let _route = route;
             topics.prepare(&child).await?;
-            let _held = topics.shards.hold_retention(&parent.hosted).await;
+            let _held = hold_retention(&topics.shards, &parent.hosted).await;
             let link = topics.new_link(&parent, delay_ms).await?;
             let topic = topics.commit(&parent, topics.meta.create_child(child, schema, link)).await?.child;
             topics.try_to_catch_up(&parent).await;
-            topics.shards.introduce(&topic).await?;
+            calls::changes::introduce(&topics.shards, &topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, parent = %parent.topic.name, delay_ms, "child created");
             Ok(topic)
         })
@@ -109,7 +112,7 @@ impl Topics {
         self.note_copies(&parent.topic, &[Arc::clone(&name)]).await?;
         let detached = self.change(|topics| async move {
             topics.commit(&parent, topics.meta.detach(&name, epoch)).await?;
-            topics.shards.catch_up(&parent.hosted).await?;
+            calls::changes::catch_up(&topics.shards, &parent.hosted).await?;
             tracing::info!(parent = %parent.topic.name, child = %name, "child detached");
             Ok(())
         });
@@ -121,7 +124,8 @@ impl Topics {
 
     /// Returns the children of a topic, sorted by name, each with its lag. Opens no log.
     pub(crate) async fn children(&self, parent: &TopicEntry) -> Vec<Child> {
-        let links = parent.topic.children.iter().zip(self.shards.lags(&parent.hosted).await);
+        let links =
+            parent.topic.children.iter().zip(calls::reports::lags(&self.shards, &parent.hosted).await);
         links
             .map(|(link, lag)| Child { name: Arc::clone(&link.name), delay_ms: link.delay_ms, lag })
             .collect()
@@ -129,7 +133,7 @@ impl Topics {
 
     /// Returns a link that begins at the end of `parent`.
     async fn new_link(&self, parent: &TopicEntry, delay_ms: u64) -> Result<NewLink, BrokerError> {
-        let offsets = self.shards.starts(&parent.hosted, None).await?;
+        let offsets = calls::reads::starts(&self.shards, &parent.hosted, None).await?;
         Ok(NewLink { parent: Arc::clone(&parent.topic.name), parent_id: parent.topic.id, delay_ms, offsets })
     }
 }

@@ -14,7 +14,11 @@ use narad_security::{Caller, quotas::Exceeded};
 use tokio::time::{sleep, timeout};
 
 use super::{Planned, TopicEntry, Topics, old_delays::DELAYED_UNTIL, table::sets_policy};
-use crate::{BrokerError, node, shard::PartitionReport};
+use crate::{
+    BrokerError, node,
+    routing::{HAND_OVER, calls, calls::changes::AcceptLoss},
+    shard::PartitionReport,
+};
 
 /// How long a failed delete waits to learn whether it took effect, before it answers or asks again.
 const DOUBT_PAUSE: Duration = Duration::from_secs(1);
@@ -103,7 +107,7 @@ impl Topics {
             let _route = route;
             topics.prepare(&topic).await?;
             let topic = topics.meta.create_topic_with_schema(topic, schema).await?;
-            topics.shards.introduce(&topic).await?;
+            calls::changes::introduce(&topics.shards, &topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, partitions = topic.settings.partitions, "topic created");
             Ok(topic)
         })
@@ -136,7 +140,7 @@ impl Topics {
         self.check_compaction(caller, &topic, None).await?;
         self.check_compaction_routes(caller, &topic, planned).await?;
         self.shards.place(&mut topic, new.spread).await?;
-        self.shards.check_keys(topic.settings.codec.as_ref(), None).await?;
+        calls::changes::check_keys(&self.shards, topic.settings.codec.as_ref(), None).await?;
         Ok(topic)
     }
 
@@ -153,7 +157,7 @@ impl Topics {
             return Err(MetaError::Exists { existing, wanted: Arc::clone(&topic.name) }.into());
         }
         self.deletes.ended(&topic.name).await;
-        self.shards.prepare(topic).await
+        calls::changes::prepare(&self.shards, topic).await
     }
 
     /// Fails if the caller already owns its maximum number of topics. No other topic may be created concurrently.
@@ -202,7 +206,7 @@ impl Topics {
         only: Option<PartitionId>,
         group: Option<&str>,
     ) -> Result<Description, BrokerError> {
-        let partitions = self.shards.stats_for(&entry.hosted, only, group, true).await?;
+        let partitions = calls::reports::stats_for(&self.shards, &entry.hosted, only, group, true).await?;
         let schema = self.schemas.current(&entry.topic).await?;
         Ok(Description { topic: entry.record(), schema, partitions })
     }
@@ -295,7 +299,7 @@ impl Topics {
             let topic = topics
                 .commit(&entry, topics.meta.update_table(&topic.name, topic.id, table, change))
                 .await??;
-            topics.shards.catch_up(&entry.hosted).await?;
+            calls::changes::catch_up(&topics.shards, &entry.hosted).await?;
             Ok(topic)
         })
         .await
@@ -305,7 +309,8 @@ impl Topics {
     pub(crate) async fn accept_loss(self: &Arc<Self>, entry: Arc<TopicEntry>) -> Result<Topic, BrokerError> {
         entry.hosted.check_served()?;
         self.change(|topics| async move {
-            topics.shards.accept_loss(&entry.hosted).await.map(|()| entry.record())
+            let accepted = topics.shards.at_each_shard(&entry.topic, AcceptLoss, HAND_OVER).await;
+            accepted.into_iter().collect::<Result<(), _>>().map(|()| entry.record())
         })
         .await
     }
@@ -338,7 +343,7 @@ impl Topics {
         self.try_to_catch_up(entry).await;
         self.forget(topic);
         tracing::info!(topic = %topic.name, id = %topic.id, "topic deleted");
-        self.shards.remove_files(topic).await
+        calls::changes::remove_files(&self.shards, topic).await
     }
 
     /// Runs a change to its end: see [`Shards::change`](crate::routing::Shards::change).
@@ -362,14 +367,14 @@ impl Topics {
     ) -> Result<T, MetaError> {
         let stored = change.await;
         if is_in_doubt(&stored) {
-            _ = self.shards.catch_up(&entry.hosted).await;
+            _ = calls::changes::catch_up(&self.shards, &entry.hosted).await;
         }
         stored
     }
 
     /// Waits for the shard after a change that holds even if the shard catches up later, in the background.
     pub(super) async fn try_to_catch_up(&self, entry: &TopicEntry) {
-        if let Err(error) = self.shards.catch_up(&entry.hosted).await {
+        if let Err(error) = calls::changes::catch_up(&self.shards, &entry.hosted).await {
             tracing::warn!(topic = %entry.topic.name, %error, "the change of the topic is stored, but not in force yet");
         }
     }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{TopicEntry, Topics};
 use crate::{
     BrokerError,
-    routing::TopicRef,
+    routing::{TopicRef, calls},
     shard::{Hosted, ReadRun},
 };
 
@@ -80,14 +80,14 @@ impl Topics {
 
     /// Reads the whole topic. Stores and returns the value of [`DELAYED_UNTIL`].
     async fn search_delays(self: Arc<Self>, hosted: Arc<Hosted>) -> Result<i64, BrokerError> {
-        self.shards.arrived(&hosted).await;
+        calls::reads::arrived(&self.shards, &hosted).await;
         let mut until_ms = 0;
-        for report in self.shards.stats(&hosted, None, None).await? {
+        for report in calls::reports::stats(&self.shards, &hosted, None, None).await? {
             let partition = report.partition;
             let mut from = report.oldest();
             loop {
                 let read = ReadRun { partition, from, max: RECORDS, max_bytes: BYTES, wait: Duration::ZERO };
-                let run = self.shards.read_run(&hosted, read).await?;
+                let run = calls::reads::read_run(&self.shards, &hosted, read).await?;
                 until_ms = run.records.iter().filter_map(due_ms).fold(until_ms, i64::max);
                 if run.next <= from || run.next >= report.end() {
                     break;

@@ -11,7 +11,7 @@ use narad_security::Caller;
 use serde_json::Value;
 
 use super::{Planned, TopicEdit, Topics};
-use crate::{BrokerError, settings::BrokerSettings};
+use crate::{BrokerError, routing::calls, settings::BrokerSettings};
 
 /// What the configuration says about the settings of topics.
 pub(super) struct Defaults {
@@ -109,7 +109,7 @@ impl Topics {
                 && self.shards.is_node()
                 && self.shards.encrypts(codec).await?
         {
-            self.shards.check_keys(codec, Some(topic)).await?;
+            calls::changes::check_keys(&self.shards, codec, Some(topic)).await?;
         }
         let mut changed = topic.clone();
         changed.settings.set(change.settings.clone());
@@ -136,7 +136,7 @@ impl Topics {
         current: &TopicSettings,
     ) -> Result<GivenSettings, BrokerError> {
         let given = given.with_defaults(&self.defaults.settings);
-        self.shards.check_plugins(given, current.clone(), caller.is_admin()).await
+        calls::changes::check_plugins(&self.shards, given, current.clone(), caller.is_admin()).await
     }
 
     fn check_partitions(&self, partitions: u32) -> Result<(), BrokerError> {

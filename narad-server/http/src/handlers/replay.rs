@@ -67,9 +67,9 @@ async fn read_run(
     form: Form,
 ) -> Result<Response, ApiError> {
     let (run, is_compacted) = tokio::select! {
-        run = internal::read_run(consumer, request) => run?,
+        run = consumer.read_compacted_run(request) => run?,
         // The client has closed its side, but may still wait for the response. Return what is available now.
-        () = link.left() => internal::read_run(consumer, ReadRun { wait: Duration::ZERO, ..request }).await?,
+        () = link.left() => consumer.read_compacted_run(ReadRun { wait: Duration::ZERO, ..request }).await?,
     };
     let objects =
         run.records.iter().map(|record| Object { topic, partition: request.partition, record, lease: None });

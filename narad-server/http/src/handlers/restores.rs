@@ -69,7 +69,7 @@ impl From<RestoreReport> for RestoreObject {
 
 pub(crate) async fn begin(Extension(session): Extension<Session>, body: Bytes) -> Result<Response, ApiError> {
     let NewRestore { from, topic, new_name } = json_body(&body)?;
-    let report = internal::begin_restore(&session, internal::NewRestore { from, topic, new_name }).await?;
+    let report = session.begin_restore(internal::NewRestore { from, topic, new_name }).await?;
     Ok((StatusCode::ACCEPTED, Json(RestoreObject::from(report))).into_response())
 }
 
@@ -77,5 +77,5 @@ pub(crate) async fn describe(
     Extension(session): Extension<Session>,
     NamePath(id): NamePath,
 ) -> Result<Response, ApiError> {
-    Ok(Json(RestoreObject::from(internal::restore_report(&session, id).await?)).into_response())
+    Ok(Json(RestoreObject::from(session.restore_report(id).await?)).into_response())
 }

@@ -68,7 +68,7 @@ pub(crate) async fn seek(
         _ => return Err(ApiError::bad_request("body: exactly one of to and offset is needed")),
     };
     let partition = partition.map(|number| PartitionId(number.into()));
-    let sought = internal::seek(&session, &topic, Seek { group, partition, to, is_dry_run: dry_run }).await?;
+    let sought = session.seek(&topic, Seek { group, partition, to, is_dry_run: dry_run }).await?;
     let sum = |of: fn(&Sought) -> u64| sought.iter().map(of).fold(0, u64::saturating_add);
     let shown = |one: &Sought| SeekInPartition {
         partition: one.partition.0,
@@ -119,6 +119,6 @@ pub(crate) async fn purge(
 ) -> Result<Json<Purged>, ApiError> {
     let topic = session.own_topic(&topic).await?;
     let PurgeBody { dry_run } = optional_json_body(&body)?;
-    let deleted_messages = internal::purge_topic(&session, &topic, dry_run).await?;
+    let deleted_messages = session.purge_topic(&topic, dry_run).await?;
     Ok(Json(Purged { dry_run, deleted_messages }))
 }

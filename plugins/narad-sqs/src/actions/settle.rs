@@ -146,7 +146,7 @@ async fn late(
         Err(error) => return Err(error.into()),
     }
     if may_be_dead && amended == Amended::Settled {
-        return Ok(narad_broker::internal::ack_dead_letter(consumer, receipt, received_at_ms).await?);
+        return Ok(consumer.ack_dead_letter(receipt, received_at_ms).await?);
     }
     Ok(amended)
 }

@@ -17,7 +17,7 @@ use super::plan::empty_local_shards;
 use crate::{
     BrokerError,
     node::{Node, OpenDisk},
-    routing::local::Known,
+    routing::{local, local::Known},
     shard::{OtherShards, Role},
     tasks::blocking,
 };
@@ -165,7 +165,7 @@ impl Node {
         self.open_shard(shard, Arc::clone(self.shards.runtime.disk())).await?;
         drop(turn);
         // After this, calls need no leader. If it fails, the first call asks again.
-        _ = self.shards.check_not_forgotten(shard).await;
+        _ = local::check_not_forgotten(&self.shards, shard).await;
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{HAND_OVER, Lock, Served, Shards, Summary, Tenure, TopicRef},
+    routing::{HAND_OVER, Lock, Served, Shards, Summary, Tenure, TopicRef, holds::hold_at_leader},
     shard::{Bookmark, Hosted, ShardFiles},
 };
 
@@ -156,7 +156,7 @@ impl Job<'_> {
             };
             served_in(shards, *number, tenure)?.check_no_backup()?;
             // No backup begins from now on, no other move switches, and no group or child looks for its start.
-            let held = shards.hold_at_leader(Lock::NoChanges).await?;
+            let held = hold_at_leader(shards, Lock::NoChanges).await?;
             self.attempt.step(&shards.meta, MoveStep::Switch { attempt: self.attempt.number }).await?;
             Ok((held, keys))
         };

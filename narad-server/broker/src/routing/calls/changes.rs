@@ -8,107 +8,96 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER, TAKEOVER, TopicRef},
+use crate::{
+    BrokerError,
+    routing::{
+        At, Call, HAND_OVER, Shards, TAKEOVER, TopicRef, answered, calls,
+        kinds::{ForTopic, TopicCall},
+    },
+    shard::Hosted,
 };
-use crate::{BrokerError, shard::Hosted};
 
 /// Returns the first failure, but none of a shard that is away.
 fn unless_away(outcomes: Vec<Result<(), BrokerError>>) -> Result<(), BrokerError> {
     outcomes.into_iter().filter(|outcome| !matches!(outcome, Err(BrokerError::Away(_)))).collect()
 }
 
-impl Shards {
-    /// See [`crate::shard::Shard::catch_up`]. A shard that is away or slow catches up by itself.
-    pub(crate) async fn catch_up(self: &Arc<Self>, before: &Hosted) -> Result<(), BrokerError> {
-        self.home.catch_up(before).await?;
-        if self.is_direct(before) {
-            return Ok(());
-        }
-        let now = self.meta.topic(&before.topic.name).await?.filter(|now| now.id == before.topic.id);
-        let (shards, topic) = (now.as_ref().unwrap_or(&before.topic).shards(), TopicRef::of(&before.topic));
-        let caught_up = timeout(HAND_OVER, self.call_each(&shards, CatchUp { topic }, Duration::ZERO)).await;
-        unless_away(caught_up.unwrap_or_default())
+/// See [`crate::shard::Shard::catch_up`]. A shard that is away or slow catches up by itself.
+pub(crate) async fn catch_up(shards: &Arc<Shards>, before: &Hosted) -> Result<(), BrokerError> {
+    shards.home.catch_up(before).await?;
+    if shards.is_direct(before) {
+        return Ok(());
     }
+    let now = shards.meta.topic(&before.topic.name).await?.filter(|now| now.id == before.topic.id);
+    let (numbers, topic) = (now.as_ref().unwrap_or(&before.topic).shards(), TopicRef::of(&before.topic));
+    let caught_up = timeout(HAND_OVER, shards.call_each(&numbers, CatchUp { topic }, Duration::ZERO)).await;
+    unless_away(caught_up.unwrap_or_default())
+}
 
-    /// Makes the shards of a new topic look it up, which builds its plugins and notes its keys.
-    pub(crate) async fn introduce(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
-        if let Some(hosted) = self.home.topic(&topic.name).await?.filter(|hosted| !self.is_direct(hosted)) {
-            // The topic exists. A shard that fails now looks it up with its first message.
-            _ = self.catch_up(&hosted).await;
-        }
-        Ok(())
+/// Makes the shards of a new topic look it up, which builds its plugins and notes its keys.
+pub(crate) async fn introduce(shards: &Arc<Shards>, topic: &Topic) -> Result<(), BrokerError> {
+    if let Some(hosted) = shards.home.topic(&topic.name).await?.filter(|hosted| !shards.is_direct(hosted)) {
+        // The topic exists. A shard that fails now looks it up with its first message.
+        _ = catch_up(shards, &hosted).await;
     }
+    Ok(())
+}
 
-    /// See [`crate::shard::Shard::check_plugins`]. Each node must be able to build them.
-    pub(crate) fn check_plugins(
-        &self,
-        given: GivenSettings,
-        current: TopicSettings,
-        by_admin: bool,
-    ) -> BoxFuture<'_, Result<GivenSettings, BrokerError>> {
-        Box::pin(async move {
-            let call = CheckPlugins { given, current, by_admin };
-            let checked = self.home.check_plugins(call.given.clone(), call.current.clone(), by_admin).await?;
-            if call.given.codec.is_some() || call.given.retention.is_some() {
-                for (node, outcome) in self.call_members(call, HAND_OVER).await {
-                    outcome.map_err(|error| {
-                        BrokerError::invalid("settings", format!("at node {node}: {error}"))
-                    })?;
-                }
+/// See [`crate::shard::Shard::check_plugins`]. Each node must be able to build them.
+pub(crate) fn check_plugins(
+    shards: &Shards,
+    given: GivenSettings,
+    current: TopicSettings,
+    by_admin: bool,
+) -> BoxFuture<'_, Result<GivenSettings, BrokerError>> {
+    Box::pin(async move {
+        let call = CheckPlugins { given, current, by_admin };
+        let checked = shards.home.check_plugins(call.given.clone(), call.current.clone(), by_admin).await?;
+        if call.given.codec.is_some() || call.given.retention.is_some() {
+            for (node, outcome) in shards.call_members(call, HAND_OVER).await {
+                outcome
+                    .map_err(|error| BrokerError::invalid("settings", format!("at node {node}: {error}")))?;
             }
-            Ok(checked)
-        })
-    }
-
-    /// See [`crate::shard::Shard::check_keys`]. Only the shard that has a frame can try a key on it.
-    pub(crate) async fn check_keys(
-        self: &Arc<Self>,
-        codec: Option<&Value>,
-        topic: Option<&Topic>,
-    ) -> Result<(), BrokerError> {
-        self.home.check_keys(codec, topic).await?;
-        if self.is_alone {
-            return Ok(());
         }
-        self.compare_keys(codec).await?;
-        let call = CheckKeys { codec: codec.cloned(), topic: topic.map(TopicRef::of) };
-        match topic {
-            Some(topic) => self.call_all_partitions(topic, call).await.map(drop),
-            None => unless_away(self.call_each(&self.numbers(), call, Duration::ZERO).await),
-        }
-    }
+        Ok(checked)
+    })
+}
 
-    /// See [`crate::shard::Shard::prepare`]. Users put directories only into shard 0.
-    pub(crate) async fn prepare(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
-        // The bucket must keep the directory of a cluster's local topic: a partition may move there later.
-        let durability = topic.settings.durability.filter(|_| topic.nodes.is_empty());
-        self.call(0, Prepare { name: Arc::clone(&topic.name), durability }, TAKEOVER).await
+/// See [`crate::shard::Shard::check_keys`]. Only the shard that has a frame can try a key on it.
+pub(crate) async fn check_keys(
+    shards: &Arc<Shards>,
+    codec: Option<&Value>,
+    topic: Option<&Topic>,
+) -> Result<(), BrokerError> {
+    shards.home.check_keys(codec, topic).await?;
+    if shards.is_alone {
+        return Ok(());
     }
+    calls::keys::compare_keys(shards, codec).await?;
+    let call = CheckKeys { codec: codec.cloned() };
+    match topic {
+        Some(topic) => shards.at_topic(topic, call).await.map(drop),
+        None => unless_away(shards.call_each(&shards.numbers(), call, Duration::ZERO).await),
+    }
+}
 
-    /// See [`crate::shard::Shard::accept_loss`].
-    pub(crate) async fn accept_loss(self: &Arc<Self>, hosted: &Hosted) -> Result<(), BrokerError> {
-        let call = AcceptLoss { topic: TopicRef::of(&hosted.topic) };
-        self.call_each(&hosted.topic.shards(), call, HAND_OVER).await.into_iter().collect()
-    }
+/// See [`crate::shard::Shard::prepare`]. Users put directories only into shard 0.
+pub(crate) async fn prepare(shards: &Arc<Shards>, topic: &Topic) -> Result<(), BrokerError> {
+    // The bucket must keep the directory of a cluster's local topic: a partition may move there later.
+    let durability = topic.settings.durability.filter(|_| topic.nodes.is_empty());
+    shards.call(0, Prepare { name: Arc::clone(&topic.name), durability }, TAKEOVER).await
+}
 
-    /// See [`crate::shard::Shard::remove_files`]. A shard that is away removes them when it is back.
-    pub(crate) async fn remove_files(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
-        unless_away(
-            self.call_each(&topic.shards(), RemoveFiles { topic: TopicRef::of(topic) }, Duration::ZERO).await,
-        )
-    }
+/// See [`crate::shard::Shard::remove_files`]. A shard that is away removes them when it is back.
+pub(crate) async fn remove_files(shards: &Arc<Shards>, topic: &Topic) -> Result<(), BrokerError> {
+    unless_away(
+        shards.call_each(&topic.shards(), RemoveFiles { topic: TopicRef::of(topic) }, Duration::ZERO).await,
+    )
+}
 
-    /// See [`crate::shard::Shard::forget_deleted`]. Each shard must answer.
-    pub(crate) async fn forget_deleted(self: &Arc<Self>, topic: TopicRef) -> Result<(), BrokerError> {
-        self.call_each(&self.numbers(), ForgetDeleted { topic }, TAKEOVER).await.into_iter().collect()
-    }
-
-    /// Returns true if the broker keeps its data in a bucket.
-    pub(crate) fn has_bucket(&self) -> bool {
-        self.is_node() || self.home.has_bucket()
-    }
+/// See [`crate::shard::Shard::forget_deleted`]. Each shard must answer.
+pub(crate) async fn forget_deleted(shards: &Arc<Shards>, topic: TopicRef) -> Result<(), BrokerError> {
+    shards.call_each(&shards.numbers(), ForgetDeleted { topic }, TAKEOVER).await.into_iter().collect()
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -144,7 +133,6 @@ impl Call for CheckPlugins {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct CheckKeys {
     codec: Option<Value>,
-    topic: Option<TopicRef>,
 }
 
 impl Call for CheckKeys {
@@ -152,11 +140,17 @@ impl Call for CheckKeys {
     type Answer = ();
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
-        let hosted = match &self.topic {
-            Some(topic) => Some(at.topic(topic).await?),
-            None => None,
-        };
-        at.shard().check_keys(self.codec.as_ref(), hosted.as_ref().map(|hosted| &*hosted.topic)).await
+        at.shard().check_keys(self.codec.as_ref(), None).await
+    }
+}
+
+impl TopicCall for CheckKeys {
+    const NAME: &'static str = "check_keys_of_topic";
+    const NEEDS_PROOF: bool = false;
+    type Answer = ();
+
+    async fn run(self, at: &At, topic: &Hosted) -> Result<(), BrokerError> {
+        at.shard().check_keys(self.codec.as_ref(), Some(&topic.topic)).await
     }
 }
 
@@ -186,16 +180,15 @@ impl Call for Prepare {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct AcceptLoss {
-    topic: TopicRef,
-}
+pub(crate) struct AcceptLoss;
 
-impl Call for AcceptLoss {
+impl TopicCall for AcceptLoss {
     const NAME: &'static str = "accept_loss";
+    const NEEDS_PROOF: bool = false;
     type Answer = ();
 
-    async fn run(self, at: &At) -> Result<(), BrokerError> {
-        at.shard().accept_loss(&*at.topic(&self.topic).await?).await
+    async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
+        at.shard().accept_loss(topic).await
     }
 }
 
@@ -227,3 +220,14 @@ impl Call for RemoveFiles {
         at.shard().remove_files(self.topic.name, self.topic.id).await
     }
 }
+
+answered!(
+    CatchUp,
+    CheckPlugins,
+    CheckKeys,
+    ForTopic<CheckKeys>,
+    Prepare,
+    ForTopic<AcceptLoss>,
+    ForgetDeleted,
+    RemoveFiles
+);

@@ -11,8 +11,12 @@ use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
 use tracing::Span;
 
-use super::{Origin, Shards};
-use crate::{BrokerError, shard::Parcel};
+use super::writes::Origin;
+use crate::{
+    BrokerError,
+    routing::{Shards, answered, calls},
+    shard::Parcel,
+};
 
 /// A batch stays below the size with which it would skip the produce log, and could hang with its partition.
 const MOST_BYTES: usize = 48 << 10;
@@ -21,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The requests that wait for others to join them. Each entry has a task that sends its batches.
 #[derive(Default)]
-pub(super) struct Gathering(Mutex<HashMap<Target, Batch>>);
+pub(crate) struct Gathering(Mutex<HashMap<Target, Batch>>);
 
 /// What all requests of a batch have in common.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -78,60 +82,63 @@ impl Gathering {
     }
 }
 
-impl Shards {
-    /// Stores a request together with others for the same target.
-    pub(super) async fn gather(
-        self: &Arc<Self>,
-        topic: &Arc<Topic>,
-        target: Target,
-        parcels: Vec<Parcel>,
-    ) -> Outcome {
-        let ((answer, answered), bytes) =
-            (oneshot::channel(), parcels.iter().map(Parcel::size).sum::<usize>());
-        let (is_first, full) = {
-            let mut batches = self.gathering.0.lock();
-            let is_first = !batches.contains_key(&target);
-            let batch = batches.entry(target).or_default();
-            let full = (batch.bytes + bytes > MOST_BYTES).then(|| take(batch));
-            batch.bytes += bytes;
-            batch.requests.push((parcels, answer));
-            (is_first, full)
-        };
-        // Tasks of their own, because any of the producers may go away.
-        if is_first {
-            tokio::spawn(Arc::clone(self).send_batches(Arc::clone(topic), target));
-        }
-        if let Some(full) = full {
-            tokio::spawn(Box::pin(Arc::clone(self).store_batch(Arc::clone(topic), target, full)));
-        }
-        answered.await.unwrap_or(Outcome::Shared(Err(BrokerError::Stopped)))
+/// Stores a request together with others for the same target.
+pub(crate) async fn gather(
+    shards: &Arc<Shards>,
+    topic: &Arc<Topic>,
+    target: Target,
+    parcels: Vec<Parcel>,
+) -> Outcome {
+    let ((answer, answered), bytes) = (oneshot::channel(), parcels.iter().map(Parcel::size).sum::<usize>());
+    let (is_first, full) = {
+        let mut batches = shards.gathering.0.lock();
+        let is_first = !batches.contains_key(&target);
+        let batch = batches.entry(target).or_default();
+        let full = (batch.bytes + bytes > MOST_BYTES).then(|| take(batch));
+        batch.bytes += bytes;
+        batch.requests.push((parcels, answer));
+        (is_first, full)
+    };
+    // Tasks of their own, because any of the producers may go away.
+    if is_first {
+        tokio::spawn(send_batches(Arc::clone(shards), Arc::clone(topic), target));
     }
+    if let Some(full) = full {
+        tokio::spawn(Box::pin(store_batch(Arc::clone(shards), Arc::clone(topic), target, full)));
+    }
+    answered.await.unwrap_or(Outcome::Shared(Err(BrokerError::Stopped)))
+}
 
-    /// Stores the batches of `target` until no more requests come.
-    async fn send_batches(self: Arc<Self>, topic: Arc<Topic>, target: Target) {
-        let shard = topic.shard_of(target.partition);
-        while let Some(batch) = self.gathering.take_when_quiet(target).await {
-            let call =
-                tokio::spawn(Box::pin(Arc::clone(&self).store_batch(Arc::clone(&topic), target, batch)));
-            if !self.served.borrow().contains_key(&shard) {
-                _ = timeout(PAUSE, call).await;
-            }
+/// Stores the batches of `target` until no more requests come.
+async fn send_batches(shards: Arc<Shards>, topic: Arc<Topic>, target: Target) {
+    let shard = topic.shard_of(target.partition);
+    while let Some(batch) = shards.gathering.take_when_quiet(target).await {
+        let call =
+            tokio::spawn(Box::pin(store_batch(Arc::clone(&shards), Arc::clone(&topic), target, batch)));
+        if !shards.served.borrow().contains_key(&shard) {
+            _ = timeout(PAUSE, call).await;
         }
     }
+}
 
-    async fn store_batch(self: Arc<Self>, topic: Arc<Topic>, target: Target, Batch { requests, .. }: Batch) {
-        let mut stored = None;
-        if requests.len() > 1 {
-            let parcels = requests.iter().flat_map(|(parcels, _)| parcels).cloned().collect();
-            let store = pin!(self.store_parcels(&topic, parcels, None, Origin::Producer, target.may_move));
-            // None of the requests is traced, so their commit must not begin a trace.
-            stored = Some(Scope::of_request(Span::none()).run(store).await);
-        }
-        for (parcels, answer) in requests {
-            let shared = stored.as_ref().and_then(for_each_request);
-            // The producer may have gone.
-            _ = answer.send(shared.map_or(Outcome::Alone(parcels), Outcome::Shared));
-        }
+async fn store_batch(shards: Arc<Shards>, topic: Arc<Topic>, target: Target, Batch { requests, .. }: Batch) {
+    let mut stored = None;
+    if requests.len() > 1 {
+        let parcels = requests.iter().flat_map(|(parcels, _)| parcels).cloned().collect();
+        let store = pin!(calls::writes::store_parcels(&shards,
+            &topic,
+            parcels,
+            None,
+            Origin::Producer,
+            target.may_move
+        ));
+        // None of the requests is traced, so their commit must not begin a trace.
+        stored = Some(Scope::of_request(Span::none()).run(store).await);
+    }
+    for (parcels, answer) in requests {
+        let shared = stored.as_ref().and_then(for_each_request);
+        // The producer may have gone.
+        _ = answer.send(shared.map_or(Outcome::Alone(parcels), Outcome::Shared));
     }
 }
 

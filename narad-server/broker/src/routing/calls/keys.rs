@@ -9,103 +9,97 @@ use narad_meta::{Topic, is_local_shard};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER, TopicRef},
+use crate::{
+    BrokerError,
+    routing::{At, Call, HAND_OVER, Shards, TopicRef, answered},
 };
-use crate::BrokerError;
 
-impl Shards {
-    /// Refuses `codec`, or the default codec, if two nodes cannot read each other's frames. One direction is enough,
-    /// because in a rotation some nodes have the new key before the others.
-    pub(super) fn compare_keys<'a>(
-        &'a self,
-        codec: Option<&'a Value>,
-    ) -> BoxFuture<'a, Result<(), BrokerError>> {
-        Box::pin(async move {
-            if !self.is_node() {
-                return Ok(());
+/// Refuses `codec`, or the default codec, if two nodes cannot read each other's frames. One direction is enough,
+/// because in a rotation some nodes have the new key before the others.
+pub(crate) fn compare_keys<'a>(
+    shards: &'a Shards,
+    codec: Option<&'a Value>,
+) -> BoxFuture<'a, Result<(), BrokerError>> {
+    Box::pin(async move {
+        if !shards.is_node() {
+            return Ok(());
+        }
+        let Some(own) = shards.home.encode_probe(codec.cloned()).await? else { return Ok(()) };
+        let at_node = |node: &str, error| BrokerError::invalid("codec", format!("at node {node}: {error}"));
+        let (mut nodes, mut probes) = (vec![Arc::<str>::from(shards.node_id())], vec![own]);
+        for (node, probe) in
+            shards.call_members(EncodeProbe { codec: codec.cloned(), topic: None }, HAND_OVER).await
+        {
+            if let Some(probe) = probe.map_err(|error| at_node(&node, error))? {
+                nodes.push(node);
+                probes.push(probe);
             }
-            let Some(own) = self.home.encode_probe(codec.cloned()).await? else { return Ok(()) };
-            let at_node =
-                |node: &str, error| BrokerError::invalid("codec", format!("at node {node}: {error}"));
-            let (mut nodes, mut probes) = (vec![Arc::<str>::from(self.node_id())], vec![own]);
-            for (node, probe) in
-                self.call_members(EncodeProbe { codec: codec.cloned(), topic: None }, HAND_OVER).await
-            {
-                if let Some(probe) = probe.map_err(|error| at_node(&node, error))? {
-                    nodes.push(node);
-                    probes.push(probe);
+        }
+        let own = shards.home.decode_probes(codec.cloned(), probes.clone()).await;
+        let others = shards.call_members(DecodeProbes { codec: codec.cloned(), probes }, HAND_OVER).await;
+        let mut unreadable = Vec::new();
+        for (reader, failures) in others.into_iter().chain([(shards.node_id().into(), own)]) {
+            for (writer, failure) in nodes.iter().zip(failures.map_err(|error| at_node(&reader, error))?) {
+                let Some(why) = failure else { continue };
+                if unreadable.contains(&(Arc::clone(writer), Arc::clone(&reader))) {
+                    let reason = format!("nodes {reader} and {writer} have different keys: {why}");
+                    return Err(BrokerError::invalid("codec", reason));
                 }
+                unreadable.push((Arc::clone(&reader), Arc::clone(writer)));
             }
-            let own = self.home.decode_probes(codec.cloned(), probes.clone()).await;
-            let others = self.call_members(DecodeProbes { codec: codec.cloned(), probes }, HAND_OVER).await;
-            let mut unreadable = Vec::new();
-            for (reader, failures) in others.into_iter().chain([(self.node_id().into(), own)]) {
-                for (writer, failure) in nodes.iter().zip(failures.map_err(|error| at_node(&reader, error))?)
-                {
-                    let Some(why) = failure else { continue };
-                    if unreadable.contains(&(Arc::clone(writer), Arc::clone(&reader))) {
-                        let reason = format!("nodes {reader} and {writer} have different keys: {why}");
-                        return Err(BrokerError::invalid("codec", reason));
-                    }
-                    unreadable.push((Arc::clone(&reader), Arc::clone(writer)));
-                }
-            }
-            Ok(())
-        })
-    }
+        }
+        Ok(())
+    })
+}
 
-    /// Fails if this node cannot read what the owners of `topics` write. One topic stands for all with its codec and shard.
-    pub(crate) fn check_own_keys<'a>(
-        self: &'a Arc<Self>,
-        topics: &'a [Topic],
-    ) -> BoxFuture<'a, Result<(), BrokerError>> {
-        Box::pin(async move {
-            let mut samples: HashMap<Option<&Value>, HashMap<u32, &Topic>> = HashMap::new();
-            for topic in topics {
-                for codec in topic.former_codecs.iter().map(Some).chain([topic.settings.codec.as_ref()]) {
-                    samples
-                        .entry(codec)
-                        .or_default()
-                        .extend(topic.shards().into_iter().map(|shard| (shard, topic)));
+/// Fails if this node cannot read what the owners of `topics` write. One topic stands for all with its codec and shard.
+pub(crate) fn check_own_keys<'a>(
+    shards: &'a Arc<Shards>,
+    topics: &'a [Topic],
+) -> BoxFuture<'a, Result<(), BrokerError>> {
+    Box::pin(async move {
+        let mut samples: HashMap<Option<&Value>, HashMap<u32, &Topic>> = HashMap::new();
+        for topic in topics {
+            for codec in topic.former_codecs.iter().map(Some).chain([topic.settings.codec.as_ref()]) {
+                samples
+                    .entry(codec)
+                    .or_default()
+                    .extend(topic.shards().into_iter().map(|shard| (shard, topic)));
+            }
+        }
+        let mut checks = Vec::new();
+        for (codec, of_shards) in samples {
+            if shards.home.encode_probe(codec.cloned()).await?.is_some() {
+                for (shard, topic) in of_shards {
+                    checks.push(check_keys_against(shards, shard, topic, codec));
                 }
             }
-            let mut checks = Vec::new();
-            for (codec, of_shards) in samples {
-                if self.home.encode_probe(codec.cloned()).await?.is_some() {
-                    for (shard, topic) in of_shards {
-                        checks.push(self.check_keys_against(shard, topic, codec));
-                    }
-                }
-            }
-            join_all(checks).await.into_iter().collect()
-        })
-    }
+        }
+        join_all(checks).await.into_iter().collect()
+    })
+}
 
-    async fn check_keys_against(
-        self: &Arc<Self>,
-        shard: u32,
-        topic: &Topic,
-        codec: Option<&Value>,
-    ) -> Result<(), BrokerError> {
-        let call = EncodeProbe { codec: codec.cloned(), topic: Some(TopicRef::of(topic)) };
-        // This node's local shards open only after it has joined.
-        let patience = if is_local_shard(shard) { Duration::ZERO } else { HAND_OVER };
-        let probe = match self.call(shard, call, patience).await {
-            Ok(Some(probe)) => probe,
-            // This node has the shard itself. The same error of another node arrives as `Remote`.
-            Err(error @ BrokerError::Unserved { .. }) => return Err(error),
-            // An owner that is away or has wrong keys must not keep other nodes out.
-            Ok(None) | Err(_) => return Ok(()),
-        };
-        let failure = self.home.decode_probes(codec.cloned(), vec![probe]).await?.pop().flatten();
-        failure.map_or(Ok(()), |why| {
-            let reason =
-                format!("this node lacks the keys that the others use for topic {}: {why}", topic.name);
-            Err(BrokerError::invalid("codec", reason))
-        })
-    }
+async fn check_keys_against(
+    shards: &Arc<Shards>,
+    shard: u32,
+    topic: &Topic,
+    codec: Option<&Value>,
+) -> Result<(), BrokerError> {
+    let call = EncodeProbe { codec: codec.cloned(), topic: Some(TopicRef::of(topic)) };
+    // This node's local shards open only after it has joined.
+    let patience = if is_local_shard(shard) { Duration::ZERO } else { HAND_OVER };
+    let probe = match shards.call(shard, call, patience).await {
+        Ok(Some(probe)) => probe,
+        // This node has the shard itself. The same error of another node arrives as `Remote`.
+        Err(error @ BrokerError::Unserved { .. }) => return Err(error),
+        // An owner that is away or has wrong keys must not keep other nodes out.
+        Ok(None) | Err(_) => return Ok(()),
+    };
+    let failure = shards.home.decode_probes(codec.cloned(), vec![probe]).await?.pop().flatten();
+    failure.map_or(Ok(()), |why| {
+        let reason = format!("this node lacks the keys that the others use for topic {}: {why}", topic.name);
+        Err(BrokerError::invalid("codec", reason))
+    })
 }
 
 #[derive(Serialize, Deserialize)]
@@ -141,3 +135,5 @@ impl Call for DecodeProbes {
         at.shards.home.decode_probes(self.codec, self.probes).await
     }
 }
+
+answered!(EncodeProbe, DecodeProbes);

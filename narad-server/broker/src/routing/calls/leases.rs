@@ -23,14 +23,22 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
-    Shards,
-    call::{At, Call, End, HAND_OVER, RETRY, TopicRef},
     looks::{Found, LeaseAny, Neighbours},
-    owners::inheriting,
-    settle::SettleAll,
+    settle::ChangeLeases,
 };
-use crate::{BrokerError, shard::Hosted};
+use crate::{
+    BrokerError,
+    routing::{
+        At, Call, HAND_OVER, RETRY, Shards, TopicRef, answered,
+        call::End,
+        calls,
+        kinds::{ForPartition, PartitionCall},
+        owners::inheriting,
+    },
+    shard::{Hosted, LeaseChange},
+};
 
+const UNDELIVERED: LeaseChange = LeaseChange::Settle(Settle::Undelivered);
 /// How long a waiting consumer leaves a shard alone that has failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
 
@@ -43,7 +51,6 @@ pub(super) struct Queue {
     pub(super) topic: TopicRef,
     pub(super) group: Option<String>,
     /// Set if a consume takes runs.
-    #[serde(default)]
     runs: Option<Runs>,
 }
 
@@ -70,12 +77,14 @@ struct Leased {
 
 impl Drop for Leased {
     fn drop(&mut self) {
-        let receipts: Vec<Receipt> = self.deliveries.iter().map(|delivery| delivery.receipt).collect();
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         // One call for each partition, because one of them may have moved.
-        for receipts in receipts.chunk_by(|one, next| one.partition == next.partition).map(<[_]>::to_vec) {
+        for run in self.deliveries.chunk_by(|one, next| one.partition == next.partition) {
+            let changes: Vec<_> = run.iter().map(|one| (one.receipt, UNDELIVERED)).collect();
+            let Some((Receipt { partition, .. }, _)) = changes.first() else { continue };
+            let Queue { topic, group, .. } = self.queue.clone();
+            let call = ForPartition(topic, *partition, ChangeLeases::<false> { group, changes });
             let (shards, shard) = (Arc::clone(&self.shards), self.shard);
-            let call = SettleAll { queue: self.queue.clone(), receipts, how: Settle::Undelivered };
             runtime.spawn(async move { shards.call(shard, call, HAND_OVER).await });
         }
     }
@@ -118,253 +127,231 @@ impl Batch {
     }
 }
 
-impl Shards {
-    /// See [`crate::shard::Shard::consume`].
-    pub(crate) async fn consume(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        group: Option<&str>,
-        request: Consume,
-        runs: Option<&Runs>,
-    ) -> Result<Vec<Delivery>, BrokerError> {
-        match (self.is_direct(hosted), runs.copied().filter(|_| hosted.topic.settings.ordered)) {
-            (true, None) => self.home.consume(hosted, group, request).await,
-            (true, Some(runs)) => Box::pin(self.home.consume_runs(hosted, group, request, runs)).await,
-            (false, runs) => {
-                self.consume_across(hosted, Queue { runs, ..Queue::of(hosted, group) }, request).await
-            }
+/// See [`crate::shard::Shard::consume`].
+pub(crate) async fn consume(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    group: Option<&str>,
+    request: Consume,
+    runs: Option<&Runs>,
+) -> Result<Vec<Delivery>, BrokerError> {
+    match (shards.is_direct(hosted), runs.copied().filter(|_| hosted.topic.settings.ordered)) {
+        (true, None) => shards.home.consume(hosted, group, request).await,
+        (true, Some(runs)) => Box::pin(shards.home.consume_runs(hosted, group, request, runs)).await,
+        (false, runs) => {
+            consume_across(shards, hosted, Queue { runs, ..Queue::of(hosted, group) }, request).await
         }
     }
+}
 
-    fn consume_across<'a>(
-        self: &'a Arc<Self>,
-        hosted: &'a Hosted,
-        queue: Queue,
-        request: Consume,
-    ) -> BoxFuture<'a, Result<Vec<Delivery>, BrokerError>> {
-        Box::pin(async move {
-            let begun = Instant::now();
-            if self.home.consumes_stopped().now_or_never().is_some() {
-                return Err(BrokerError::ShuttingDown);
-            }
-            let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
-            if queue.group.is_none() && is_spread {
-                self.expect_default_group(hosted).await;
-            }
-            let mut shards = match request.partition {
-                Some(partition) => vec![hosted.topic.shard_of(partition)],
-                None => hosted.topic.shards(),
-            };
-            let first = rand::random_range(0..shards.len().max(1));
-            shards.rotate_left(first);
-            let visibility = Duration::from_millis(hosted.topic.settings.visibility_timeout_ms);
-            let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
-            let mut patience = HAND_OVER;
-            let mut leased = loop {
-                match self.take_now(hosted, &shards, &queue, request, to_fill).await {
-                    Err(BrokerError::Away(_)) if begun.elapsed() < patience => {
-                        // The target of a move can open later than its source, so this wait does not count.
-                        patience += self.until_any_is_served(&shards).await?;
-                        sleep(RETRY).await;
-                    }
-                    asked => break asked?,
+fn consume_across<'a>(
+    shards: &'a Arc<Shards>,
+    hosted: &'a Hosted,
+    queue: Queue,
+    request: Consume,
+) -> BoxFuture<'a, Result<Vec<Delivery>, BrokerError>> {
+    Box::pin(async move {
+        let begun = Instant::now();
+        if shards.home.consumes_stopped().now_or_never().is_some() {
+            return Err(BrokerError::ShuttingDown);
+        }
+        let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
+        if queue.group.is_none() && is_spread {
+            calls::default_group::expect_default_group(shards, hosted).await;
+        }
+        let mut numbers = match request.partition {
+            Some(partition) => vec![hosted.topic.shard_of(partition)],
+            None => hosted.topic.shards(),
+        };
+        let first = rand::random_range(0..numbers.len().max(1));
+        numbers.rotate_left(first);
+        let visibility = Duration::from_millis(hosted.topic.settings.visibility_timeout_ms);
+        let to_fill = (request.visibility.unwrap_or(visibility) / 4).max(LEAST_TO_FILL);
+        let mut patience = HAND_OVER;
+        let mut leased = loop {
+            match take_now(shards, hosted, &numbers, &queue, request, to_fill).await {
+                Err(BrokerError::Away(_)) if begun.elapsed() < patience => {
+                    // The target of a move can open later than its source, so this wait does not count.
+                    patience += shards.until_any_is_served(&numbers).await?;
+                    sleep(RETRY).await;
                 }
-            };
-            if leased.is_empty() && !request.wait.is_zero() {
-                let until = begun.checked_add(request.wait).unwrap_or(begun);
-                leased.extend(self.wait_in_lines(shards, &queue, request, until).await);
-            }
-            Ok(leased.iter_mut().flat_map(|leased| std::mem::take(&mut leased.deliveries)).collect())
-        })
-    }
-
-    /// Takes what `shards` have now, until the request is full. Fails only if all of them fail, or the queue is gone.
-    /// Ends `to_fill` after the first messages, so that their leases do not run out behind a silent node.
-    async fn take_now(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        shards: &[u32],
-        queue: &Queue,
-        request: Consume,
-        to_fill: Duration,
-    ) -> Result<Vec<Leased>, BrokerError> {
-        let mut batch = Batch::new(request);
-        let mut nodes = self.by_node(shards).into_iter();
-        let Some(first) = nodes.next() else { return Ok(Vec::new()) };
-        let mut looks: FuturesUnordered<_> = nodes.map(|shards| self.look(shards, queue)).collect();
-        let mut to_ask: VecDeque<u32> = VecDeque::new();
-
-        // With a backlog, the first shard will do, and the looks would be wasted.
-        let has_backlog = &hosted.uses().has_backlog;
-        let mut lease = pin!(self.lease(first.clone(), queue, batch.left));
-        let mut asked = loop {
-            tokio::select! {
-                biased;
-                asked = &mut lease => break asked,
-                Some(found) = looks.next(), if !has_backlog.load(Relaxed) => to_ask.extend(found),
+                asked => break asked?,
             }
         };
-        to_ask.extend(asked.as_mut().map_or(first.others, |leased| std::mem::take(&mut leased.more)));
+        if leased.is_empty() && !request.wait.is_zero() {
+            let until = begun.checked_add(request.wait).unwrap_or(begun);
+            leased.extend(wait_in_lines(shards, numbers, &queue, request, until).await);
+        }
+        Ok(leased.iter_mut().flat_map(|leased| std::mem::take(&mut leased.deliveries)).collect())
+    })
+}
+
+/// Takes what the shards `numbers` have now, until the request is full. Fails only if all of them fail, or the queue is gone.
+/// Ends `to_fill` after the first messages, so that their leases do not run out behind a silent node.
+async fn take_now(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    numbers: &[u32],
+    queue: &Queue,
+    request: Consume,
+    to_fill: Duration,
+) -> Result<Vec<Leased>, BrokerError> {
+    let mut batch = Batch::new(request);
+    let mut nodes = calls::looks::by_node(shards, numbers).into_iter();
+    let Some(first) = nodes.next() else { return Ok(Vec::new()) };
+    let mut looks: FuturesUnordered<_> =
+        nodes.map(|node| calls::looks::look(shards, node, queue)).collect();
+    let mut to_ask: VecDeque<u32> = VecDeque::new();
+
+    // With a backlog, the first shard will do, and the looks would be wasted.
+    let has_backlog = &hosted.uses().has_backlog;
+    let mut of_first = pin!(lease(shards, first.clone(), queue, batch.left));
+    let mut asked = loop {
+        tokio::select! {
+            biased;
+            asked = &mut of_first => break asked,
+            Some(found) = looks.next(), if !has_backlog.load(Relaxed) => to_ask.extend(found),
+        }
+    };
+    to_ask.extend(asked.as_mut().map_or(first.others, |leased| std::mem::take(&mut leased.more)));
+    batch.add(asked)?;
+    has_backlog.store(batch.is_full(), Relaxed);
+
+    let mut until = None;
+    while !batch.is_full() {
+        until = until.or_else(|| Instant::now().checked_add(to_fill).filter(|_| !batch.leased.is_empty()));
+        let left = batch.left;
+        let next = async {
+            while to_ask.is_empty() {
+                to_ask.extend(looks.next().await?);
+            }
+            Some(lease(shards, Neighbours::alone(to_ask.pop_front()?), queue, left).await)
+        };
+        let asked = match until {
+            Some(until) => timeout_at(until, next).await.ok().flatten(),
+            None => next.await,
+        };
+        let Some(asked) = asked else { break };
         batch.add(asked)?;
-        has_backlog.store(batch.is_full(), Relaxed);
-
-        let mut until = None;
-        while !batch.is_full() {
-            until =
-                until.or_else(|| Instant::now().checked_add(to_fill).filter(|_| !batch.leased.is_empty()));
-            let left = batch.left;
-            let next = async {
-                while to_ask.is_empty() {
-                    to_ask.extend(looks.next().await?);
-                }
-                Some(self.lease(Neighbours::alone(to_ask.pop_front()?), queue, left).await)
-            };
-            let asked = match until {
-                Some(until) => timeout_at(until, next).await.ok().flatten(),
-                None => next.await,
-            };
-            let Some(asked) = asked else { break };
-            batch.add(asked)?;
-        }
-        let have_all_failed = batch.failures.len() == shards.len();
-        batch.failures.pop().filter(|_| have_all_failed).map_or(Ok(batch.leased), Err)
     }
+    let have_all_failed = batch.failures.len() == numbers.len();
+    batch.failures.pop().filter(|_| have_all_failed).map_or(Ok(batch.leased), Err)
+}
 
-    /// Returns the first messages that a shard leases before `until`.
-    async fn wait_in_lines(
-        self: &Arc<Self>,
-        mut shards: Vec<u32>,
-        queue: &Queue,
-        request: Consume,
-        until: Instant,
-    ) -> Option<Leased> {
-        let line = |shards| self.wait_at_node(shards, queue, request, until);
-        let mut lines: FuturesUnordered<_> = self.by_node(&shards).into_iter().map(line).collect();
-        let mut version = self.meta_version.clone();
-        version.mark_changed();
+/// Returns the first messages that a shard leases before `until`.
+async fn wait_in_lines(
+    shards: &Arc<Shards>,
+    mut numbers: Vec<u32>,
+    queue: &Queue,
+    request: Consume,
+    until: Instant,
+) -> Option<Leased> {
+    let line = |node| wait_at_node(shards, node, queue, request, until);
+    let mut lines: FuturesUnordered<_> =
+        calls::looks::by_node(shards, &numbers).into_iter().map(line).collect();
+    let mut version = shards.meta_version.clone();
+    version.mark_changed();
+    loop {
+        tokio::select! {
+            biased;
+            leased = lines.next() => return leased.flatten(),
+            () = shards.home.consumes_stopped() => return None,
+            Ok(()) = version.changed(), if request.partition.is_none() => {}
+        }
+        // The topic may have got partitions in other shards.
+        let now = shards.home.topic(&queue.topic.name).await.ok().flatten();
+        for shard in now.map(|hosted| hosted.topic.shards()).unwrap_or_default() {
+            if !numbers.contains(&shard) {
+                numbers.push(shard);
+                lines.push(line(Neighbours::alone(shard)));
+            }
+        }
+    }
+}
+
+/// Waits for the messages of several shards in one call. If that ends early, as in a hand-over, each gets its own.
+async fn wait_at_node(
+    shards: &Arc<Shards>,
+    node: Neighbours,
+    queue: &Queue,
+    request: Consume,
+    until: Instant,
+) -> Option<Leased> {
+    if !node.others.is_empty() {
+        let wait = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+        match timeout_at(until, lease(shards, node.clone(), queue, Consume { wait, ..request }))
+            .await
+            .ok()?
+        {
+            Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
+            Ok(_) if Instant::now() + RETRY >= until => return timeout_at(until, pending()).await.ok(),
+            _ => {}
+        }
+    }
+    let line = |shard| wait_in_line(shards, shard, queue, request, until);
+    node.all().into_iter().map(line).collect::<FuturesUnordered<_>>().next().await.flatten()
+}
+
+/// Waits for the messages of one shard, whichever node has it. Returns `None` at `until`, or if the queue is gone.
+async fn wait_in_line(
+    shards: &Arc<Shards>,
+    shard: u32,
+    queue: &Queue,
+    request: Consume,
+    until: Instant,
+) -> Option<Leased> {
+    let wait = async {
         loop {
-            tokio::select! {
-                biased;
-                leased = lines.next() => return leased.flatten(),
-                () = self.home.consumes_stopped() => return None,
-                Ok(()) = version.changed(), if request.partition.is_none() => {}
-            }
-            // The topic may have got partitions in other shards.
-            let now = self.home.topic(&queue.topic.name).await.ok().flatten();
-            for shard in now.map(|hosted| hosted.topic.shards()).unwrap_or_default() {
-                if !shards.contains(&shard) {
-                    shards.push(shard);
-                    lines.push(line(Neighbours::alone(shard)));
-                }
-            }
-        }
-    }
-
-    /// Waits for the messages of several shards in one call. If that ends early, as in a hand-over, each gets its own.
-    async fn wait_at_node(
-        self: &Arc<Self>,
-        shards: Neighbours,
-        queue: &Queue,
-        request: Consume,
-        until: Instant,
-    ) -> Option<Leased> {
-        if !shards.others.is_empty() {
-            let wait = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            match timeout_at(until, self.lease(shards.clone(), queue, Consume { wait, ..request }))
-                .await
-                .ok()?
-            {
+            let wait = until.saturating_duration_since(Instant::now());
+            match lease(shards, Neighbours::alone(shard), queue, Consume { wait, ..request }).await {
                 Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
-                Ok(_) if Instant::now() + RETRY >= until => return timeout_at(until, pending()).await.ok(),
-                _ => {}
+                Err(error) if is_gone(&error) => return None,
+                Ok(_) if Instant::now() + RETRY >= until => pending().await,
+                Ok(_) | Err(BrokerError::Away(_) | BrokerError::ShuttingDown) => sleep(RETRY).await,
+                Err(_) => sleep(FAILED_PAUSE).await,
             }
         }
-        let line = |shard| self.wait_in_line(shard, queue, request, until);
-        shards.all().into_iter().map(line).collect::<FuturesUnordered<_>>().next().await.flatten()
-    }
+    };
+    timeout_at(until, wait).await.ok().flatten()
+}
 
-    /// Waits for the messages of one shard, whichever node has it. Returns `None` at `until`, or if the queue is gone.
-    async fn wait_in_line(
-        self: &Arc<Self>,
-        shard: u32,
-        queue: &Queue,
-        request: Consume,
-        until: Instant,
-    ) -> Option<Leased> {
-        let wait = async {
-            loop {
-                let wait = until.saturating_duration_since(Instant::now());
-                match self.lease(Neighbours::alone(shard), queue, Consume { wait, ..request }).await {
-                    Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
-                    Err(error) if is_gone(&error) => return None,
-                    Ok(_) if Instant::now() + RETRY >= until => pending().await,
-                    Ok(_) | Err(BrokerError::Away(_) | BrokerError::ShuttingDown) => sleep(RETRY).await,
-                    Err(_) => sleep(FAILED_PAUSE).await,
-                }
+/// Consumes from one of `from`. If the future is dropped, the answer is still awaited, and goes back.
+async fn lease(
+    shards: &Arc<Shards>,
+    from: Neighbours,
+    queue: &Queue,
+    request: Consume,
+) -> Result<Leased, BrokerError> {
+    let (shards, queue, id) = (Arc::clone(shards), queue.clone(), rand::random());
+    let (mut sender, receiver) = oneshot::channel();
+    let lease = async move {
+        let Neighbours { first, others } = from;
+        let lease = Lease { queue: queue.clone(), request, id };
+        let mut call = pin!(async {
+            if others.is_empty() {
+                let deliveries = shards.call(first, lease, Duration::ZERO).await?;
+                return Ok(Found { shard: first, deliveries, more: others });
+            }
+            shards.call(first, LeaseAny { lease, first, others }, Duration::ZERO).await
+        });
+        let outcome = tokio::select! {
+            biased;
+            outcome = &mut call => outcome,
+            () = sender.closed(), if !request.wait.is_zero() => {
+                tokio::join!(&mut call, shards.call(first, End { id }, Duration::ZERO)).0
             }
         };
-        timeout_at(until, wait).await.ok().flatten()
-    }
-
-    /// Consumes from one of `from`. If the future is dropped, the answer is still awaited, and goes back.
-    async fn lease(
-        self: &Arc<Self>,
-        from: Neighbours,
-        queue: &Queue,
-        request: Consume,
-    ) -> Result<Leased, BrokerError> {
-        let (shards, queue, id) = (Arc::clone(self), queue.clone(), rand::random());
-        let (mut sender, receiver) = oneshot::channel();
-        let lease = async move {
-            let Neighbours { first, others } = from;
-            let lease = Lease { queue: queue.clone(), request, id };
-            let mut call = pin!(async {
-                if others.is_empty() {
-                    let deliveries = shards.call(first, lease, Duration::ZERO).await?;
-                    return Ok(Found { shard: first, deliveries, more: others });
-                }
-                shards.call(first, LeaseAny { lease, first, others }, Duration::ZERO).await
-            });
-            let outcome = tokio::select! {
-                biased;
-                outcome = &mut call => outcome,
-                () = sender.closed(), if !request.wait.is_zero() => {
-                    tokio::join!(&mut call, shards.call(first, End { id }, Duration::ZERO)).0
-                }
-            };
-            let shards = Arc::clone(&shards);
-            let leased =
-                |Found { shard, deliveries, more }| Leased { shards, shard, queue, deliveries, more };
-            _ = sender.send(outcome.map(leased));
-        };
-        tokio::spawn(inheriting(lease).in_current_span());
-        receiver.await.map_err(|_| BrokerError::Stopped)?
-    }
-
-    /// See [`crate::shard::Shard::pick`].
-    pub(crate) async fn pick(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        partition: PartitionId,
-        from: Offset,
-        most: usize,
-    ) -> Result<Vec<Delivery>, BrokerError> {
-        let call = Pick { topic: TopicRef::of(&hosted.topic), partition, from, most };
-        self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await
-    }
+        let shards = Arc::clone(&shards);
+        let leased = |Found { shard, deliveries, more }| Leased { shards, shard, queue, deliveries, more };
+        _ = sender.send(outcome.map(leased));
+    };
+    tokio::spawn(inheriting(lease).in_current_span());
+    receiver.await.map_err(|_| BrokerError::Stopped)?
 }
 
 /// Returns true if no shard has the queue, or none that the consume may ask.
 fn is_gone(error: &BrokerError) -> bool {
     matches!(error, BrokerError::NoTopic(_) | BrokerError::NoGroup { .. } | BrokerError::NotOwner { .. })
-}
-
-impl At {
-    /// Fails unless this node is known to own the shard. A node that was paused must not give out or settle messages
-    /// that another node has by now.
-    pub(super) fn check_proof(&self) -> Result<(), BrokerError> {
-        self.shard().role().number().map_or(Ok(()), |shard| self.shards.check_proof(shard))
-    }
 }
 
 /// Consumes until [`End`] comes with the same id.
@@ -404,9 +391,8 @@ impl Call for Lease {
         };
         // The proof may have run out during the wait.
         if let Err(error) = at.check_proof() {
-            for delivery in deliveries {
-                _ = at.shard().settle(&hosted, group, delivery.receipt, Settle::Undelivered).await;
-            }
+            let changes: Vec<_> = deliveries.iter().map(|one| (one.receipt, UNDELIVERED)).collect();
+            _ = at.shard().change_leases(&hosted, group, &changes).await;
             return Err(error);
         }
         Ok(deliveries)
@@ -414,25 +400,20 @@ impl Call for Lease {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Pick {
-    topic: TopicRef,
-    partition: PartitionId,
-    from: Offset,
-    most: usize,
+pub(crate) struct Pick {
+    pub(crate) from: Offset,
+    pub(crate) most: usize,
 }
 
-impl Call for Pick {
+impl PartitionCall for Pick {
     const NAME: &'static str = "pick";
     /// A repeat would not find the messages that the first call has leased, and the redrive would seem complete.
     const CAN_REPEAT: bool = false;
     type Answer = Vec<Delivery>;
 
-    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
-        Some((&self.topic, self.partition))
-    }
-
-    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        at.check_proof()?;
-        at.shard().pick(&*at.topic(&self.topic).await?, self.partition, self.from, self.most).await
+    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Self::Answer, BrokerError> {
+        at.shard().pick(topic, partition, self.from, self.most).await
     }
 }
+
+answered!(Lease, ForPartition<Pick>);

@@ -9,12 +9,11 @@ use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use narad_queue::leases::Delivery;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Shards,
-    call::{At, Call},
-    leases::{Lease, Queue},
+use super::leases::{Lease, Queue};
+use crate::{
+    BrokerError,
+    routing::{At, Call, Shards, answered},
 };
-use crate::BrokerError;
 
 /// Shards that one call can ask.
 #[derive(Clone)]
@@ -34,29 +33,27 @@ impl Neighbours {
     }
 }
 
-impl Shards {
-    /// Groups `shards` by their owner, and keeps their order otherwise.
-    pub(super) fn by_node(&self, shards: &[u32]) -> Vec<Neighbours> {
-        let view = self.view();
-        let mut nodes: Vec<(Option<&str>, Neighbours)> = Vec::new();
-        for &shard in shards {
-            let owner = view.as_ref().and_then(|view| view.owner(shard)).map(|owner| &*owner.id);
-            match nodes.iter_mut().find(|(node, _)| *node == owner) {
-                Some((_, neighbours)) => neighbours.others.push(shard),
-                None => nodes.push((owner, Neighbours::alone(shard))),
-            }
+/// Groups the shards `numbers` by their owner, and keeps their order otherwise.
+pub(crate) fn by_node(shards: &Shards, numbers: &[u32]) -> Vec<Neighbours> {
+    let view = shards.view();
+    let mut nodes: Vec<(Option<&str>, Neighbours)> = Vec::new();
+    for &shard in numbers {
+        let owner = view.as_ref().and_then(|view| view.owner(shard)).map(|owner| &*owner.id);
+        match nodes.iter_mut().find(|(node, _)| *node == owner) {
+            Some((_, neighbours)) => neighbours.others.push(shard),
+            None => nodes.push((owner, Neighbours::alone(shard))),
         }
-        nodes.into_iter().map(|(_, neighbours)| neighbours).collect()
     }
+    nodes.into_iter().map(|(_, neighbours)| neighbours).collect()
+}
 
-    /// Returns those of `shards` that may have messages. Leases none.
-    pub(super) async fn look(self: &Arc<Self>, shards: Neighbours, queue: &Queue) -> Vec<u32> {
-        if queue.is_repeatable() {
-            return shards.all();
-        }
-        let call = Look { queue: queue.clone(), shards: shards.all() };
-        self.call(shards.first, call, Duration::ZERO).await.unwrap_or_else(|_| shards.all())
+/// Returns the shards of `node` that may have messages. Leases none.
+pub(crate) async fn look(shards: &Arc<Shards>, node: Neighbours, queue: &Queue) -> Vec<u32> {
+    if queue.is_repeatable() {
+        return node.all();
     }
+    let call = Look { queue: queue.clone(), shards: node.all() };
+    shards.call(node.first, call, Duration::ZERO).await.unwrap_or_else(|_| node.all())
 }
 
 impl At {
@@ -155,3 +152,5 @@ impl Call for LeaseAny {
         Ok(Found { shard: first, deliveries, more })
     }
 }
+
+answered!(Look, LeaseAny);

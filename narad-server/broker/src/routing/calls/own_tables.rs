@@ -5,28 +5,26 @@ use std::{collections::BTreeMap, sync::Arc};
 use narad_meta::{Table, TableChange};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER},
+use crate::{
+    BrokerError,
+    routing::{At, Call, HAND_OVER, Shards, answered},
+    shard::Scope,
 };
-use crate::{BrokerError, shard::Scope};
 
-impl Shards {
-    /// Makes `change`, unless it is empty, and returns the table.
-    pub(crate) async fn own_table(
-        self: &Arc<Self>,
-        name: &str,
-        change: TableChange,
-    ) -> Result<Table, BrokerError> {
-        let shard = self.coordinating_shard(name).await?;
-        let name = name.to_owned();
-        let table = if change.is_empty() {
-            self.call(shard, ReadOwnTable { shard, name, change }, HAND_OVER).await?
-        } else {
-            self.call(shard, ChangeOwnTable { shard, name, change }, HAND_OVER).await?
-        };
-        Ok(Arc::new(table))
-    }
+/// Makes `change`, unless it is empty, and returns the table.
+pub(crate) async fn own_table(
+    shards: &Arc<Shards>,
+    name: &str,
+    change: TableChange,
+) -> Result<Table, BrokerError> {
+    let shard = shards.coordinating_shard(name).await?;
+    let name = name.to_owned();
+    let table = if change.is_empty() {
+        shards.call(shard, ReadOwnTable { shard, name, change }, HAND_OVER).await?
+    } else {
+        shards.call(shard, ChangeOwnTable { shard, name, change }, HAND_OVER).await?
+    };
+    Ok(Arc::new(table))
 }
 
 /// A read and a change have different names, because only the read can be repeated.
@@ -60,3 +58,5 @@ impl<const IS_READ: bool> Call for OwnTable<IS_READ> {
         Ok(Arc::unwrap_or_clone(table))
     }
 }
+
+answered!(ReadOwnTable, ChangeOwnTable);

@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Served, Shards,
-    call::{At, Call, TAKEOVER},
+use crate::{
+    BrokerError,
+    link::wire::Ping,
+    routing::{At, Call, Served, Shards, TAKEOVER, answered},
 };
-use crate::{BrokerError, link::wire::Ping};
 
 /// A topic to be restored.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -47,22 +47,20 @@ pub(crate) trait Restorer: Send + Sync {
     ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>>;
 }
 
-impl Shards {
-    /// A second call has no effect.
-    pub(crate) fn set_restorer(&self, restorer: Weak<dyn Restorer>) {
-        _ = self.restorer.set(restorer);
-    }
+/// A second call has no effect.
+pub(crate) fn set_restorer(shards: &Shards, restorer: Weak<dyn Restorer>) {
+    _ = shards.restorer.set(restorer);
+}
 
-    /// Like [`first`](Self::first), but waits while a move has paused the shard.
-    pub(crate) async fn first_when_open(self: &Arc<Self>) -> Result<Arc<Served>, BrokerError> {
-        self.call(0, Ping {}, TAKEOVER).await?;
-        self.first()
-    }
+/// Like [`first`](Shards::first), but waits while a move has paused the shard.
+pub(crate) async fn first_when_open(shards: &Arc<Shards>) -> Result<Arc<Served>, BrokerError> {
+    shards.call(0, Ping {}, TAKEOVER).await?;
+    shards.first()
+}
 
-    /// Asks the [`Restorer`] of shard 0. Once a restore is done, this process knows its topic.
-    pub(crate) async fn restore_report(self: &Arc<Self>, id: String) -> Result<RestoreReport, BrokerError> {
-        self.call(0, AskRestore { id }, TAKEOVER).await
-    }
+/// Asks the [`Restorer`] of shard 0. Once a restore is done, this process knows its topic.
+pub(crate) async fn restore_report(shards: &Arc<Shards>, id: String) -> Result<RestoreReport, BrokerError> {
+    shards.call(0, AskRestore { id }, TAKEOVER).await
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,3 +78,5 @@ impl Call for AskRestore {
         restorer.report(&at.served, &self.id).await
     }
 }
+
+answered!(AskRestore);

@@ -1,94 +1,98 @@
-//! Moves a group, and purges a topic, at each of its shards.
+//! Moves a group, and deletes the messages of a topic or a partition.
 //!
-//! Each shard first gets a dry run. So bad input, or a shard that is away, changes nothing at the others.
+//! Each shard of a topic first gets a dry run. So bad input, or a shard that is away, changes nothing at the others.
 
 use std::sync::Arc;
 
-use narad_core::identity::PartitionId;
+use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
 use narad_queue::internal::Sought;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER, Routed, TopicRef},
-    is_offset_group,
-};
+use super::offset_groups::is_offset_group;
 use crate::{
     BrokerError, ErrorKind,
+    routing::{
+        At, HAND_OVER, Routed, Shards, TopicRef, answered, calls,
+        calls::offset_groups::moves::seek_offset_group,
+        kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
+    },
     shard::{Hosted, Seek, SeekTo},
 };
 
-impl Shards {
-    /// See [`crate::shard::Shard::seek`]. The result is sorted by partition.
-    pub(crate) async fn seek(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        seek: Seek,
-    ) -> Result<Vec<Sought>, BrokerError> {
-        if seek.partition.is_none() && matches!(seek.to, SeekTo::Offset(_)) {
-            return Err(BrokerError::invalid("partition", "an offset belongs to one partition; name it"));
-        }
-        if let Some(group) = seek.group.as_deref().filter(|group| is_offset_group(group)) {
-            return Box::pin(self.seek_offset_group(hosted, group, &seek)).await;
-        }
-        let counted = self.seek_once(hosted, Seek { is_dry_run: true, ..seek.clone() }).await?;
-        if seek.is_dry_run {
-            return Ok(counted);
-        }
-        if seek.group.is_none() && hosted.topic.shards().len() > 1 {
-            self.expect_default_group(hosted).await;
-        }
-        self.seek_once(hosted, seek).await
+/// See [`crate::shard::Shard::seek`]. The result is sorted by partition.
+pub(crate) async fn seek(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    seek: Seek,
+) -> Result<Vec<Sought>, BrokerError> {
+    if seek.partition.is_none() && matches!(seek.to, SeekTo::Offset(_)) {
+        return Err(BrokerError::invalid("partition", "an offset belongs to one partition; name it"));
     }
+    if let Some(group) = seek.group.as_deref().filter(|group| is_offset_group(group)) {
+        return Box::pin(seek_offset_group(shards, hosted, group, &seek)).await;
+    }
+    let counted = seek_once(shards, hosted, Seek { is_dry_run: true, ..seek.clone() }).await?;
+    if seek.is_dry_run {
+        return Ok(counted);
+    }
+    if seek.group.is_none() && hosted.topic.shards().len() > 1 {
+        calls::default_group::expect_default_group(shards, hosted).await;
+    }
+    seek_once(shards, hosted, seek).await
+}
 
-    async fn seek_once(self: &Arc<Self>, hosted: &Hosted, seek: Seek) -> Result<Vec<Sought>, BrokerError> {
-        let only = seek.partition.map(|partition| hosted.check_partition(partition)).transpose()?;
-        let is_dry_run = seek.is_dry_run;
-        let call = SeekGroup { topic: TopicRef::of(&hosted.topic), seek };
-        if let Some(partition) = only {
-            let sought = self.call(hosted.topic.shard_of(partition), call, HAND_OVER).await;
-            return sought.map_err(if is_dry_run { of_dry_run } else { in_doubt });
-        }
-        let mut sought = self.at_all_shards(&hosted.topic, call, is_dry_run).await?.concat();
-        sought.sort_unstable_by_key(|one| one.partition);
-        Ok(sought)
+async fn seek_once(shards: &Arc<Shards>, hosted: &Hosted, seek: Seek) -> Result<Vec<Sought>, BrokerError> {
+    let only = seek.partition.map(|partition| hosted.check_partition(partition)).transpose()?;
+    let is_dry_run = seek.is_dry_run;
+    let call = SeekGroup { seek };
+    if let Some(partition) = only {
+        let sought = shards
+            .call(hosted.topic.shard_of(partition), ForTopic(TopicRef::of(&hosted.topic), call), HAND_OVER)
+            .await;
+        return sought.map_err(if is_dry_run { of_dry_run } else { in_doubt });
     }
+    let mut sought = at_all_shards(shards, &hosted.topic, call, is_dry_run).await?.concat();
+    sought.sort_unstable_by_key(|one| one.partition);
+    Ok(sought)
+}
 
-    /// See [`crate::shard::Shard::purge_topic`].
-    pub(crate) async fn purge_topic(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        is_dry_run: bool,
-    ) -> Result<u64, BrokerError> {
-        let call = |is_dry_run| PurgeTopic { topic: TopicRef::of(&hosted.topic), is_dry_run };
-        let mut counts = self.at_all_shards(&hosted.topic, call(true), true).await?;
-        if !is_dry_run {
-            counts = self.at_all_shards(&hosted.topic, call(false), false).await?;
-        }
-        Ok(counts.into_iter().fold(0, u64::saturating_add))
+/// See [`crate::shard::Shard::purge_topic`].
+pub(crate) async fn purge_topic(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    is_dry_run: bool,
+) -> Result<u64, BrokerError> {
+    let call = |is_dry_run| PurgeTopic { is_dry_run };
+    let mut counts = at_all_shards(shards, &hosted.topic, call(true), true).await?;
+    if !is_dry_run {
+        counts = at_all_shards(shards, &hosted.topic, call(false), false).await?;
     }
+    Ok(counts.into_iter().fold(0, u64::saturating_add))
+}
 
-    /// Runs a call at each shard of `topic`. Only a dry run begins again if a partition moves meanwhile.
-    async fn at_all_shards<C: Routed + Clone>(
-        self: &Arc<Self>,
-        topic: &Topic,
-        call: C,
-        is_dry_run: bool,
-    ) -> Result<Vec<C::Answer>, BrokerError> {
-        if is_dry_run {
-            return self.call_all_partitions(topic, call).await.map_err(of_dry_run);
-        }
-        let moved = self.after_move(topic).await;
-        let topic = moved.as_deref().unwrap_or(topic);
-        let answers = self.call_each(&topic.shards(), call, HAND_OVER).await;
-        let answers = answers.into_iter().collect::<Result<_, _>>().map_err(in_doubt)?;
-        if self.after_move(topic).await.is_some() {
-            let reason = "it is done, but a partition has moved meanwhile and may have been left out";
-            return Err(BrokerError::InDoubt(reason.to_owned()));
-        }
-        Ok(answers)
+/// Runs a call at each shard of `topic`. Only a dry run begins again if a partition moves meanwhile.
+async fn at_all_shards<C: TopicCall>(
+    shards: &Arc<Shards>,
+    topic: &Topic,
+    call: C,
+    is_dry_run: bool,
+) -> Result<Vec<C::Answer>, BrokerError>
+where
+    ForTopic<C>: Routed<Answer = C::Answer>,
+{
+    if is_dry_run {
+        return shards.at_topic(topic, call).await.map_err(of_dry_run);
     }
+    let moved = shards.after_move(topic).await;
+    let topic = moved.as_deref().unwrap_or(topic);
+    let answers = shards.at_each_shard(topic, call, HAND_OVER).await;
+    let answers = answers.into_iter().collect::<Result<_, _>>().map_err(in_doubt)?;
+    if shards.after_move(topic).await.is_some() {
+        let reason = "it is done, but a partition has moved meanwhile and may have been left out";
+        return Err(BrokerError::InDoubt(reason.to_owned()));
+    }
+    Ok(answers)
 }
 
 /// A dry run has changed nothing, even if its answer was lost.
@@ -110,41 +114,55 @@ fn in_doubt(error: BrokerError) -> BrokerError {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct SeekGroup {
-    topic: TopicRef,
-    seek: Seek,
+pub(crate) struct SeekGroup {
+    pub(crate) seek: Seek,
 }
 
-impl Call for SeekGroup {
+impl TopicCall for SeekGroup {
     const NAME: &'static str = "seek";
     /// A repeat would undo what consumers have done in between.
     const CAN_REPEAT: bool = false;
     type Answer = Vec<Sought>;
 
-    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
-        Some((&self.topic, self.seek.partition?))
+    fn only(&self) -> Option<PartitionId> {
+        self.seek.partition
     }
 
-    async fn run(self, at: &At) -> Result<Vec<Sought>, BrokerError> {
-        at.check_proof()?;
-        at.shard().seek(&*at.topic(&self.topic).await?, &self.seek).await
+    async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
+        at.shard().seek(topic, &self.seek).await
     }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct PurgeTopic {
-    topic: TopicRef,
-    is_dry_run: bool,
+pub(crate) struct PurgeTopic {
+    pub(crate) is_dry_run: bool,
 }
 
-impl Call for PurgeTopic {
+impl TopicCall for PurgeTopic {
     const NAME: &'static str = "purge_topic";
     /// A repeat would also delete the messages that came in between.
     const CAN_REPEAT: bool = false;
     type Answer = u64;
 
-    async fn run(self, at: &At) -> Result<u64, BrokerError> {
-        at.check_proof()?;
-        at.shard().purge_topic(&*at.topic(&self.topic).await?, self.is_dry_run).await
+    async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
+        at.shard().purge_topic(topic, self.is_dry_run).await
     }
 }
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Trim {
+    pub(crate) before: Offset,
+}
+
+impl PartitionCall for Trim {
+    const NAME: &'static str = "trim";
+    /// If its answer is lost, the caller must not hear that nothing was changed.
+    const CAN_REPEAT: bool = false;
+    type Answer = Offset;
+
+    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Offset, BrokerError> {
+        at.shard().trim(topic, partition, self.before).await
+    }
+}
+
+answered!(ForTopic<SeekGroup>, ForTopic<PurgeTopic>, ForPartition<Trim>);

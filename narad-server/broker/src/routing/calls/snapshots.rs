@@ -19,14 +19,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER},
-    holds::Lock,
-    local,
-};
 use crate::{
     BrokerError,
+    routing::{
+        At, Call, HAND_OVER, Lock, Shards, answered,
+        holds::{hold_at_leader, hold_each},
+        local,
+    },
     shard::{Role, Shard},
 };
 
@@ -41,7 +40,7 @@ type OpenTarget = Box<dyn Fn(&str) -> Result<BackupDir, String> + Send + Sync>;
 
 /// The parts of backups that this process writes.
 #[derive(Default)]
-pub(super) struct Parts {
+pub(crate) struct Parts {
     open: OnceLock<OpenTarget>,
     running: Mutex<HashMap<u64, RunningPart>>,
 }
@@ -58,62 +57,57 @@ impl Drop for RunningPart {
     }
 }
 
-impl Shards {
-    /// Lets backups go to the object stores that `open` opens. A second call has no effect.
-    pub(crate) fn set_backup_stores(
-        &self,
-        open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
-    ) {
-        _ = self.backup_parts.open.set(Box::new(open));
-    }
+/// Lets backups go to the object stores that `open` opens. A second call has no effect.
+pub(crate) fn set_backup_stores(
+    shards: &Shards,
+    open: impl Fn(&str) -> Result<BackupDir, String> + Send + Sync + 'static,
+) {
+    _ = shards.backup_parts.open.set(Box::new(open));
+}
 
-    pub(crate) fn has_backup_stores(&self) -> bool {
-        self.backup_parts.open.get().is_some()
-    }
+pub(crate) fn has_backup_stores(shards: &Shards) -> bool {
+    shards.backup_parts.open.get().is_some()
+}
 
-    /// Opens the target of a backup: a URL, or a directory. Blocking.
-    pub(crate) fn backup_target(&self, to: &str) -> io::Result<BackupDir> {
-        match self.backup_parts.open.get().filter(|_| to.contains("://")) {
-            Some(open) => open(to).map_err(io::Error::other),
-            None => Ok(BackupDir {
-                disk: Arc::clone(self.runtime.disk()),
-                dir: PathBuf::from(to),
-                can_link: true,
-            }),
+/// Opens the target of a backup: a URL, or a directory. Blocking.
+pub(crate) fn backup_target(shards: &Shards, to: &str) -> io::Result<BackupDir> {
+    match shards.backup_parts.open.get().filter(|_| to.contains("://")) {
+        Some(open) => open(to).map_err(io::Error::other),
+        None => {
+            Ok(BackupDir { disk: Arc::clone(shards.runtime.disk()), dir: PathBuf::from(to), can_link: true })
         }
     }
+}
 
-    /// Returns a snapshot of everything, if there is only one shard. Blocking.
-    pub(crate) fn only_snapshot(&self) -> Option<io::Result<Snapshot>> {
-        self.is_alone.then(|| snapshot(&self.home))
-    }
+/// Returns a snapshot of everything, if there is only one shard. Blocking.
+pub(crate) fn only_snapshot(shards: &Shards) -> Option<io::Result<Snapshot>> {
+    shards.is_alone.then(|| snapshot(&shards.home))
+}
 
-    /// Writes all shards to the target `to`, which was claimed, and leaves `reserve` bytes free there. Returns the parts,
-    /// and the longest time for which a shard was paused.
-    pub(crate) async fn write_parts(
-        self: &Arc<Self>,
-        to: &str,
-        reserve: u64,
-    ) -> Result<(Vec<Part>, Duration), BrokerError> {
-        let no_changes = self.hold_at_leader(Lock::NoChanges).await?;
-        let mut shards = local::in_use(&self.meta.all_topics().await?);
-        shards.extend(self.numbers());
-        let shards = Vec::from_iter(shards);
-        let (no_copies, held) = self.hold_each(&shards, Lock::NoCopies).await;
-        held?;
-        let ids: Vec<(u32, u64)> = shards.iter().map(|&shard| (shard, rand::random())).collect();
-        let begin = |(shard, id)| self.call(shard, BeginPart { id, to: to.to_owned(), reserve }, HAND_OVER);
-        // Shard 0 comes first, so that the metadata know of no message that another snapshot lacks.
-        let mut begun = ids.iter().copied().map(begin);
-        let mut pauses = try_join_all(begun.next()).await?;
-        pauses.extend(try_join_all(begun).await?);
-        self.call_each(&shards, IsHeld {}, Duration::ZERO).await.into_iter().collect::<Result<(), _>>()?;
-        drop((no_changes, no_copies));
-        let parts = try_join_all(
-            ids.into_iter().map(|(shard, id)| self.call(shard, AwaitPart { id }, Duration::ZERO)),
-        );
-        Ok((parts.await?, pauses.into_iter().max().unwrap_or_default()))
-    }
+/// Writes all shards to the target `to`, which was claimed, and leaves `reserve` bytes free there. Returns the parts,
+/// and the longest time for which a shard was paused.
+pub(crate) async fn write_parts(
+    shards: &Arc<Shards>,
+    to: &str,
+    reserve: u64,
+) -> Result<(Vec<Part>, Duration), BrokerError> {
+    let no_changes = hold_at_leader(shards, Lock::NoChanges).await?;
+    let mut numbers = local::in_use(&shards.meta.all_topics().await?);
+    numbers.extend(shards.numbers());
+    let numbers = Vec::from_iter(numbers);
+    let (no_copies, held) = hold_each(shards, &numbers, Lock::NoCopies).await;
+    held?;
+    let ids: Vec<(u32, u64)> = numbers.iter().map(|&shard| (shard, rand::random())).collect();
+    let begin = |(shard, id)| shards.call(shard, BeginPart { id, to: to.to_owned(), reserve }, HAND_OVER);
+    // Shard 0 comes first, so that the metadata know of no message that another snapshot lacks.
+    let mut begun = ids.iter().copied().map(begin);
+    let mut pauses = try_join_all(begun.next()).await?;
+    pauses.extend(try_join_all(begun).await?);
+    shards.call_each(&numbers, IsHeld {}, Duration::ZERO).await.into_iter().collect::<Result<(), _>>()?;
+    drop((no_changes, no_copies));
+    let parts =
+        try_join_all(ids.into_iter().map(|(shard, id)| shards.call(shard, AwaitPart { id }, Duration::ZERO)));
+    Ok((parts.await?, pauses.into_iter().max().unwrap_or_default()))
 }
 
 /// Takes a snapshot. Retries while a slow write blocks it. Blocking.
@@ -156,7 +150,7 @@ impl Call for BeginPart {
         let writing = Arc::clone(&at.served.tenure.backups);
         let write = move || {
             let (_entered, _writing) = (runtime.enter(), writing);
-            let target = part.shards.backup_target(&self.to)?;
+            let target = backup_target(&part.shards, &self.to)?;
             let snapshot = snapshot(part.shard())?;
             _ = taken.send(snapshot.paused());
             // The backup has the layout of a single broker.
@@ -219,3 +213,5 @@ impl Call for AwaitPart {
         finished(at, running.ok_or_else(|| failed(at, "it left its node during the backup"))?).await
     }
 }
+
+answered!(BeginPart, IsHeld, AwaitPart);

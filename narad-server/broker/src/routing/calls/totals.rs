@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER},
+use crate::{
+    BrokerError,
+    link::Link,
+    routing::{At, Call, HAND_OVER, Shards, answered},
 };
-use crate::{BrokerError, link::Link};
 
 /// What one node has counted of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub(crate) trait Counts: Send + Sync {
 
 /// What this node has told the others, and has heard from them.
 #[derive(Default)]
-pub(super) struct Tallies {
+pub(crate) struct Tallies {
     counts: OnceLock<Weak<dyn Counts>>,
     own: Mutex<Ledger>,
     heard: Mutex<HashMap<Arc<str>, Heard>>,
@@ -120,29 +120,27 @@ impl Heard {
     }
 }
 
-impl Shards {
-    pub(crate) fn set_counts(&self, counts: Weak<dyn Counts>) {
-        self.tallies.counts.get_or_init(|| counts);
-    }
+pub(crate) fn set_counts(shards: &Shards, counts: Weak<dyn Counts>) {
+    shards.tallies.counts.get_or_init(|| counts);
+}
 
-    /// Returns what the other nodes have counted. A node that does not answer is left out.
-    pub(crate) async fn totals_of_others(&self) -> Vec<TopicTotals> {
-        let Some(link) = &self.link else { return Vec::new() };
-        let members = self.other_members();
-        self.tallies.heard.lock().retain(|node, _| members.contains(node));
-        let answers = join_all(members.into_iter().map(|member| self.hear_from(link, member))).await;
-        answers.iter().flatten().flat_map(|heard| heard.topics.values().copied()).collect()
-    }
+/// Returns what the other nodes have counted. A node that does not answer is left out.
+pub(crate) async fn totals_of_others(shards: &Shards) -> Vec<TopicTotals> {
+    let Some(link) = &shards.link else { return Vec::new() };
+    let members = shards.other_members();
+    shards.tallies.heard.lock().retain(|node, _| members.contains(node));
+    let answers = join_all(members.into_iter().map(|member| hear_from(shards, link, member))).await;
+    answers.iter().flatten().flat_map(|heard| heard.topics.values().copied()).collect()
+}
 
-    /// Each call works on its own copy of the last answer, so calls at the same time do not mix their changes.
-    async fn hear_from(&self, link: &Link, node: Arc<str>) -> Option<Heard> {
-        let mut heard = self.tallies.heard.lock().get(&node).cloned().unwrap_or_default();
-        let call = ChangedTotals { known: heard.mark };
-        let reply = timeout(HAND_OVER, call.send(link, &node, None)).await.ok()?.ok()?;
-        heard.apply(reply.outcome?.ok()?);
-        self.tallies.heard.lock().insert(node, heard.clone());
-        Some(heard)
-    }
+/// Each call works on its own copy of the last answer, so calls at the same time do not mix their changes.
+async fn hear_from(shards: &Shards, link: &Link, node: Arc<str>) -> Option<Heard> {
+    let mut heard = shards.tallies.heard.lock().get(&node).cloned().unwrap_or_default();
+    let call = ChangedTotals { known: heard.mark };
+    let reply = timeout(HAND_OVER, call.send(link, &node, None)).await.ok()?.ok()?;
+    heard.apply(reply.outcome?.ok()?);
+    shards.tallies.heard.lock().insert(node, heard.clone());
+    Some(heard)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -160,6 +158,8 @@ impl Call for ChangedTotals {
         Ok(at.shards.tallies.own.lock().update(totals, self.known))
     }
 }
+
+answered!(ChangedTotals);
 
 #[cfg(test)]
 mod tests {

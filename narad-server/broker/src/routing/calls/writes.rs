@@ -9,14 +9,14 @@ use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Shards,
-    call::{At, Call, HAND_OVER, RETRY, TAKEOVER, TopicRef},
-    gather::{Outcome, Target},
-};
+use super::gather::{Outcome, Target};
 use crate::{
     BrokerError,
     link::wire::Ping,
+    routing::{
+        At, Call, HAND_OVER, RETRY, Shards, TAKEOVER, TopicRef, answered, calls,
+        kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
+    },
     shard::{FirstRun, Hosted, IdempotencyKey, Parcel, Share},
     tasks::run_to_completion,
 };
@@ -37,255 +37,245 @@ pub(crate) enum Origin {
 pub(crate) enum KeyState {
     /// The messages of its request are stored already.
     Stored,
-    /// It is new, and the caller has claimed it for [`Shards::produce`].
+    /// It is new, and the caller has claimed it for [`produce`].
     Claimed(Box<FirstRun>),
-    /// Each shard knows the key only for its own part. Pass it to [`Shards::store`].
+    /// Each shard knows the key only for its own part. Pass it to [`store`].
     PerShard,
 }
 
-impl Shards {
-    /// Stores a producer's messages, and the key of `first_run` with them. See [`store`](Self::store).
-    pub(crate) async fn produce(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        staged: Vec<Staged>,
-        first_run: Option<Box<FirstRun>>,
-    ) -> Result<(), BrokerError> {
-        if !self.is_direct(hosted) {
-            return self.store(hosted, staged, None, Origin::Producer).await.map(drop);
+/// Stores a producer's messages, and the key of `first_run` with them. See [`store`].
+pub(crate) async fn produce(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    staged: Vec<Staged>,
+    first_run: Option<Box<FirstRun>>,
+) -> Result<(), BrokerError> {
+    if !shards.is_direct(hosted) {
+        return store(shards, hosted, staged, None, Origin::Producer).await.map(drop);
+    }
+    shards.home.store(hosted, staged, first_run.map_or_else(Vec::new, |first_run| vec![*first_run])).await
+}
+
+/// Claims an idempotency key, if one shard has the whole topic. See [`crate::shard::Shard::first_run`].
+pub(crate) async fn claim_key(
+    shards: &Shards,
+    hosted: &Hosted,
+    key: &IdempotencyKey,
+) -> Result<KeyState, BrokerError> {
+    if !shards.is_direct(hosted) {
+        return Ok(KeyState::PerShard);
+    }
+    Ok(shards.home.first_run(hosted, key).await?.map_or(KeyState::Stored, KeyState::Claimed))
+}
+
+/// Returns true if a disk or a bucket that refuses one partition of the topic refuses all of them.
+pub(crate) fn has_one_disk(shards: &Shards, hosted: &Hosted) -> bool {
+    shards.is_direct(hosted)
+}
+
+/// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once. Returns
+/// false if all were stored before.
+///
+/// # Errors
+/// `InDoubt` and `Unconfirmed` if some may be stored. After any other error, none is.
+pub(crate) fn store<'a>(
+    shards: &'a Arc<Shards>,
+    hosted: &'a Hosted,
+    staged: Vec<Staged>,
+    key: Option<&'a IdempotencyKey>,
+    origin: Origin,
+) -> BoxFuture<'a, Result<bool, BrokerError>> {
+    Box::pin(async move {
+        let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
+        let may_share = shards.is_node() && key.is_none() && origin == Origin::Producer;
+        let target = may_share.then(|| Target::of(&hosted.topic, &staged, may_move)).flatten();
+        let mut parcels = shards.home.pack(staged);
+        if let Some(target) = target {
+            match calls::gather::gather(shards, &hosted.topic, target, parcels).await {
+                Outcome::Shared(stored) => return stored.map(|()| true),
+                Outcome::Alone(returned) => parcels = returned,
+            }
         }
-        self.home.store(hosted, staged, first_run.map_or_else(Vec::new, |first_run| vec![*first_run])).await
-    }
+        store_parcels(shards, &hosted.topic, parcels, key, origin, may_move).await
+    })
+}
 
-    /// Claims an idempotency key, if one shard has the whole topic. See [`crate::shard::Shard::first_run`].
-    pub(crate) async fn claim_key(
-        &self,
-        hosted: &Hosted,
-        key: &IdempotencyKey,
-    ) -> Result<KeyState, BrokerError> {
-        if !self.is_direct(hosted) {
-            return Ok(KeyState::PerShard);
+pub(crate) fn store_parcels<'a>(
+    shards: &'a Arc<Shards>,
+    topic: &'a Topic,
+    parcels: Vec<Parcel>,
+    key: Option<&'a IdempotencyKey>,
+    origin: Origin,
+    may_move: bool,
+) -> BoxFuture<'a, Result<bool, BrokerError>> {
+    Box::pin(async move {
+        let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
+        for parcel in parcels {
+            parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
         }
-        Ok(self.home.first_run(hosted, key).await?.map_or(KeyState::Stored, KeyState::Claimed))
-    }
-
-    /// Returns true if a disk or a bucket that refuses one partition of the topic refuses all of them.
-    pub(crate) fn has_one_disk(&self, hosted: &Hosted) -> bool {
-        self.is_direct(hosted)
-    }
-
-    /// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once. Returns
-    /// false if all were stored before.
-    ///
-    /// # Errors
-    /// `InDoubt` and `Unconfirmed` if some may be stored. After any other error, none is.
-    pub(crate) fn store<'a>(
-        self: &'a Arc<Self>,
-        hosted: &'a Hosted,
-        staged: Vec<Staged>,
-        key: Option<&'a IdempotencyKey>,
-        origin: Origin,
-    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
-        Box::pin(async move {
-            let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
-            let may_share = self.is_node() && key.is_none() && origin == Origin::Producer;
-            let target = may_share.then(|| Target::of(&hosted.topic, &staged, may_move)).flatten();
-            let mut parcels = self.home.pack(staged);
-            if let Some(target) = target {
-                match self.gather(&hosted.topic, target, parcels).await {
-                    Outcome::Shared(stored) => return stored.map(|()| true),
-                    Outcome::Alone(returned) => parcels = returned,
+        if parts.len() > 1 && !may_move {
+            // Refuse the whole batch now, if a part is sure to fail.
+            let numbers: Vec<u32> = parts.keys().copied().collect();
+            let refusal = match key {
+                Some(key) => {
+                    let used =
+                        key.shares(topic, parts.values().flatten().map(|one| (one.partition, &*one.key)));
+                    let mut errors =
+                        ask_stored(shards, topic, used, key).await.into_iter().filter_map(Result::err);
+                    errors.find(|error| !matches!(error, BrokerError::Moved(_)))
                 }
-            }
-            self.store_parcels(&hosted.topic, parcels, key, origin, may_move).await
-        })
-    }
-
-    pub(super) fn store_parcels<'a>(
-        self: &'a Arc<Self>,
-        topic: &'a Topic,
-        parcels: Vec<Parcel>,
-        key: Option<&'a IdempotencyKey>,
-        origin: Origin,
-        may_move: bool,
-    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
-        Box::pin(async move {
-            let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
-            for parcel in parcels {
-                parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
-            }
-            if parts.len() > 1 && !may_move {
-                // Refuse the whole batch now, if a part is sure to fail.
-                let shards: Vec<u32> = parts.keys().copied().collect();
-                let refusal = match key {
-                    Some(key) => {
-                        let used =
-                            key.shares(topic, parts.values().flatten().map(|one| (one.partition, &*one.key)));
-                        let mut errors =
-                            self.ask_stored(topic, used, key).await.into_iter().filter_map(Result::err);
-                        errors.find(|error| !matches!(error, BrokerError::Moved(_)))
-                    }
-                    None => {
-                        self.call_each(&shards, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err)
-                    }
-                };
-                refusal.map_or(Ok(()), Err)?;
-            }
-            let store = |(shard, parcels): (u32, Vec<Parcel>)| async move {
-                let call = Store {
-                    topic: TopicRef::of(topic),
-                    parcels: parcels.clone(),
-                    key: key.cloned(),
-                    origin,
-                    has_alternative: false,
-                };
-                let stored = if may_move {
-                    self.store_anywhere(topic, shard, call).await
-                } else {
-                    self.call(shard, call, HAND_OVER).await
-                };
-                if let Err(error) = &stored
-                    && let Some(now) = self.topic_after(error, topic, shard).await
-                {
-                    // A partition has moved, so the part is split anew.
-                    return self.store_parcels(&now, parcels, key, origin, may_move).await;
+                None => {
+                    shards.call_each(&numbers, Ping {}, HAND_OVER).await.into_iter().find_map(Result::err)
                 }
-                stored
             };
-            joined(join_all(parts.into_iter().map(store)).await)
-        })
-    }
-
-    /// Returns the current record of a topic, if its part for `shard` has failed with `error` because of a move.
-    async fn topic_after(&self, error: &BrokerError, topic: &Topic, shard: u32) -> Option<Arc<Topic>> {
-        match error {
-            BrokerError::Moved(_) => self.after_move(topic).await,
-            // A shard that was forgotten is away for good, and cannot say where its partitions are.
-            BrokerError::Away(_) => self.after_move(topic).await.filter(|now| !now.shards().contains(&shard)),
-            _ => None,
+            refusal.map_or(Ok(()), Err)?;
         }
-    }
-
-    /// Stores messages in the shard `first`, or in the next one of their topic that is there.
-    async fn store_anywhere(
-        self: &Arc<Self>,
-        topic: &Topic,
-        first: u32,
-        mut call: Store,
-    ) -> Result<bool, BrokerError> {
-        let (begun, shards) = (Instant::now(), topic.shards());
-        call.has_alternative = self.is_node() && shards.len() > 1;
-        let mut doubt = None;
-        let (mut shard, mut others) =
-            (first, shards.iter().copied().cycle().skip_while(|&shard| shard != first).skip(1));
-        loop {
-            let error = match self.call(shard, call.clone(), Duration::ZERO).await {
-                // If the caller cannot find out where the partition is, another one will do.
-                Err(moved @ BrokerError::Moved(_))
-                    if doubt.is_some() || self.after_move(topic).await.is_none() =>
-                {
-                    BrokerError::Away(moved.to_string())
-                }
-                Err(error) => error,
-                stored => return stored,
+        let store = |(shard, parcels): (u32, Vec<Parcel>)| async move {
+            let call = Store {
+                topic: TopicRef::of(topic),
+                parcels: parcels.clone(),
+                key: key.cloned(),
+                origin,
+                has_alternative: false,
             };
-            let may_go_on = match error {
-                BrokerError::Away(_) | BrokerError::InDoubt(_) | BrokerError::ShuttingDown => {
-                    begun.elapsed() < TAKEOVER
-                }
-                BrokerError::Unconfirmed => self.is_node() && begun.elapsed() < FENCED_WITHIN,
-                BrokerError::ReplicaAway => call.has_alternative,
-                BrokerError::Missing(_) => shards.len() > 1 && begun.elapsed() < RETRY * 4,
-                _ => false,
+            let stored = if may_move {
+                store_anywhere(shards, topic, shard, call).await
+            } else {
+                shards.call(shard, call, HAND_OVER).await
             };
-            if !may_go_on || (doubt.is_none() && self.topic_after(&error, topic, first).await.is_some()) {
-                return Err(doubt.unwrap_or(error));
+            if let Err(error) = &stored
+                && let Some(now) = topic_after(shards, error, topic, shard).await
+            {
+                // A partition has moved, so the part is split anew.
+                return store_parcels(shards, &now, parcels, key, origin, may_move).await;
             }
-            doubt = doubt.or(Some(error).filter(is_in_doubt));
-            shard = others.next().unwrap_or(first);
-            if shard == first {
-                // No shard takes them at once, so they wait for the bucket.
-                call.has_alternative = false;
-                sleep(RETRY).await;
+            stored
+        };
+        joined(join_all(parts.into_iter().map(store)).await)
+    })
+}
+
+/// Returns the current record of a topic, if its part for `shard` has failed with `error` because of a move.
+async fn topic_after(shards: &Shards, error: &BrokerError, topic: &Topic, shard: u32) -> Option<Arc<Topic>> {
+    match error {
+        BrokerError::Moved(_) => shards.after_move(topic).await,
+        // A shard that was forgotten is away for good, and cannot say where its partitions are.
+        BrokerError::Away(_) => shards.after_move(topic).await.filter(|now| !now.shards().contains(&shard)),
+        _ => None,
+    }
+}
+
+/// Stores messages in the shard `first`, or in the next one of their topic that is there.
+async fn store_anywhere(
+    shards: &Arc<Shards>,
+    topic: &Topic,
+    first: u32,
+    mut call: Store,
+) -> Result<bool, BrokerError> {
+    let (begun, numbers) = (Instant::now(), topic.shards());
+    call.has_alternative = shards.is_node() && numbers.len() > 1;
+    let mut doubt = None;
+    let (mut shard, mut others) =
+        (first, numbers.iter().copied().cycle().skip_while(|&shard| shard != first).skip(1));
+    loop {
+        let error = match shards.call(shard, call.clone(), Duration::ZERO).await {
+            // If the caller cannot find out where the partition is, another one will do.
+            Err(moved @ BrokerError::Moved(_))
+                if doubt.is_some() || shards.after_move(topic).await.is_none() =>
+            {
+                BrokerError::Away(moved.to_string())
             }
-            let partitions: Vec<_> = topic.partitions_in(shard).collect();
-            for parcel in &mut call.parcels {
-                let index = (parcel.partition.0 as usize).checked_rem(partitions.len());
-                parcel.partition =
-                    index.and_then(|index| partitions.get(index)).copied().unwrap_or(parcel.partition);
+            Err(error) => error,
+            stored => return stored,
+        };
+        let may_go_on = match error {
+            BrokerError::Away(_) | BrokerError::InDoubt(_) | BrokerError::ShuttingDown => {
+                begun.elapsed() < TAKEOVER
             }
+            BrokerError::Unconfirmed => shards.is_node() && begun.elapsed() < FENCED_WITHIN,
+            BrokerError::ReplicaAway => call.has_alternative,
+            BrokerError::Missing(_) => numbers.len() > 1 && begun.elapsed() < RETRY * 4,
+            _ => false,
+        };
+        if !may_go_on || (doubt.is_none() && topic_after(shards, &error, topic, first).await.is_some()) {
+            return Err(doubt.unwrap_or(error));
+        }
+        doubt = doubt.or(Some(error).filter(is_in_doubt));
+        shard = others.next().unwrap_or(first);
+        if shard == first {
+            // No shard takes them at once, so they wait for the bucket.
+            call.has_alternative = false;
+            sleep(RETRY).await;
+        }
+        let partitions: Vec<_> = topic.partitions_in(shard).collect();
+        for parcel in &mut call.parcels {
+            let index = (parcel.partition.0 as usize).checked_rem(partitions.len());
+            parcel.partition =
+                index.and_then(|index| partitions.get(index)).copied().unwrap_or(parcel.partition);
         }
     }
+}
 
-    /// Returns true if each shard has stored its part of the request with this key and these `shares`.
-    pub(crate) async fn is_stored(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        shares: Vec<Share>,
-        key: &IdempotencyKey,
-    ) -> bool {
-        let answers = self.ask_stored(&hosted.topic, shares, key).await;
-        !answers.is_empty() && answers.iter().all(|answer| matches!(answer, Ok(true)))
+/// Returns true if each shard has stored its part of the request with this key and these `shares`.
+pub(crate) async fn is_stored(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    shares: Vec<Share>,
+    key: &IdempotencyKey,
+) -> bool {
+    let answers = ask_stored(shards, &hosted.topic, shares, key).await;
+    !answers.is_empty() && answers.iter().all(|answer| matches!(answer, Ok(true)))
+}
+
+async fn ask_stored(
+    shards: &Arc<Shards>,
+    topic: &Topic,
+    shares: Vec<Share>,
+    key: &IdempotencyKey,
+) -> Vec<Result<bool, BrokerError>> {
+    let mut parts: BTreeMap<u32, Vec<Share>> = BTreeMap::new();
+    for share in shares {
+        parts.entry(topic.shard_of(share.partition)).or_default().push(share);
     }
-
-    async fn ask_stored(
-        self: &Arc<Self>,
-        topic: &Topic,
-        shares: Vec<Share>,
-        key: &IdempotencyKey,
-    ) -> Vec<Result<bool, BrokerError>> {
-        let mut parts: BTreeMap<u32, Vec<Share>> = BTreeMap::new();
-        for share in shares {
-            parts.entry(topic.shard_of(share.partition)).or_default().push(share);
-        }
-        let mut calls = Vec::new();
-        for (shard, shares) in parts {
-            let partitions = shares.iter().map(|share| share.partition).collect();
-            let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), partitions, shares };
-            calls.push(self.call(shard, call, HAND_OVER));
-        }
-        join_all(calls).await
+    let mut calls = Vec::new();
+    for (shard, shares) in parts {
+        let partitions = shares.iter().map(|share| share.partition).collect();
+        let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), partitions, shares };
+        calls.push(shards.call(shard, call, HAND_OVER));
     }
+    join_all(calls).await
+}
 
-    /// See [`crate::shard::Shard::append`].
-    pub(crate) async fn append(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        staged: Vec<Staged>,
-    ) -> Result<Offset, BrokerError> {
-        if self.is_direct(hosted) {
-            return self.home.append(hosted, staged).await;
-        }
-        self.append_parcels(&hosted.topic, self.home.pack(staged), Origin::Producer).await
+/// See [`crate::shard::Shard::append`]. All messages must be for one partition.
+pub(crate) async fn append(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    staged: Vec<Staged>,
+    expected: Option<Offset>,
+) -> Result<Offset, BrokerError> {
+    if shards.is_direct(hosted) {
+        return shards.home.append(hosted, staged, expected).await;
     }
+    let call = Append { parcels: shards.home.pack(staged), origin: Origin::Producer, expected };
+    shards.at_partition(&hosted.topic, call.partition(), call).await
+}
 
-    pub(super) async fn copy_to_child(
-        self: &Arc<Self>,
-        child: &Topic,
-        copies: Vec<Parcel>,
-    ) -> Result<(), BrokerError> {
-        self.append_parcels(child, copies, Origin::Topic).await.map(drop)
-    }
+pub(crate) async fn copy_to_child(
+    shards: &Arc<Shards>,
+    child: &Topic,
+    copies: Vec<Parcel>,
+) -> Result<(), BrokerError> {
+    let call = Append { parcels: copies, origin: Origin::Topic, expected: None };
+    shards.at_partition(child, call.partition(), call).await.map(drop)
+}
 
-    fn append_parcels(
-        self: &Arc<Self>,
-        topic: &Topic,
-        parcels: Vec<Parcel>,
-        origin: Origin,
-    ) -> BoxFuture<'_, Result<Offset, BrokerError>> {
-        let shard = parcels.first().map_or(0, |first| topic.shard_of(first.partition));
-        self.call(shard, Append { topic: TopicRef::of(topic), parcels, origin }, HAND_OVER)
-    }
-
-    /// See [`crate::shard::Shard::want_room`]. Other shards hear only when that begins or ends, and if the caller
-    /// `repeats` it.
-    pub(crate) fn want_room(self: &Arc<Self>, hosted: &Hosted, bytes: Option<u64>, repeats: bool) {
-        let is_news = self.home.want_room(hosted, bytes).is_some() != bytes.is_some();
-        if (is_news || repeats) && !self.is_direct(hosted) {
-            let (shards, topic) = (Arc::clone(self), Arc::clone(&hosted.topic));
-            let call = WantRoom { topic: TopicRef::of(&topic), bytes };
-            tokio::spawn(async move { shards.call_each(&topic.shards(), call, TAKEOVER).await });
-        }
+/// See [`crate::shard::Shard::want_room`]. Other shards hear only when that begins or ends, and if the caller
+/// `repeats` it.
+pub(crate) fn want_room(shards: &Arc<Shards>, hosted: &Hosted, bytes: Option<u64>, repeats: bool) {
+    let is_news = shards.home.want_room(hosted, bytes).is_some() != bytes.is_some();
+    if (is_news || repeats) && !shards.is_direct(hosted) {
+        let (all, topic) = (Arc::clone(shards), Arc::clone(&hosted.topic));
+        tokio::spawn(async move { all.at_each_shard(&topic, WantRoom { bytes }, TAKEOVER).await });
     }
 }
 
@@ -406,43 +396,51 @@ impl Call for IsStored {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Append {
-    topic: TopicRef,
-    parcels: Vec<Parcel>,
-    origin: Origin,
+pub(crate) struct Append {
+    pub(crate) parcels: Vec<Parcel>,
+    pub(crate) origin: Origin,
+    pub(crate) expected: Option<Offset>,
 }
 
-impl Call for Append {
+impl Append {
+    fn partition(&self) -> PartitionId {
+        self.parcels.first().map_or(PartitionId(0), |first| first.partition)
+    }
+}
+
+impl PartitionCall for Append {
     const NAME: &'static str = "append";
     const CAN_REPEAT: bool = false;
+    const NEEDS_PROOF: bool = false;
     type Answer = Offset;
 
-    fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
-        Some((&self.topic, self.parcels.first()?.partition))
-    }
-
-    async fn run(self, at: &At) -> Result<Offset, BrokerError> {
-        let hosted = at.topic(&self.topic).await?;
-        let (staged, _copying) = admit(at, &hosted, self.parcels, self.origin).await?;
-        at.shard().append(&hosted, staged).await
+    async fn run(self, at: &At, topic: &Arc<Hosted>, _: PartitionId) -> Result<Self::Answer, BrokerError> {
+        if self.expected.is_some() {
+            // A refusal names the end of the log, as a read does. The bucket fences only the commit.
+            at.check_proof()?;
+        }
+        let (staged, _copying) = admit(at, topic, self.parcels, self.origin).await?;
+        at.shard().append(topic, staged, self.expected).await
     }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct WantRoom {
-    topic: TopicRef,
-    bytes: Option<u64>,
+pub(crate) struct WantRoom {
+    pub(crate) bytes: Option<u64>,
 }
 
-impl Call for WantRoom {
+impl TopicCall for WantRoom {
     const NAME: &'static str = "want_room";
+    const NEEDS_PROOF: bool = false;
     type Answer = ();
 
-    async fn run(self, at: &At) -> Result<(), BrokerError> {
-        at.shard().want_room(&*at.topic(&self.topic).await?, self.bytes);
+    async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
+        at.shard().want_room(topic, self.bytes);
         Ok(())
     }
 }
+
+answered!(Store, IsStored, ForPartition<Append>, ForTopic<WantRoom>);
 
 #[cfg(test)]
 mod tests {

@@ -13,5 +13,8 @@
 mod places;
 mod proof;
 
-pub(crate) use self::places::{Known, Loads, LocalShards, in_use};
 pub(super) use self::proof::Version;
+pub(crate) use self::{
+    places::{Known, Loads, LocalShards, in_use},
+    proof::check_not_forgotten,
+};

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::{
     BrokerError,
     cluster::{LocalPartition, Member, Obstacle, View},
-    routing::{Shards, planned_places},
+    routing::{Shards, places::places, planned_places},
 };
 
 const NO_RECEIVER: &str = "no node takes local partitions now";
@@ -109,7 +109,7 @@ impl Shards {
     /// Gives a new topic its places. `spread` is what its creator has asked for.
     pub(crate) async fn place(&self, topic: &mut Topic, spread: Option<bool>) -> Result<(), BrokerError> {
         let Some(view) = self.view().filter(|_| topic.settings.is_local()) else {
-            topic.places = self.places(topic, spread).await?;
+            topic.places = places(self, topic, spread).await?;
             return Ok(());
         };
         let mut receivers = self.known().await?.receivers(&view);

@@ -26,53 +26,51 @@ impl At {
         let local =
             self.shard().role().number().filter(|&shard| is_local_shard(shard) && call.needs_partitions());
         if let Some(shard) = local {
-            self.shards.check_not_forgotten(shard).await?;
+            check_not_forgotten(&self.shards, shard).await?;
         }
         let answer = call.run(self).await?;
         if let Some(shard) = local.filter(|_| !C::CAN_REPEAT) {
-            let checked = self.shards.check_not_forgotten(shard).await;
+            let checked = check_not_forgotten(&self.shards, shard).await;
             checked.map_err(|error| BrokerError::InDoubt(format!("it may have been done: {error}")))?;
         }
         Ok(answer)
     }
 }
 
-impl Shards {
-    /// Fails unless it is certain that `shard` was not forgotten before this call. Boxed, because it makes a call itself.
-    pub(crate) fn check_not_forgotten(
-        self: &Arc<Self>,
-        shard: u32,
-    ) -> BoxFuture<'_, Result<(), BrokerError>> {
-        Box::pin(async move {
-            let Some(link) = &self.link else { return Ok(()) };
-            let (membership, name) = (link.cluster.membership(), self.node_id());
-            self.check_no_twin(shard, name)?;
-            if membership.is_none() || *self.local.confirmed.lock() != membership {
-                let catch_up =
-                    async { self.reach(self.call(0, Version { shard }, HAND_OVER).await?, HAND_OVER).await };
-                if !matches!(timeout(HAND_OVER, catch_up).await, Ok(Ok(()))) {
-                    return Err(BrokerError::Away(format!(
-                        "node {name} cannot tell whether it still has its local partitions: the leader does not confirm it"
-                    )));
-                }
-                *self.local.confirmed.lock() = membership;
+/// Fails unless it is certain that `shard` was not forgotten before this call. Boxed, because it makes a call itself.
+pub(crate) fn check_not_forgotten(
+    shards: &Arc<Shards>,
+    shard: u32,
+) -> BoxFuture<'_, Result<(), BrokerError>> {
+    Box::pin(async move {
+        let Some(link) = &shards.link else { return Ok(()) };
+        let (membership, name) = (link.cluster.membership(), shards.node_id());
+        check_no_twin(shards, shard, name)?;
+        if membership.is_none() || *shards.local.confirmed.lock() != membership {
+            let catch_up =
+                async { shards.reach(shards.call(0, Version { shard }, HAND_OVER).await?, HAND_OVER).await };
+            if !matches!(timeout(HAND_OVER, catch_up).await, Ok(Ok(()))) {
+                return Err(BrokerError::Away(format!(
+                    "node {name} cannot tell whether it still has its local partitions: the leader does not confirm it"
+                )));
             }
-            if self.known().await?.is_forgotten(shard) {
-                return Err(BrokerError::Away(format!("the local partitions of node {name} were given up")));
-            }
-            Ok(())
-        })
-    }
-
-    /// Fails if another node than `node` serves `shard`, from a copy of its directory.
-    fn check_no_twin(&self, shard: u32, node: &str) -> Result<(), BrokerError> {
-        match self.view().as_ref().and_then(|view| view.owner(shard)) {
-            Some(twin) if *twin.id != *node => Err(BrokerError::Away(format!(
-                "nodes {node} and {} both have shards/local-{shard}: remove it from the disk that is the copy",
-                twin.id
-            ))),
-            _ => Ok(()),
+            *shards.local.confirmed.lock() = membership;
         }
+        if shards.known().await?.is_forgotten(shard) {
+            return Err(BrokerError::Away(format!("the local partitions of node {name} were given up")));
+        }
+        Ok(())
+    })
+}
+
+/// Fails if another node than `node` serves `shard`, from a copy of its directory.
+fn check_no_twin(shards: &Shards, shard: u32, node: &str) -> Result<(), BrokerError> {
+    match shards.view().as_ref().and_then(|view| view.owner(shard)) {
+        Some(twin) if *twin.id != *node => Err(BrokerError::Away(format!(
+            "nodes {node} and {} both have shards/local-{shard}: remove it from the disk that is the copy",
+            twin.id
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -95,7 +93,7 @@ impl Call for Version {
         // Wait until a running `forget` is in the metadata.
         drop(at.served.locks.returns.lock().await);
         at.check_proof()?;
-        at.shards.check_no_twin(self.shard, at.from.as_deref().unwrap_or(at.shards.node_id()))?;
+        check_no_twin(&at.shards, self.shard, at.from.as_deref().unwrap_or(at.shards.node_id()))?;
         Ok(*at.shard().metadata().version().borrow())
     }
 }

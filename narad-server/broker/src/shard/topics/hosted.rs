@@ -182,14 +182,7 @@ impl Hosted {
     /// # Errors
     /// `Invalid` if the topic has no such partition.
     pub(crate) fn check_partition(&self, partition: PartitionId) -> Result<PartitionId, BrokerError> {
-        let partitions = self.topic.settings.partitions;
-        if partition.0 < partitions {
-            return Ok(partition);
-        }
-        Err(BrokerError::invalid(
-            "partition",
-            format!("{partition} is not there; the topic has {partitions}"),
-        ))
+        check_partition(&self.topic, partition)
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
@@ -297,4 +290,13 @@ pub(super) fn places_here(topic: &Topic, role: Role) -> Arc<[bool]> {
     }
     let places = if topic.places.is_empty() { &[0] } else { &*topic.places };
     places.iter().map(|&shard| role.number() == Some(shard)).collect()
+}
+
+/// Returns `partition` if `topic` has it.
+pub(crate) fn check_partition(topic: &Topic, partition: PartitionId) -> Result<PartitionId, BrokerError> {
+    let partitions = topic.settings.partitions;
+    if partition.0 < partitions {
+        return Ok(partition);
+    }
+    Err(BrokerError::invalid("partition", format!("{partition} is not there; the topic has {partitions}")))
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use crate::{
     BrokerError,
     keys::{Found, KeyHash, Placement, Spread},
+    routing::calls,
     shard::{Hosted, PartitionReport, ReadRun},
     topics::{TopicEntry, Topics},
 };
@@ -51,8 +52,8 @@ impl Topics {
     }
 
     async fn sample(&self, hosted: &Hosted) -> Result<Sample, BrokerError> {
-        self.shards.arrived(hosted).await;
-        let reports = self.shards.stats(hosted, None, None).await?;
+        calls::reads::arrived(&self.shards, hosted).await;
+        let reports = calls::reports::stats(&self.shards, hosted, None, None).await?;
         let mut is_readable = reports.iter().all(|report| report.stats.is_some());
         let mut is_all = reports.iter().all(|report| report.oldest() == Offset::ZERO);
         let mut reads = Vec::new();
@@ -91,7 +92,7 @@ impl Topics {
         let read = |from| {
             let read =
                 ReadRun { partition, from, max: RECORDS.into(), max_bytes: BYTES, wait: Duration::ZERO };
-            self.shards.read_run(hosted, read)
+            calls::reads::read_run(&self.shards, hosted, read)
         };
         let oldest = read(report.oldest()).await?;
         let from = Offset::new(report.end().get().saturating_sub(RECORDS.into())).unwrap_or_default();

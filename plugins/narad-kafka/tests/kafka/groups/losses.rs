@@ -1,10 +1,7 @@
 //! A member that runs on while its partition loses its end must not skip the new records at the lost offsets.
 
 use kafka_protocol::ResponseError::UnknownMemberId;
-use narad_broker::{
-    backup::BackupState,
-    internal::{NewRestore, begin_restore, restore_report},
-};
+use narad_broker::{backup::BackupState, internal::NewRestore};
 
 use super::requests::{beat, commit, commit_of, enter, error, join};
 use crate::rig::{Batch, Bed, until};
@@ -55,8 +52,8 @@ async fn a_member_that_reads_on_through_the_restore_of_its_topic_starts_again() 
     bed.session.delete_topic(&bed.session.topic("t").await.unwrap()).await.unwrap();
 
     let restore = NewRestore { from: "/backup".to_owned(), topic: "t".to_owned(), new_name: None };
-    let id = begin_restore(&bed.session, restore).await.unwrap().id;
-    let outcome = async || restore_report(&bed.session, id.clone()).await.unwrap().outcome;
+    let id = bed.session.begin_restore(restore).await.unwrap().id;
+    let outcome = async || bed.session.restore_report(id.clone()).await.unwrap().outcome;
     until(async || outcome().await.is_some()).await;
 
     outcome().await.unwrap().unwrap();

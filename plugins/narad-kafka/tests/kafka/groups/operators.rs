@@ -2,7 +2,7 @@
 
 use narad_broker::{
     BrokerError, Message, PartitionId,
-    internal::{Seek, SeekTo, seek},
+    internal::{Seek, SeekTo},
 };
 
 use super::requests::{commit, enter, join};
@@ -69,9 +69,9 @@ async fn ka_54_a_group_is_moved_only_without_members() {
     let to_the_end =
         Seek { group: Some("kafka:g".to_owned()), partition: None, to: SeekTo::Latest, is_dry_run: false };
 
-    let refused = seek(&bed.session, "t", to_the_end.clone()).await;
+    let refused = bed.session.seek("t", to_the_end.clone()).await;
     client.leave("g", &member).await;
-    seek(&bed.session, "t", to_the_end).await.unwrap();
+    bed.session.seek("t", to_the_end).await.unwrap();
 
     assert!(matches!(refused, Err(BrokerError::GroupHasMembers(_))), "{refused:?}");
     assert_eq!(client.committed("g", "t").await, Ok(5));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use narad_broker::{
     Action, DeliverTime, Message, PartitionId, TopicEdit,
-    internal::{Seek, SeekTo, seek},
+    internal::{Seek, SeekTo},
 };
 use serde_json::json;
 
@@ -61,7 +61,7 @@ async fn ka_63_a_receipt_from_before_a_seek_settles_nothing() {
     reader.wait().await;
     let back = Seek { group: Some("g".to_owned()), partition: None, to: SeekTo::Earliest, is_dry_run: false };
 
-    seek(&bed.session, "t", back).await.unwrap();
+    bed.session.seek("t", back).await.unwrap();
 
     assert_eq!(reader.ack(&[(0, 0, &[ACCEPT])]).await, ResponseError::InvalidRecordState.code());
     assert_eq!(reader.wait().await, ["v#1"]);

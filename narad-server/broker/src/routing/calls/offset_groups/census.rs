@@ -14,7 +14,7 @@ use tokio::{runtime::Handle, time::timeout};
 
 use crate::{
     BrokerError,
-    routing::{At, Call, Shards},
+    routing::{At, Call, Shards, answered},
     shard::{Census, Reaches, Scope},
 };
 
@@ -32,7 +32,7 @@ const REMEMBERED: Duration = Duration::from_secs(1);
 const MAX_ANSWERS: usize = 10_000;
 
 /// What this process has last heard from the coordinators.
-pub(in crate::routing) struct Asked {
+pub(crate) struct Asked {
     runtime: Handle,
     /// Held while a census is taken.
     turn: tokio::sync::Mutex<()>,
@@ -52,98 +52,96 @@ impl Asked {
     }
 }
 
-impl Shards {
-    /// Returns true if an offset group that has not expired has committed in `topic`. `None` if a coordinator does not
-    /// answer. This looks at no group, and asks other nodes at most once a second for each topic.
-    pub(crate) fn has_offset_group<'a>(self: &'a Arc<Self>, topic: &'a Topic) -> BoxFuture<'a, Option<bool>> {
-        Box::pin(async move {
-            let shards = self.coordinating_shards().await.ok()?;
-            let asked: Vec<_> = shards.into_iter().map(|shard| self.has_group_at(shard, topic)).collect();
-            let answers = join_all(asked).await;
-            if answers.contains(&Some(true)) {
-                return Some(true);
-            }
-            (!answers.contains(&None)).then_some(false)
-        })
-    }
-
-    async fn has_group_at(self: &Arc<Self>, shard: u32, topic: &Topic) -> Option<bool> {
-        let key = (shard, Scope::of(topic));
-        let answers = &self.asked.answers;
-        let known = answers.get(&key).map(|known| *known);
-        if let Some((_, answer)) = known.filter(|&(at, _)| self.since(at) < REMEMBERED) {
-            return answer;
+/// Returns true if an offset group that has not expired has committed in `topic`. `None` if a coordinator does not
+/// answer. This looks at no group, and asks other nodes at most once a second for each topic.
+pub(crate) fn has_offset_group<'a>(shards: &'a Arc<Shards>, topic: &'a Topic) -> BoxFuture<'a, Option<bool>> {
+    Box::pin(async move {
+        let numbers = shards.coordinating_shards().await.ok()?;
+        let asked: Vec<_> = numbers.into_iter().map(|shard| has_group_at(shards, shard, topic)).collect();
+        let answers = join_all(asked).await;
+        if answers.contains(&Some(true)) {
+            return Some(true);
         }
-        let call = self.call(shard, HasGroup { scope: key.1.clone() }, Duration::ZERO);
-        let answer = timeout(SHORT_WAIT, call).await.ok().and_then(Result::ok);
-        if !self.serves(shard) {
-            if answers.len() >= MAX_ANSWERS {
-                answers.clear();
-            }
-            answers.insert(key, (self.moment(), answer));
+        (!answers.contains(&None)).then_some(false)
+    })
+}
+
+async fn has_group_at(shards: &Arc<Shards>, shard: u32, topic: &Topic) -> Option<bool> {
+    let key = (shard, Scope::of(topic));
+    let answers = &shards.asked.answers;
+    let known = answers.get(&key).map(|known| *known);
+    if let Some((_, answer)) = known.filter(|&(at, _)| since(shards, at) < REMEMBERED) {
+        return answer;
+    }
+    let call = shards.call(shard, HasGroup { scope: key.1.clone() }, Duration::ZERO);
+    let answer = timeout(SHORT_WAIT, call).await.ok().and_then(Result::ok);
+    if !shards.serves(shard) {
+        if answers.len() >= MAX_ANSWERS {
+            answers.clear();
         }
-        answer
+        answers.insert(key, (moment(shards), answer));
     }
+    answer
+}
 
-    /// Takes a census for a report.
-    pub(in crate::routing) fn quick_census(self: &Arc<Self>) -> BoxFuture<'_, Census> {
-        Box::pin(self.take_census(Duration::ZERO, SHORT_WAIT))
-    }
+/// Takes a census for a report.
+pub(in crate::routing) fn quick_census(shards: &Arc<Shards>) -> BoxFuture<'_, Census> {
+    Box::pin(take_census(shards, Duration::ZERO, SHORT_WAIT))
+}
 
-    /// Returns a census that has ended a moment ago, or takes one.
-    pub(super) async fn recent_census(self: &Arc<Self>) -> Arc<Census> {
-        if let Some(census) = self.known_census() {
-            return census;
-        }
-        let _turn = self.asked.turn.lock().await;
-        if let Some(census) = self.known_census() {
-            return census;
-        }
-        let census = Arc::new(self.take_census(WAIT, WAIT).await);
-        *self.asked.census.lock() = Some((self.moment(), Arc::clone(&census)));
-        census
+/// Returns a census that has ended a moment ago, or takes one.
+pub(crate) async fn recent_census(shards: &Arc<Shards>) -> Arc<Census> {
+    if let Some(census) = known_census(shards) {
+        return census;
     }
+    let _turn = shards.asked.turn.lock().await;
+    if let Some(census) = known_census(shards) {
+        return census;
+    }
+    let census = Arc::new(take_census(shards, WAIT, WAIT).await);
+    *shards.asked.census.lock() = Some((moment(shards), Arc::clone(&census)));
+    census
+}
 
-    /// Like [`recent_census`](Self::recent_census), for a thread of the store.
-    pub(in crate::routing) fn blocking_census(self: Arc<Self>) -> Option<Arc<Census>> {
-        if let Some(census) = self.known_census() {
-            return Some(census);
-        }
-        let (sender, census) = mpsc::channel();
-        let runtime = self.asked.runtime.clone();
-        runtime.spawn(async move { _ = sender.send(self.recent_census().await) });
-        census.recv_timeout(THREAD_WAIT).ok()
+/// Like [`recent_census`], for a thread of the store.
+pub(in crate::routing) fn blocking_census(shards: Arc<Shards>) -> Option<Arc<Census>> {
+    if let Some(census) = known_census(&shards) {
+        return Some(census);
     }
+    let (sender, census) = mpsc::channel();
+    let runtime = shards.asked.runtime.clone();
+    runtime.spawn(async move { _ = sender.send(recent_census(&shards).await) });
+    census.recv_timeout(THREAD_WAIT).ok()
+}
 
-    fn known_census(&self) -> Option<Arc<Census>> {
-        if self.known_coordinating_shards().is_some_and(|shards| shards.is_empty()) {
-            return Some(Arc::default());
-        }
-        let (at, census) = self.asked.census.lock().clone()?;
-        (self.since(at) < if census.is_complete() { FRESH } else { REMEMBERED }).then_some(census)
+fn known_census(shards: &Shards) -> Option<Arc<Census>> {
+    if shards.known_coordinating_shards().is_some_and(|numbers| numbers.is_empty()) {
+        return Some(Arc::default());
     }
+    let (at, census) = shards.asked.census.lock().clone()?;
+    (since(shards, at) < if census.is_complete() { FRESH } else { REMEMBERED }).then_some(census)
+}
 
-    /// Waits for up to `patience` until a shard is served, and for up to `wait` in all.
-    async fn take_census(self: &Arc<Self>, patience: Duration, wait: Duration) -> Census {
-        let Ok(Ok(shards)) = timeout(wait, self.coordinating_shards()).await else {
-            // Shard 0 has the metadata.
-            return Census([(0, None)].into());
-        };
-        let ask = |shard| {
-            let answer = timeout(wait, self.call(shard, TakeCensus {}, patience));
-            async move { (shard, answer.await.ok().and_then(Result::ok)) }
-        };
-        let asked: Vec<_> = shards.into_iter().map(ask).collect();
-        Census(join_all(asked).await.into_iter().collect())
-    }
+/// Waits for up to `patience` until a shard is served, and for up to `wait` in all.
+async fn take_census(shards: &Arc<Shards>, patience: Duration, wait: Duration) -> Census {
+    let Ok(Ok(numbers)) = timeout(wait, shards.coordinating_shards()).await else {
+        // Shard 0 has the metadata.
+        return Census([(0, None)].into());
+    };
+    let ask = |shard| {
+        let answer = timeout(wait, shards.call(shard, TakeCensus {}, patience));
+        async move { (shard, answer.await.ok().and_then(Result::ok)) }
+    };
+    let asked: Vec<_> = numbers.into_iter().map(ask).collect();
+    Census(join_all(asked).await.into_iter().collect())
+}
 
-    fn moment(&self) -> Moment {
-        Moment(self.runtime.clock().monotonic(), Instant::now())
-    }
+fn moment(shards: &Shards) -> Moment {
+    Moment(shards.runtime.clock().monotonic(), Instant::now())
+}
 
-    fn since(&self, Moment(by_clock, real): Moment) -> Duration {
-        self.runtime.clock().monotonic().saturating_sub(by_clock).max(real.elapsed())
-    }
+fn since(shards: &Shards, Moment(by_clock, real): Moment) -> Duration {
+    shards.runtime.clock().monotonic().saturating_sub(by_clock).max(real.elapsed())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -181,3 +179,5 @@ impl Call for HasGroup {
         at.served.tenure.tables.has_group_in(&self.scope).await
     }
 }
+
+answered!(TakeCensus, HasGroup);

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::{
     BrokerError,
-    routing::{At, Call, HAND_OVER, Shards, TAKEOVER},
+    routing::{At, Call, HAND_OVER, Shards, TAKEOVER, answered, calls::offset_groups::census::recent_census},
     shard::{Cut, Positions, Scope},
 };
 
@@ -23,56 +23,51 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// How many groups one call restores.
 const AT_ONCE: usize = 64;
 
-impl Shards {
-    /// See [`crate::shard::OtherShards::cut`].
-    pub(in crate::routing) async fn cut_offset_groups(self: Arc<Self>, cut: Cut) -> Result<(), BrokerError> {
-        let outcome = self.try_cut(&cut).await;
-        if outcome.is_ok() || cut.has_lost {
-            return outcome;
+/// See [`crate::shard::OtherShards::cut`].
+pub(in crate::routing) async fn cut_offset_groups(shards: Arc<Shards>, cut: Cut) -> Result<(), BrokerError> {
+    let outcome = try_cut(&shards, &cut).await;
+    if outcome.is_ok() || cut.has_lost {
+        return outcome;
+    }
+    let cut = Cut { until_ms: shards.runtime.clock().unix_ms(), ..cut };
+    tokio::spawn(cut_later(Arc::downgrade(&shards), cut));
+    Ok(())
+}
+
+async fn try_cut(shards: &Arc<Shards>, cut: &Cut) -> Result<(), BrokerError> {
+    let census = recent_census(shards).await;
+    let made = shards.call_each(&census.beyond(cut), cut.clone(), HAND_OVER).await;
+    made.into_iter().collect::<Result<(), _>>()?;
+    if census.is_complete() {
+        return Ok(());
+    }
+    Err(BrokerError::Away("a coordinator of offset groups does not answer".to_owned()))
+}
+
+/// Gives the offset groups of a backup their positions in `topic`, unless they have some there.
+///
+/// In a copy under another name they have expired. Otherwise a group would need a grant for the copy too.
+pub(crate) fn restore_offset_groups<'a>(
+    shards: &'a Arc<Shards>,
+    topic: &'a Topic,
+    record: &'a TopicRecord,
+) -> BoxFuture<'a, Result<(), BrokerError>> {
+    Box::pin(async move {
+        let now_ms = shards.runtime.clock().unix_ms();
+        let mut by_shard = BTreeMap::<u32, Vec<_>>::new();
+        for (name, table) in &record.offset_groups {
+            let positions = Positions(Table::clone(table));
+            let change = positions.restored(now_ms, positions.is_live() && *record.name == *topic.name);
+            by_shard.entry(shards.coordinating_shard(name).await?).or_default().push((name.clone(), change));
         }
-        let cut = Cut { until_ms: self.runtime.clock().unix_ms(), ..cut };
-        tokio::spawn(cut_later(Arc::downgrade(&self), cut));
+        for (shard, changes) in by_shard {
+            for some in changes.chunks(AT_ONCE) {
+                let call = RestoreGroups { scope: Scope::of(topic), changes: some.to_vec() };
+                shards.call(shard, call, TAKEOVER).await?;
+            }
+        }
         Ok(())
-    }
-
-    async fn try_cut(self: &Arc<Self>, cut: &Cut) -> Result<(), BrokerError> {
-        let census = self.recent_census().await;
-        let made = self.call_each(&census.beyond(cut), cut.clone(), HAND_OVER).await;
-        made.into_iter().collect::<Result<(), _>>()?;
-        if census.is_complete() {
-            return Ok(());
-        }
-        Err(BrokerError::Away("a coordinator of offset groups does not answer".to_owned()))
-    }
-
-    /// Gives the offset groups of a backup their positions in `topic`, unless they have some there.
-    ///
-    /// In a copy under another name they have expired. Otherwise a group would need a grant for the copy too.
-    pub(crate) fn restore_offset_groups<'a>(
-        self: &'a Arc<Self>,
-        topic: &'a Topic,
-        record: &'a TopicRecord,
-    ) -> BoxFuture<'a, Result<(), BrokerError>> {
-        Box::pin(async move {
-            let now_ms = self.runtime.clock().unix_ms();
-            let mut by_shard = BTreeMap::<u32, Vec<_>>::new();
-            for (name, table) in &record.offset_groups {
-                let positions = Positions(Table::clone(table));
-                let change = positions.restored(now_ms, positions.is_live() && *record.name == *topic.name);
-                by_shard
-                    .entry(self.coordinating_shard(name).await?)
-                    .or_default()
-                    .push((name.clone(), change));
-            }
-            for (shard, changes) in by_shard {
-                for some in changes.chunks(AT_ONCE) {
-                    let call = RestoreGroups { scope: Scope::of(topic), changes: some.to_vec() };
-                    self.call(shard, call, TAKEOVER).await?;
-                }
-            }
-            Ok(())
-        })
-    }
+    })
 }
 
 /// Tries a cut until it is made, or the broker ends.
@@ -82,7 +77,7 @@ async fn cut_later(shards: Weak<Shards>, cut: Cut) {
         let Some(shards) = shards.upgrade().filter(|shards| !shards.at_home.tenure.tables.is_closed()) else {
             return;
         };
-        if shards.try_cut(&cut).await.is_ok() {
+        if try_cut(&shards, &cut).await.is_ok() {
             return;
         }
     }
@@ -120,3 +115,5 @@ impl Call for RestoreGroups {
         at.served.tenure.tables.restore(&self.scope, &self.changes).await
     }
 }
+
+answered!(Cut, RestoreGroups);

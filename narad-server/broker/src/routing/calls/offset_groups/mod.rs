@@ -3,11 +3,11 @@
 //! The group that a front end coordinates as `mail.billing` is called `mail:billing` in reports and requests. No group
 //! with leases can have a colon in its name.
 
-pub(super) mod census;
-pub(super) mod corrections;
-pub(super) mod moves;
-pub(super) mod reports;
-mod upkeep;
+pub(crate) mod census;
+pub(crate) mod corrections;
+pub(crate) mod moves;
+pub(crate) mod reports;
+pub(crate) mod upkeep;
 
 pub use self::reports::{GroupPartition, OffsetGroup};
 pub(crate) use self::upkeep::is_offset_group;

@@ -10,84 +10,82 @@ use serde::{Deserialize, Serialize};
 use super::upkeep::coordinated_name;
 use crate::{
     BrokerError,
-    routing::{At, Call, HAND_OVER, Shards, TopicRef},
+    routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls},
     shard::{Hosted, PartitionReport, Position, Positions, Scope, Seek, SeekTo, change_of, no_such_offset},
 };
+use crate::routing::calls::reads::FindTime;
 
 type Offsets = BTreeMap<PartitionId, Offset>;
 
-impl Shards {
-    /// Moves the offset group `group`. A partition without a position counts as if the group were at its oldest offset.
-    pub(in crate::routing) async fn seek_offset_group(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        group: &str,
-        seek: &Seek,
-    ) -> Result<Vec<Sought>, BrokerError> {
-        self.arrived(hosted).await;
-        let reports = self.stats(hosted, seek.partition, None).await?;
-        let mut offsets = Offsets::new();
-        for report in &reports {
-            offsets.insert(report.partition, self.offset_for(hosted, report, seek.to).await?);
-        }
-        let step = if seek.is_dry_run { Step::Try } else { Step::Move(offsets.clone()) };
-        let before = self.at_coordinator(hosted, group, step).await?;
-        let sought = |report: &PartitionReport| {
-            let partition = report.partition;
-            let to = *offsets.get(&partition)?;
-            let from = before.get(&partition).copied().unwrap_or_default();
-            let from = from.min(report.end()).max(report.oldest());
-            Some(Sought { partition, from, to, skipped: to.since(from), repeated: from.since(to), leases: 0 })
-        };
-        Ok(reports.iter().filter_map(sought).collect())
+/// Moves the offset group `group`. A partition without a position counts as if the group were at its oldest offset.
+pub(in crate::routing) async fn seek_offset_group(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    group: &str,
+    seek: &Seek,
+) -> Result<Vec<Sought>, BrokerError> {
+    calls::reads::arrived(shards, hosted).await;
+    let reports = calls::reports::stats(shards, hosted, seek.partition, None).await?;
+    let mut offsets = Offsets::new();
+    for report in &reports {
+        offsets.insert(report.partition, offset_for(shards, hosted, report, seek.to).await?);
     }
-
-    /// Removes the positions of the offset group `group` in a topic.
-    pub(crate) async fn delete_offset_group(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        group: &str,
-    ) -> Result<(), BrokerError> {
-        self.at_coordinator(hosted, group, Step::Remove).await.map(drop)
-    }
-
-    async fn offset_for(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        report: &PartitionReport,
-        to: SeekTo,
-    ) -> Result<Offset, BrokerError> {
+    let step = if seek.is_dry_run { Step::Try } else { Step::Move(offsets.clone()) };
+    let before = at_coordinator(shards, hosted, group, step).await?;
+    let sought = |report: &PartitionReport| {
         let partition = report.partition;
-        if report.stats.is_none() {
-            let reason = report.reason.as_deref().unwrap_or("its state cannot be read");
-            return Err(BrokerError::Away(format!("partition {partition} is not served: {reason}")));
-        }
-        let (oldest, end) = (report.oldest(), report.end());
-        match to {
-            SeekTo::Earliest => Ok(oldest),
-            SeekTo::Latest => Ok(end),
-            SeekTo::Time(unix_ms) => Ok(self.offset_at(hosted, partition, unix_ms).await?.offset),
-            SeekTo::Offset(offset) if (oldest..=end).contains(&offset) => Ok(offset),
-            SeekTo::Offset(offset) => Err(no_such_offset(partition, oldest..end, offset)),
-        }
-    }
+        let to = *offsets.get(&partition)?;
+        let from = before.get(&partition).copied().unwrap_or_default();
+        let from = from.min(report.end()).max(report.oldest());
+        Some(Sought { partition, from, to, skipped: to.since(from), repeated: from.since(to), leases: 0 })
+    };
+    Ok(reports.iter().filter_map(sought).collect())
+}
 
-    async fn at_coordinator(
-        self: &Arc<Self>,
-        hosted: &Hosted,
-        group: &str,
-        step: Step,
-    ) -> Result<Offsets, BrokerError> {
-        let no_group = || BrokerError::no_group(&hosted.topic, group);
-        let name = coordinated_name(group).ok_or_else(no_group)?;
-        if self.coordinating_shards().await?.is_empty() {
-            return Err(no_group());
-        }
-        let shard = self.coordinating_shard(&name).await?;
-        let call =
-            ChangeOffsetGroup { topic: TopicRef::of(&hosted.topic), name, group: group.to_owned(), step };
-        self.call(shard, call, HAND_OVER).await
+/// Removes the positions of the offset group `group` in a topic.
+pub(crate) async fn delete_offset_group(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    group: &str,
+) -> Result<(), BrokerError> {
+    at_coordinator(shards, hosted, group, Step::Remove).await.map(drop)
+}
+
+async fn offset_for(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    report: &PartitionReport,
+    to: SeekTo,
+) -> Result<Offset, BrokerError> {
+    let partition = report.partition;
+    if report.stats.is_none() {
+        let reason = report.reason.as_deref().unwrap_or("its state cannot be read");
+        return Err(BrokerError::Away(format!("partition {partition} is not served: {reason}")));
     }
+    let (oldest, end) = (report.oldest(), report.end());
+    match to {
+        SeekTo::Earliest => Ok(oldest),
+        SeekTo::Latest => Ok(end),
+        SeekTo::Time(unix_ms) => Ok(shards.at_partition(&hosted.topic, partition, FindTime { unix_ms }).await?.offset),
+        SeekTo::Offset(offset) if (oldest..=end).contains(&offset) => Ok(offset),
+        SeekTo::Offset(offset) => Err(no_such_offset(partition, oldest..end, offset)),
+    }
+}
+
+async fn at_coordinator(
+    shards: &Arc<Shards>,
+    hosted: &Hosted,
+    group: &str,
+    step: Step,
+) -> Result<Offsets, BrokerError> {
+    let no_group = || BrokerError::no_group(&hosted.topic, group);
+    let name = coordinated_name(group).ok_or_else(no_group)?;
+    if shards.coordinating_shards().await?.is_empty() {
+        return Err(no_group());
+    }
+    let shard = shards.coordinating_shard(&name).await?;
+    let call = ChangeOffsetGroup { topic: TopicRef::of(&hosted.topic), name, group: group.to_owned(), step };
+    shards.call(shard, call, HAND_OVER).await
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,3 +148,5 @@ impl Call for ChangeOffsetGroup {
         Ok(before)
     }
 }
+
+answered!(ChangeOffsetGroup);

@@ -15,7 +15,10 @@ use tokio::time::timeout;
 use super::upkeep::shown_name;
 use crate::{
     BrokerError,
-    routing::{At, Call, Shards, TopicRef, metadata::SPREAD},
+    routing::{
+        At, Call, Shards, TopicRef, answered, calls, calls::offset_groups::upkeep::used_tables_here,
+        metadata::SPREAD,
+    },
     shard::{GroupMember, Hosted, Scope, Tables},
 };
 
@@ -74,109 +77,105 @@ impl OffsetGroup {
 /// Offset groups by topic, and then by name.
 type ByTopic = BTreeMap<String, BTreeMap<String, OffsetGroup>>;
 
-impl Shards {
-    /// Returns the offset groups of a topic, sorted by name. Those whose coordinator is away are left out.
-    pub(crate) fn offset_groups<'a>(
-        self: &'a Arc<Self>,
-        hosted: &'a Hosted,
-    ) -> BoxFuture<'a, Result<Vec<OffsetGroup>, BrokerError>> {
-        Box::pin(async move {
-            let shards: Vec<u32> = self.coordinating_shards().await?.into_iter().collect();
-            let call = ListOffsetGroups { topic: TopicRef::of(&hosted.topic) };
-            let answers = self.call_each(&shards, call, SPREAD).await;
-            let mut groups: Vec<_> = answers.into_iter().flatten().flatten().collect();
-            if groups.is_empty() {
-                return Ok(groups);
-            }
-            groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-            let reports = self.stats(hosted, None, None).await?;
-            let known = reports.iter().filter(|report| report.stats.is_some());
-            let kept: BTreeMap<_, _> = known.map(|one| (one.partition, one.oldest()..one.end())).collect();
-            let count = hosted.topic.settings.partitions;
-            groups
-                .iter_mut()
-                .for_each(|group| group.measure(count, |partition| kept.get(&partition).cloned()));
-            Ok(groups)
-        })
-    }
-
-    /// Returns the offset groups that this process coordinates, for the metrics. Opens no log, and answers within seconds.
-    pub(crate) fn offset_groups_here(self: &Arc<Self>) -> BoxFuture<'_, ByTopic> {
-        Box::pin(async move {
-            let mut groups = ByTopic::new();
-            let mut shards = BTreeSet::new();
-            let mut counts = BTreeMap::new();
-            let collect = async {
-                for tables in self.used_tables_here().await {
-                    _ = self.collect_groups(&tables, None, &mut groups).await;
-                }
-                for topic in groups.keys() {
-                    let Ok(Some(hosted)) = self.topic(topic).await else { continue };
-                    shards.extend(hosted.topic.shards());
-                    counts.insert(topic.clone(), hosted.topic.settings.partitions);
-                }
-            };
-            _ = timeout(SCRAPE_WAIT, collect).await;
-            let call = KeptOffsets { topics: groups.keys().cloned().collect() };
-            let asked = shards.iter().map(|&shard| {
-                let answer = timeout(SCRAPE_WAIT, self.call(shard, call.clone(), Duration::ZERO));
-                async move { answer.await.ok()?.ok() }
-            });
-            let mut kept = BTreeMap::<String, BTreeMap<_, _>>::new();
-            let answers = join_all(asked.collect::<Vec<_>>()).await;
-            for (topic, partition, offsets) in answers.into_iter().flatten().flatten() {
-                kept.entry(topic).or_default().insert(partition, offsets);
-            }
-            for (topic, groups) in &mut groups {
-                let kept = |partition| kept.get(topic)?.get(&partition).cloned();
-                let Some(&count) = counts.get(topic) else { continue };
-                groups.values_mut().for_each(|group| group.measure(count, kept));
-            }
-            groups
-        })
-    }
-
-    /// Adds the groups of `tables` to `groups`, without their lag: those of one topic, or all.
-    async fn collect_groups(
-        &self,
-        tables: &Tables,
-        only: Option<&str>,
-        groups: &mut ByTopic,
-    ) -> Result<(), BrokerError> {
-        let is_wanted = |topic: &&str| only.is_none_or(|only| only == *topic);
-        for (name, scope, positions) in tables.positions(None).await? {
-            if !tables.is_reader(&name, &scope, &positions) {
-                continue;
-            }
-            let Some((topic, name)) = scope.topic().filter(is_wanted).zip(shown_name(&name)) else {
-                continue;
-            };
-            if self.topic(topic).await?.is_none_or(|hosted| Scope::of(&hosted.topic) != scope) {
-                continue;
-            }
-            let group = group_in(groups, topic, name);
-            let offsets = positions.offsets().into_iter();
-            group.partitions =
-                offsets.map(|(partition, offset)| GroupPartition { partition, offset, lag: None }).collect();
-            group.last_active_ms = positions.used_ms().unwrap_or_default();
+/// Returns the offset groups of a topic, sorted by name. Those whose coordinator is away are left out.
+pub(crate) fn offset_groups<'a>(
+    shards: &'a Arc<Shards>,
+    hosted: &'a Hosted,
+) -> BoxFuture<'a, Result<Vec<OffsetGroup>, BrokerError>> {
+    Box::pin(async move {
+        let numbers: Vec<u32> = shards.coordinating_shards().await?.into_iter().collect();
+        let call = ListOffsetGroups { topic: TopicRef::of(&hosted.topic) };
+        let answers = shards.call_each(&numbers, call, SPREAD).await;
+        let mut groups: Vec<_> = answers.into_iter().flatten().flatten().collect();
+        if groups.is_empty() {
+            return Ok(groups);
         }
-        let now_ms = self.runtime.clock().unix_ms();
-        for (name, members) in tables.presence.all() {
-            let Some(name) = shown_name(&name) else { continue };
-            for mut member in members {
-                for (topic, partitions) in std::mem::take(&mut member.topics) {
-                    if is_wanted(&topic.as_str()) {
-                        let group = group_in(groups, &topic, name.clone());
-                        group.last_active_ms = now_ms;
-                        group
-                            .members
-                            .push(GroupMember { topics: [(topic, partitions)].into(), ..member.clone() });
-                    }
+        groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        let reports = calls::reports::stats(shards, hosted, None, None).await?;
+        let known = reports.iter().filter(|report| report.stats.is_some());
+        let kept: BTreeMap<_, _> = known.map(|one| (one.partition, one.oldest()..one.end())).collect();
+        let count = hosted.topic.settings.partitions;
+        groups.iter_mut().for_each(|group| group.measure(count, |partition| kept.get(&partition).cloned()));
+        Ok(groups)
+    })
+}
+
+/// Returns the offset groups that this process coordinates, for the metrics. Opens no log, and answers within seconds.
+pub(crate) fn offset_groups_here(shards: &Arc<Shards>) -> BoxFuture<'_, ByTopic> {
+    Box::pin(async move {
+        let mut groups = ByTopic::new();
+        let mut numbers = BTreeSet::new();
+        let mut counts = BTreeMap::new();
+        let collect = async {
+            for tables in used_tables_here(shards).await {
+                _ = collect_groups(shards, &tables, None, &mut groups).await;
+            }
+            for topic in groups.keys() {
+                let Ok(Some(hosted)) = shards.topic(topic).await else { continue };
+                numbers.extend(hosted.topic.shards());
+                counts.insert(topic.clone(), hosted.topic.settings.partitions);
+            }
+        };
+        _ = timeout(SCRAPE_WAIT, collect).await;
+        let call = KeptOffsets { topics: groups.keys().cloned().collect() };
+        let asked = numbers.iter().map(|&shard| {
+            let answer = timeout(SCRAPE_WAIT, shards.call(shard, call.clone(), Duration::ZERO));
+            async move { answer.await.ok()?.ok() }
+        });
+        let mut kept = BTreeMap::<String, BTreeMap<_, _>>::new();
+        let answers = join_all(asked.collect::<Vec<_>>()).await;
+        for (topic, partition, offsets) in answers.into_iter().flatten().flatten() {
+            kept.entry(topic).or_default().insert(partition, offsets);
+        }
+        for (topic, groups) in &mut groups {
+            let kept = |partition| kept.get(topic)?.get(&partition).cloned();
+            let Some(&count) = counts.get(topic) else { continue };
+            groups.values_mut().for_each(|group| group.measure(count, kept));
+        }
+        groups
+    })
+}
+
+/// Adds the groups of `tables` to `groups`, without their lag: those of one topic, or all.
+async fn collect_groups(
+    shards: &Shards,
+    tables: &Tables,
+    only: Option<&str>,
+    groups: &mut ByTopic,
+) -> Result<(), BrokerError> {
+    let is_wanted = |topic: &&str| only.is_none_or(|only| only == *topic);
+    for (name, scope, positions) in tables.positions(None).await? {
+        if !tables.is_reader(&name, &scope, &positions) {
+            continue;
+        }
+        let Some((topic, name)) = scope.topic().filter(is_wanted).zip(shown_name(&name)) else {
+            continue;
+        };
+        if shards.topic(topic).await?.is_none_or(|hosted| Scope::of(&hosted.topic) != scope) {
+            continue;
+        }
+        let group = group_in(groups, topic, name);
+        let offsets = positions.offsets().into_iter();
+        group.partitions =
+            offsets.map(|(partition, offset)| GroupPartition { partition, offset, lag: None }).collect();
+        group.last_active_ms = positions.used_ms().unwrap_or_default();
+    }
+    let now_ms = shards.runtime.clock().unix_ms();
+    for (name, members) in tables.presence.all() {
+        let Some(name) = shown_name(&name) else { continue };
+        for mut member in members {
+            for (topic, partitions) in std::mem::take(&mut member.topics) {
+                if is_wanted(&topic.as_str()) {
+                    let group = group_in(groups, &topic, name.clone());
+                    group.last_active_ms = now_ms;
+                    group
+                        .members
+                        .push(GroupMember { topics: [(topic, partitions)].into(), ..member.clone() });
                 }
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 fn group_in<'a>(groups: &'a mut ByTopic, topic: &str, name: String) -> &'a mut OffsetGroup {
@@ -205,7 +204,7 @@ impl Call for ListOffsetGroups {
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         at.check_proof()?;
         let mut groups = ByTopic::new();
-        at.shards.collect_groups(&at.served.tenure.tables, Some(&self.topic.name), &mut groups).await?;
+        collect_groups(&at.shards, &at.served.tenure.tables, Some(&self.topic.name), &mut groups).await?;
         Ok(groups.into_values().flat_map(BTreeMap::into_values).collect())
     }
 }
@@ -226,3 +225,5 @@ impl Call for KeptOffsets {
         Ok(wanted.filter_map(|one| Some((one.topic.to_string(), one.partition, one.kept?))).collect())
     }
 }
+
+answered!(ListOffsetGroups, KeptOffsets);
