@@ -1,7 +1,7 @@
 //! Fuzz mutations that damage a partition directory: its files, their names, and the small state files.
 
 use bolero::TypeGenerator;
-use narad_core::format::{AheadRecord, Offset};
+use narad_core::{format::Offset, internal::AheadRecord};
 
 use crate::{
     directory::{Directory, Entry, Source, segment_name},

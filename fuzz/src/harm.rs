@@ -4,7 +4,10 @@
 use std::ops::Range;
 
 use bolero::TypeGenerator;
-use narad_core::format::{EXTENDED_CODEC, FrameHeader, HEADER_LEN, Offset};
+use narad_core::{
+    format::Offset,
+    internal::{EXTENDED_CODEC, FrameHeader, HEADER_LEN},
+};
 
 use crate::{
     directory::Source,

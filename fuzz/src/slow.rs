@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 use narad_core::{
-    format::{CodecNumber, FRAME_MAGIC, FrameHeader, HEADER_LEN, Offset, Record, split_records},
+    format::{CodecNumber, Offset, Record},
     identity::LogIdentity,
+    internal::{FRAME_MAGIC, FrameHeader, HEADER_LEN, split_records},
     plugin::FrameContext,
 };
 

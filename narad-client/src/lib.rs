@@ -2,7 +2,7 @@
 
 mod client;
 mod error;
-#[doc(hidden)]
+#[allow(missing_docs, reason = "its types mirror those of the API, which has their description")]
 pub mod internal;
 mod message;
 mod producer;

@@ -23,7 +23,8 @@ use std::{
 
 use narad_codecs::{None as NoCodec, Zstd};
 use narad_core::{
-    format::{Batch, FrameHeader, HEADER_LEN, Offset},
+    format::{Batch, Offset},
+    internal::{FrameHeader, HEADER_LEN},
     log::{Log, LogOptions},
     plugin::Codec,
     runtime::Runtime,

@@ -17,10 +17,7 @@
 //! | [`mod@format`] | frames, records and state files: bytes in, bytes out |
 //! | [`disk`] | the seam to the file system |
 //! | [`plugin`] | the five traits that other crates implement, and the registry that builds them |
-#![cfg_attr(
-    feature = "engine",
-    doc = "| [`metrics`] | what the engine counts: failures, each log's work, each call into a plugin |"
-)]
+#![cfg_attr(feature = "engine", doc = "| `metrics` | what the engine counts |")]
 #![cfg_attr(feature = "engine", doc = "| `segment` | one file: write frames, scan, index, read |")]
 #![cfg_attr(
     feature = "engine",
@@ -44,7 +41,6 @@ pub mod disk;
 pub mod error;
 pub mod format;
 pub mod identity;
-#[doc(hidden)]
 pub mod internal;
 pub mod plugin;
 pub mod units;
@@ -52,7 +48,7 @@ pub mod units;
 #[cfg(feature = "engine")]
 pub mod log;
 #[cfg(feature = "engine")]
-pub mod metrics;
+mod metrics;
 #[cfg(feature = "engine")]
 pub mod runtime;
 #[cfg(feature = "engine")]

@@ -10,7 +10,7 @@ mod model;
 mod write_path;
 
 use histories::Drive;
-use narad_core::testkit::seed;
+use narad_core::internal::testkit::seed;
 
 /// The number of histories, for all kinds of drive together.
 const HISTORIES: u64 = 12_000;

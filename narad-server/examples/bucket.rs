@@ -18,7 +18,10 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt};
 use narad_bucket::{BucketDisk, Local, Options};
-use narad_core::disk::{Disk, File, FileExt, OpenMode, OsDisk};
+use narad_core::{
+    disk::{Disk, File, OpenMode, OsDisk},
+    internal::FileExt,
+};
 use object_store::{PutMode, PutOptions};
 use reqwest::{Client, StatusCode};
 use serde_json::Value;

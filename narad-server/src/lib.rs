@@ -42,9 +42,6 @@
 //! | --- | --- | --- |
 //! | [`config`] | this one | reads all settings and validates them before anything opens |
 //! | [`telemetry`] | narad-telemetry | the log output, and the export to a collector |
-//! | [`meta`] | narad-meta | topics and users, behind the trait `MetaStore`; a store on redb |
-//! | [`produce_log`] | narad-produce-log | takes messages from producers |
-//! | [`queue`], [`fanout`] | narad-queue | leases, and copies to child topics |
 //! | [`broker`] | narad-broker | the use cases and JSON Schemas |
 //! | [`security`] | narad-security | passwords, API tokens, grants and quotas |
 //! | [`http`] | narad-http | the routes of `/v1` and their listener |
@@ -60,11 +57,7 @@ pub mod telemetry;
 
 pub use command as cli;
 pub use narad_broker::security;
-pub use narad_core::units::{duration, secret, size};
 pub use narad_http as http;
-pub use narad_meta as meta;
-pub use narad_produce_log as produce_log;
-pub use narad_queue::{fanout, leases as queue};
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embed/plugins.md")]

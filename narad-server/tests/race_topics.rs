@@ -18,11 +18,11 @@ use std::{
 use bytes::Bytes;
 use narad_core::{
     identity::PartitionId,
-    testkit::{SeedGuard, seed},
+    internal::testkit::{SeedGuard, seed},
 };
+use narad_queue::leases::{Consume, Settle};
 use narad_server::{
     broker::{Broker, Message, NewTopic},
-    queue::{Consume, Settle},
     security::Caller,
     serve::Server,
 };

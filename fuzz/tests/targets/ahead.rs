@@ -1,9 +1,12 @@
 //! Fuzzes the formats of the state files `consumer.ahead`, `consumer.offset` and `hwm`.
 
 use bolero::check;
-use narad_core::format::{
-    AHEAD_SLOT_LEN, AheadRecord, AheadSlots, Offset, decode_consumer_offset, decode_watermark,
-    encode_consumer_offset, encode_watermark,
+use narad_core::{
+    format::Offset,
+    internal::{
+        AHEAD_SLOT_LEN, AheadRecord, AheadSlots, decode_consumer_offset, decode_watermark,
+        encode_consumer_offset, encode_watermark,
+    },
 };
 use narad_fuzz::golden::GOLDEN;
 

@@ -1,7 +1,7 @@
 //! Fuzzes the format of the state files `consumer.details-0` and `consumer.details-1`.
 
 use bolero::check;
-use narad_core::format::DetailsRecord;
+use narad_core::internal::DetailsRecord;
 
 use crate::inputs::{drawn, fixed_bytes};
 

@@ -1,9 +1,12 @@
 //! Fuzzes the frame header, and the codec number before an extended payload.
 
 use bolero::check;
-use narad_core::format::{
-    FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, MAX_FRAME_BYTES, Offset, StoredCodec, header_crc,
-    read_extended_codec, write_extended_codec,
+use narad_core::{
+    format::{MAX_FRAME_BYTES, Offset},
+    internal::{
+        FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, StoredCodec, header_crc, read_extended_codec,
+        write_extended_codec,
+    },
 };
 use narad_fuzz::{golden::GOLDEN, harm::make_valid, slow::candidates};
 

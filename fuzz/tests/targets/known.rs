@@ -1,6 +1,9 @@
 //! Regression tests: small inputs that a fuzz target found, with their expected results.
 
-use narad_core::format::{AheadRecord, Batch, FrameHeader, Offset};
+use narad_core::{
+    format::{Batch, Offset},
+    internal::{AheadRecord, FrameHeader},
+};
 use narad_fuzz::{
     dir_harm::{DirHarm, Number, Small},
     directory::{Directory, Entry, Source, Start, segment_name},

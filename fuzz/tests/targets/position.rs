@@ -5,9 +5,10 @@ use std::{path::Path, time::Duration};
 
 use bolero::{check, produce};
 use narad_core::{
-    format::{AheadSlots, Offset, decode_consumer_offset},
+    format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{ConsumerPosition, Store, StoreOptions, TopicSpec},
+    internal::{AheadSlots, ConsumerPosition, decode_consumer_offset},
+    store::{Store, StoreOptions, TopicSpec},
 };
 use narad_fuzz::{
     dir_harm::DirHarm,

@@ -2,7 +2,10 @@
 
 use bolero::check;
 use bytes::Bytes;
-use narad_core::format::{Batch, FULL_RECORD_VERSION, Offset, RECORD_VERSION, Record, split_records};
+use narad_core::{
+    format::{Batch, Offset, Record},
+    internal::{FULL_RECORD_VERSION, RECORD_VERSION, split_records},
+};
 use narad_fuzz::{golden::GOLDEN, slow::candidates};
 
 use crate::inputs::{drawn, fixed_bytes};

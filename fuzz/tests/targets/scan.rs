@@ -6,7 +6,7 @@ use std::{ops::ControlFlow, path::Path};
 use bolero::{check, produce};
 use narad_core::{
     identity::LogIdentity,
-    log::inspect::{Inspected, inspect},
+    internal::inspect::{Inspected, inspect},
 };
 use narad_fuzz::{
     directory::{Directory, Entry, Source, contents, segment_name},

@@ -4,8 +4,8 @@
 
 use narad_codecs::{None, Zstd};
 use narad_core::{
-    format::{FrameHeader, HEADER_LEN, StoredCodec, records},
     identity::LogIdentity,
+    internal::{FrameHeader, HEADER_LEN, StoredCodec, records},
     plugin::{Codec, FrameContext},
 };
 use serde_json::Value;

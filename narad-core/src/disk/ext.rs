@@ -55,7 +55,6 @@ pub fn named(path: &Path) -> impl Fn(io::Error) -> io::Error {
 }
 
 /// Returns `None` if there is no such file. Other errors stay errors, because the file may exist.
-#[doc(hidden)]
 pub fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -19,9 +19,9 @@ mod reclaim;
 mod snapshot;
 mod traits;
 
+pub(crate) use self::internal::*;
 #[cfg(feature = "engine")]
 pub(crate) use descriptors::{DescriptorHolder, RetryingDisk};
-pub use ext::{DiskExt, FileExt, if_there, named, parent_of};
 #[cfg(feature = "engine")]
 pub(crate) use lock::{check_unlocked, lock_dir};
 pub use os::OsDisk;
@@ -31,6 +31,14 @@ pub(crate) use read_throttle::{ReadThrottle, ThrottledFile};
 pub(crate) use reclaim::{Doomed, Reclaimer};
 #[cfg(feature = "engine")]
 pub(crate) use snapshot::SnapshotDisk;
-#[cfg(feature = "engine")]
-pub use snapshot::{Snapshot, SnapshotAbort, SnapshotFile, SnapshotReader};
-pub use traits::{Access, DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode, Replica};
+pub use traits::{Access, DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode};
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    #[cfg(feature = "engine")]
+    pub use super::snapshot::{Snapshot, SnapshotAbort, SnapshotFile, SnapshotReader};
+    pub use super::{
+        ext::{DiskExt, FileExt, if_there, named, parent_of},
+        traits::Replica,
+    };
+}

@@ -128,7 +128,6 @@ pub trait Replica: Debug + Send + Sync {
     fn settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
 
     /// Like [`settled`](Self::settled), but need only wait for the segments of logs, as far as they were synced.
-    #[doc(hidden)]
     fn commits_settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
         self.settled()
     }
@@ -160,7 +159,6 @@ pub trait Replica: Debug + Send + Sync {
     }
 
     /// Returns true if the files in `dir` are as durable as the replica makes them, whatever the local disk loses.
-    #[doc(hidden)]
     fn keeps(&self, _dir: &Path) -> bool {
         false
     }

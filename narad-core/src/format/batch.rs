@@ -146,7 +146,6 @@ impl Batch {
     }
 
     /// Appends all records of `other`.
-    #[doc(hidden)]
     pub fn append(&mut self, other: &Self) {
         self.raw.extend_from_slice(&other.raw);
         self.count = self.count.saturating_add(other.count);

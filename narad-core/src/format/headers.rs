@@ -140,16 +140,17 @@ impl<'a> HeadersRef<'a> {
 }
 
 /// For `#[serde(with = …)]`: headers as the bytes that they have inside a record.
-#[doc(hidden)]
 pub mod headers_as_bytes {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
     use super::{Bytes, Headers, HeadersRef};
 
+    /// Writes the headers as their encoded bytes.
     pub fn serialize<S: Serializer>(headers: &Headers, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(headers.view().as_bytes())
     }
 
+    /// Reads and checks them.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Headers, D::Error> {
         let bytes = Bytes::deserialize(deserializer)?;
         match HeadersRef::split(&bytes) {

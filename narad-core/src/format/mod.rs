@@ -27,24 +27,14 @@ mod record;
 mod records;
 
 pub use batch::Batch;
-pub use cursor::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor};
-pub use frame::{
-    CodecNumber, EXTENDED_CODEC, FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, MAX_FRAME_BYTES,
-    StoredCodec, header_crc, read_extended_codec, write_extended_codec,
-};
-pub use headers::{Header, Headers, HeadersIter, HeadersRef, headers_as_bytes};
+pub use frame::{CodecNumber, MAX_FRAME_BYTES};
+pub use headers::{Headers, HeadersRef};
 pub use offset::Offset;
 pub use parts::RecordParts;
-pub use positions::{
-    AHEAD_SLOT_LEN, AheadRecord, AheadSlots, POSITION_LEN, decode_consumer_offset, decode_watermark,
-    encode_consumer_offset, encode_watermark,
-};
-pub use record::{FULL_RECORD_VERSION, RECORD_VERSION, Record, RecordError, split_records};
-pub use records::{RecordRef, Records, records};
+pub use record::Record;
+pub use records::RecordRef;
 
-#[cfg(feature = "engine")]
-pub use details::DetailsRecord;
-
+pub(crate) use self::internal::*;
 #[cfg(feature = "engine")]
 pub(crate) use crc::{crc32c, crc32c_append};
 #[cfg(feature = "engine")]
@@ -57,3 +47,23 @@ pub(crate) use index::{INDEX_HEADER_LEN, IndexEntry, IndexedSegment};
 pub(crate) use positions::UNCHECKED_LEN;
 #[cfg(feature = "engine")]
 pub(crate) use record::record_starts;
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    #[cfg(feature = "engine")]
+    pub use super::details::DetailsRecord;
+    pub use super::{
+        cursor::{FANOUT_CURSOR_LEN, FanoutCursor, decode_fanout_cursor, encode_fanout_cursor},
+        frame::{
+            EXTENDED_CODEC, FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, StoredCodec, header_crc,
+            read_extended_codec, write_extended_codec,
+        },
+        headers::{Header, HeadersIter, headers_as_bytes},
+        positions::{
+            AHEAD_SLOT_LEN, AheadRecord, AheadSlots, POSITION_LEN, decode_consumer_offset, decode_watermark,
+            encode_consumer_offset, encode_watermark,
+        },
+        record::{FULL_RECORD_VERSION, RECORD_VERSION, RecordError, split_records},
+        records::{Records, records},
+    };
+}

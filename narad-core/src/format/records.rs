@@ -66,7 +66,7 @@ impl<'a> RecordRef<'a> {
 /// The iterator ends after the first error. [`Batch`](super::Batch) writes records in this form:
 ///
 /// ```
-/// use narad_core::format::{Batch, records};
+/// use narad_core::{format::Batch, internal::records};
 ///
 /// let mut batch = Batch::new();
 /// batch.push(b"sensor-1", b"21.5");
@@ -84,7 +84,7 @@ impl<'a> RecordRef<'a> {
 ///     copy.extend_from_slice(one.as_bytes());
 /// }
 /// assert_eq!(copy, raw);
-/// # Ok::<(), narad_core::format::RecordError>(())
+/// # Ok::<(), narad_core::internal::RecordError>(())
 /// ```
 pub fn records(payload: &[u8]) -> Records<'_> {
     Records(payload)

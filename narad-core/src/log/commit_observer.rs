@@ -32,13 +32,11 @@ pub trait CommitObserver: Debug + Send + Sync {
     }
 
     /// Returns how many callers wait for the batch. A sync policy counts each of them.
-    #[doc(hidden)]
     fn callers(&self) -> usize {
         1
     }
 
     /// Returns the spans of the callers that are traced. `None` stands for the span in which the commit was called.
-    #[doc(hidden)]
     fn spans(&self) -> Option<&[Span]> {
         None
     }
@@ -79,7 +77,6 @@ impl Log {
     }
 
     /// Like [`commit`](Self::commit). Reports the batch's offsets to `observer` before the write.
-    #[doc(hidden)]
     pub fn commit_observed(
         &self,
         batch: Batch,

@@ -13,7 +13,6 @@ use crate::{
     format::{Batch, Offset},
     runtime::Deliver,
     sync::{Condvar, Mutex},
-    trace,
 };
 
 /// Batches are combined up to this size. They become one frame, which is read whole and should fit in the cache.

@@ -34,7 +34,7 @@ mod group_delay;
 mod handle;
 mod hot;
 mod indexes;
-pub mod inspect;
+pub(crate) mod inspect;
 mod lifecycle;
 mod listing;
 #[cfg(all(test, feature = "shuttle"))]
@@ -65,23 +65,30 @@ mod watermark;
 mod writer;
 
 use self::handle::Inner;
-pub(crate) use self::retain::{not_held, with_wanted};
 pub use self::{
     by_time::OffsetAt,
-    commit_observer::CommitObserver,
     compaction::Compacted,
     follow::Follow,
     handle::Log,
-    notify::Subscription,
     options::{LogOptions, SEGMENT_BYTES},
-    peek::{ClosedStats, peek, peek_segments},
     records::Records,
     results::{Appended, LogStats, ReadBatch, Salvaged},
-    retain::Swept,
 };
 pub(crate) use self::{
     compaction::{Order, Reach, check_same_policy, is_compaction_due, no_policy},
     files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, segment_base, segment_path},
+    internal::*,
+    retain::{not_held, with_wanted},
     stored_codecs::KnownCodecs,
     stored_frames::visit_frames,
 };
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    pub use super::{
+        commit_observer::CommitObserver,
+        notify::Subscription,
+        peek::{ClosedStats, peek, peek_segments},
+        retain::Swept,
+    };
+}

@@ -51,13 +51,11 @@ impl PluginCalls {
     }
 
     /// Times a call that can fail only by a panic.
-    #[doc(hidden)]
     pub fn time<T>(&self, call: impl FnOnce() -> T) -> T {
         self.time_judged(call, |_| true)
     }
 
     /// Times a call that can return an error.
-    #[doc(hidden)]
     pub fn time_fallible<T, E>(&self, call: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         self.time_judged(call, Result::is_ok)
     }

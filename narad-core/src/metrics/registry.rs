@@ -115,7 +115,6 @@ impl Metrics {
     }
 
     /// Returns the counters of a plugin's operation, created on first use.
-    #[doc(hidden)]
     pub fn calls(&self, kind: &'static str, plugin: &str, operation: &'static str) -> Arc<PluginCalls> {
         let mut calls = self.calls.lock();
         let mut key = (kind, Arc::from(plugin), operation);

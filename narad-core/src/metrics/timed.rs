@@ -28,7 +28,6 @@ impl Metrics {
     }
 
     /// Wraps a sync policy.
-    #[doc(hidden)]
     pub fn timed_sync(&self, inner: Arc<dyn SyncPolicy>) -> Arc<dyn SyncPolicy> {
         let calls = |operation| self.calls("sync", inner.name(), operation);
         Arc::new(TimedSync {

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 use bytes::Bytes;
 
 use super::PluginError;
-use crate::identity::{LogIdentity, PartitionId};
 use crate::{
     error::{Error, Result},
     format::{CodecNumber, Offset, Record},
+    identity::{LogIdentity, PartitionId},
 };
 
 /// Identifies the log and the offsets of a frame. A codec can authenticate these together with the frame. Most codecs
@@ -36,7 +36,6 @@ impl<'a> FrameContext<'a> {
     }
 
     /// Returns true for a record that waits outside of its topic's partitions, in the produce log.
-    #[doc(hidden)]
     pub fn is_detached(&self) -> bool {
         self.log.partition == Self::DETACHED
     }
@@ -201,7 +200,6 @@ pub trait Codec: Debug + Send + Sync + 'static {
 
     /// Returns the content of a file that the codec has encrypted in the directory of the topic of `log`, or `None` if it
     /// cannot decrypt `stored`. Two shards can have the same content under different ciphertexts.
-    #[doc(hidden)]
     fn decrypt_file(&self, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
         _ = (log, name, stored);
         None
@@ -212,7 +210,6 @@ pub trait Codec: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// As `maintain`.
-    #[doc(hidden)]
     fn renew_files(&self) -> Result<(), PluginError> {
         Ok(())
     }
@@ -292,7 +289,6 @@ impl CodecSet {
     }
 
     /// Calls [`Codec::decrypt_file`] of the codec whose name is `codec`.
-    #[doc(hidden)]
     pub fn decrypt_file(&self, codec: &str, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
         self.codecs.values().find(|one| one.name() == codec)?.decrypt_file(log, name, stored)
     }

@@ -21,18 +21,27 @@ mod sync;
 mod unbuilt;
 mod wake;
 
+pub(crate) use self::internal::*;
 pub use codec::{Codec, CodecSet, FrameContext, Sample, StoredFrames};
 pub use compaction::{CompactionPolicy, CompactionView, Role};
 pub use context::{MAX_NESTING, PluginContext};
-pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir, PluginFiles, PluginPlace, Visit};
+pub use dir::{MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginDir};
 pub use error::{PluginError, RegistryError};
 pub use kind::{Origin, Plugin, PluginKind};
 pub use missing::MissingResource;
 pub use pool::Pool;
 #[cfg(feature = "testkit")]
 pub(crate) use registry::is_plugin_name;
-pub use registry::{NoConfig, PluginInfo, Registry};
-pub use regroup::{EndedCycle, Regroup};
+pub use registry::{NoConfig, Registry};
 pub use retention::{RetentionDecision, RetentionPolicy, RetentionView, SegmentInfo};
 pub use sync::{BatchedSync, CommitWait, NextCommit, SyncDecision, SyncPolicy, Synced, Unsynced};
 pub use wake::{SilentWake, WakeNotifier, WakeReason};
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    pub use super::{
+        dir::{PluginFiles, PluginPlace, Visit},
+        registry::PluginInfo,
+        regroup::{EndedCycle, Regroup},
+    };
+}

@@ -20,12 +20,14 @@ const LONGEST_REST: u32 = 63;
 
 /// A cycle whose members have no answer yet.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct EndedCycle {
     /// By the monotonic clock.
     pub at: Duration,
+    /// How long the cycle took.
     pub took: Duration,
+    /// The bytes that it has written.
     pub bytes: usize,
+    /// The callers that it has served.
     pub members: usize,
     /// The callers that arrived during the cycle.
     pub queued: usize,
@@ -33,7 +35,6 @@ pub struct EndedCycle {
 
 /// What the leaders of a log have learned about its callers.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Regroup {
     last_took: Duration,
     /// The next cycle may wait for `enough` callers until this time.

@@ -15,4 +15,3 @@ pub(crate) use self::{
     shares::Scan,
     timer::{Due, TimerEntry},
 };
-pub use crate::segment::CacheStats;

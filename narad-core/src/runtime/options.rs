@@ -21,7 +21,6 @@ pub struct RuntimeOptions {
     /// Bytes of decoded frames kept in memory.
     pub cache_bytes: usize,
     /// Runs in each new thread for file I/O, before its first job. Must not panic.
-    #[doc(hidden)]
     pub on_worker_start: fn(),
 }
 

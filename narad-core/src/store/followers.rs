@@ -43,7 +43,6 @@ pub trait Followers: Debug + Send + Sync + 'static {
 
     /// Returns when the [`wanted_bytes`](Self::wanted_bytes) were refused, in Unix milliseconds. No segment that was
     /// written later is deleted for them.
-    #[doc(hidden)]
     fn refused_at_ms(&self, _topic: &str, _incarnation: Incarnation) -> Option<i64> {
         None
     }
@@ -52,7 +51,6 @@ pub trait Followers: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// Nothing is deleted then, and a later sweep or pass calls again.
-    #[doc(hidden)]
     fn before_deleting(&self, _log: &Log, _end: Offset) -> Result<()> {
         Ok(())
     }

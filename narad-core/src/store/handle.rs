@@ -163,7 +163,6 @@ impl Store {
 
     /// Returns the high watermark of each of `partitions` whose log is open. Counts as [`opened`](Self::opened) does,
     /// and is much cheaper than calling that for each.
-    #[doc(hidden)]
     pub fn opened_ends(&self, spec: &TopicSpec, partitions: &[PartitionId]) -> Vec<Option<Offset>> {
         match self.inner.topics.get(&spec.name) {
             Some(topic) => topic.ends(spec.incarnation, partitions, self.inner.now()),
@@ -173,7 +172,6 @@ impl Store {
 
     /// Postpones the closing of a topic's idle logs, for a caller that keeps its own handles. They still release their
     /// descriptors.
-    #[doc(hidden)]
     pub fn keep_open(&self, topic: &str) {
         if let Some(topic) = self.inner.topics.get(topic) {
             *topic.wanted_at.lock() = self.inner.now();
@@ -223,7 +221,6 @@ impl Store {
     /// Opens the incarnation's logs with `spec` from now on, even for a caller that passes an older one. This lasts until
     /// the next call for the topic, or until `spec` is dropped. Call it before you change the open logs.
     /// If the last call was for another incarnation, that one counts as deleted.
-    #[doc(hidden)]
     pub fn prefer(&self, spec: &Arc<TopicSpec>) {
         if let Ok(topic) = self.inner.topics.get_or_create(&spec.name) {
             topic.prefer(spec);
@@ -296,7 +293,6 @@ impl Store {
     }
 
     /// Returns true if the last open of a partition has failed, or still runs. Does no I/O.
-    #[doc(hidden)]
     pub fn is_unopened(&self, topic: &str, partition: PartitionId) -> bool {
         self.inner.topics.get(topic).is_some_and(|topic| topic.unopened.lock().contains(&partition))
     }

@@ -6,7 +6,7 @@
 //! ```
 //! use std::sync::Arc;
 //! use narad_core::{format::Batch, identity::{Incarnation, PartitionId}, runtime::Runtime};
-//! use narad_core::store::{ConsumerPosition, Store, StoreOptions, TopicSpec};
+//! use narad_core::{internal::ConsumerPosition, store::Store, store::StoreOptions, store::TopicSpec};
 //!
 //! # let dir = tempfile::tempdir().unwrap();
 //! # let data_dir = dir.path();
@@ -70,13 +70,21 @@ mod topic;
 mod topics;
 
 use self::handle::Inner;
+pub(crate) use self::internal::*;
 pub use self::{
-    consumer_state::{ConsumerDetails, ConsumerPosition, RecoveredPosition},
-    followers::{Expired, Followed, Followers},
     handle::Store,
-    history::{PartitionHistory, TopicHistory},
-    incarnation::mark_directory,
-    layout::{RESTORING, check_topic_name},
-    quarantine::TopicDirectory,
-    spec::{Ailment, OpenFailure, PartitionStats, StoreCounts, StoreOptions, TopicSpec},
+    spec::{StoreOptions, TopicSpec},
 };
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    pub use super::{
+        consumer_state::{ConsumerDetails, ConsumerPosition, RecoveredPosition},
+        followers::{Expired, Followed, Followers},
+        history::{PartitionHistory, TopicHistory},
+        incarnation::mark_directory,
+        layout::{RESTORING, check_topic_name},
+        quarantine::TopicDirectory,
+        spec::{Ailment, OpenFailure, PartitionStats, StoreCounts},
+    };
+}

@@ -59,7 +59,6 @@ impl Store {
     ///
     /// # Errors
     /// The directory cannot be examined or renamed.
-    #[doc(hidden)]
     pub fn quarantine(&self, name: &str) -> Result<()> {
         let store = &*self.inner;
         store.check_open()?;

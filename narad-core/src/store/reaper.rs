@@ -43,7 +43,6 @@ struct Plan {
 
 impl Store {
     /// Applies retention to the open logs of a topic within a second. Does not block.
-    #[doc(hidden)]
     pub fn sweep_soon(&self, topic: &Arc<str>) {
         self.inner.reaper.plan.lock().urgent.insert(Arc::clone(topic));
     }

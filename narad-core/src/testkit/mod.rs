@@ -24,8 +24,16 @@ mod seed;
 mod sim_disk;
 mod verbatim;
 
+pub(crate) use self::internal::*;
 pub use clock::ManualClock;
-pub use garbled::Garbled;
-pub use seed::{SeedGuard, seed};
-pub use sim_disk::{Call, CallKind, Failure, Fault, FaultId, Gate, SimDisk, Survival};
+pub use sim_disk::{SimDisk, Survival};
 pub use verbatim::Verbatim;
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    pub use super::{
+        garbled::Garbled,
+        seed::{SeedGuard, seed},
+        sim_disk::{Call, CallKind, Failure, Fault, FaultId, Gate},
+    };
+}

@@ -1,10 +1,10 @@
-//! Durations, sizes, times and text files as people write them, for settings, requests and commands.
+//! Durations, sizes and secrets as people write them, for settings, requests and commands.
 //!
 //! The parsers accept any text.
 
-pub mod count;
+pub(crate) mod count;
 pub mod duration;
 pub mod secret;
 pub mod size;
-pub mod text;
-pub mod time;
+pub(crate) mod text;
+pub(crate) mod time;

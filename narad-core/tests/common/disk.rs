@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, ops::Range, path::PathBuf, sync::Arc};
 use narad_codecs::{None as NoCodec, Zstd};
 use narad_core::{
     Error,
-    format::{Batch, FrameHeader, HEADER_LEN, Offset, write_extended_codec},
+    format::{Batch, Offset},
     identity::LogIdentity,
+    internal::{FrameHeader, HEADER_LEN, write_extended_codec},
     log::{Log, LogOptions},
     plugin::{Codec, FrameContext},
     runtime::Runtime,

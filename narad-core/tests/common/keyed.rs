@@ -6,8 +6,9 @@ use std::{sync::Arc, time::Duration};
 use narad_compaction::ByKey;
 use narad_core::{
     format::{Batch, RecordParts},
+    internal::testkit::{Failure, Fault},
     log::{Log, LogOptions},
-    testkit::{Failure, Fault, ManualClock, Survival},
+    testkit::{ManualClock, Survival},
 };
 
 use crate::{common::options, disk::Rig};

@@ -2,7 +2,10 @@
 //! something that survives otherwise.
 #![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
 
-use narad_core::testkit::{CallKind, Fault, SimDisk};
+use narad_core::{
+    internal::testkit::{CallKind, Fault},
+    testkit::SimDisk,
+};
 
 /// The most seeds to try until a power loss shows the missing call.
 const SEEDS: u64 = 200;

@@ -6,10 +6,14 @@ use std::{path::Path, sync::Arc, time::Duration};
 use narad_codecs::None as NoCodec;
 use narad_core::{
     Error, Result,
-    format::{Batch, HEADER_LEN, Offset},
+    format::{Batch, Offset},
+    internal::{
+        HEADER_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
     log::{Log, LogOptions},
     runtime::Runtime,
-    testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, Survival},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 
 /// The partition under test.

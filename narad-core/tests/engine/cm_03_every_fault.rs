@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use narad_core::{
     Result,
+    internal::testkit::{CallKind, Failure, Fault, FaultId},
     log::Log,
-    testkit::{CallKind, Failure, Fault, FaultId, SimDisk, Survival},
+    testkit::{SimDisk, Survival},
 };
 
 use crate::{

@@ -17,10 +17,14 @@ use narad_core::{
     clock::{Clock, SystemClock},
     disk::Disk,
     format::{Batch, Offset},
-    log::{CommitObserver, Log},
+    internal::{
+        CommitObserver,
+        testkit::{CallKind, Failure, Fault, Gate},
+    },
+    log::Log,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 
 use crate::{

@@ -6,8 +6,9 @@ use narad_codecs::None as NoCodec;
 use narad_core::{
     Error,
     format::{Batch, CodecNumber},
+    internal::testkit::{CallKind, Failure, Fault},
     plugin::{Codec, FrameContext, PluginError},
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::Survival,
 };
 
 use crate::write_path::{self, Bench, offset, options, payloads, record, records, segment_path, segments_of};

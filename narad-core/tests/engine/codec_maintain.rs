@@ -112,7 +112,8 @@ fn a_codec_that_wants_none_costs_no_read() {
     bench.clock.advance(PERIOD);
     store.tick();
     assert_eq!((codec.asked.load(Ordering::Relaxed), codec.samples().len()), (asked + 1, 0));
-    let read = bench.disk.calls().iter().any(|call| call.kind == narad_core::testkit::CallKind::Read);
+    let read =
+        bench.disk.calls().iter().any(|call| call.kind == narad_core::internal::testkit::CallKind::Read);
     assert!(!read, "{:?}", bench.disk.calls());
     store.close().unwrap();
 }

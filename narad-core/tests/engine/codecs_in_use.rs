@@ -4,11 +4,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
-    format::{Batch, CodecNumber, FrameHeader, HEADER_LEN},
+    format::{Batch, CodecNumber},
+    internal::{FrameHeader, HEADER_LEN, testkit::CallKind},
     log::Log,
     plugin::{Codec, CodecSet, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView},
     store::{Store, StoreOptions, TopicSpec},
-    testkit::CallKind,
 };
 
 use crate::store_support::{Bench, DATA, TICK, p, topic};

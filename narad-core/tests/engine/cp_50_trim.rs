@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_compaction::ByKey;
-use narad_core::{Error, log::peek};
+use narad_core::{Error, internal::peek};
 
 use crate::{
     common::offset,

@@ -5,8 +5,9 @@ use std::{sync::Arc, thread};
 use narad_core::{
     Error,
     format::Offset,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     log::{Log, LogOptions},
-    testkit::{CallKind, Failure, Fault, Gate, Survival},
+    testkit::Survival,
 };
 
 use crate::{

@@ -4,8 +4,8 @@ use std::{sync::Arc, thread};
 
 use narad_core::{
     Error,
+    internal::testkit::{CallKind, Fault, Gate},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate},
 };
 
 use crate::{

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use narad_core::{
     disk::Disk,
-    format::{Batch, FrameHeader, HEADER_LEN},
-    testkit::CallKind,
+    format::Batch,
+    internal::{FrameHeader, HEADER_LEN, testkit::CallKind},
 };
 
 use crate::{

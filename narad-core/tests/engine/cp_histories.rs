@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use narad_core::{
     clock::Clock,
     format::Record,
+    internal::testkit::{Failure, Fault},
     log::{Log, LogOptions},
-    testkit::{Failure, Fault},
 };
 use narad_retention::Age;
 use rand::{RngExt, SeedableRng, rngs::StdRng};

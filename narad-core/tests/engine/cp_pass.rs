@@ -7,9 +7,11 @@ use narad_core::{
     Error,
     clock::Clock,
     format::{Batch, Offset, RecordRef},
-    log::inspect::{Inspected, inspect},
+    internal::{
+        inspect::{Inspected, inspect},
+        testkit::{CallKind, Fault},
+    },
     plugin::{CompactionPolicy, CompactionView, Role},
-    testkit::{CallKind, Fault},
 };
 use narad_retention::Age;
 

@@ -10,9 +10,9 @@ use narad_compaction::ByKey;
 use narad_core::{
     Error, Result,
     format::Offset,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     log::{Compacted, Log},
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    testkit::{CallKind, Failure, Fault, Gate},
 };
 
 use crate::{

@@ -8,8 +8,11 @@ use std::{
 use narad_compaction::ByKey;
 use narad_core::{
     identity::{Incarnation, PartitionId},
-    store::{ConsumerPosition, Followed, Followers, Store, StoreOptions, TopicSpec},
-    testkit::{CallKind, Failure, Fault},
+    internal::{
+        ConsumerPosition, Followed, Followers,
+        testkit::{CallKind, Failure, Fault},
+    },
+    store::{Store, StoreOptions, TopicSpec},
 };
 
 use crate::{

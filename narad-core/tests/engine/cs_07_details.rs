@@ -6,8 +6,12 @@ use std::sync::{
 };
 
 use narad_core::{
-    store::{ConsumerDetails, Store},
-    testkit::{CallKind, Failure, Fault, Survival, seed},
+    internal::{
+        ConsumerDetails,
+        testkit::{CallKind, Failure, Fault, seed},
+    },
+    store::Store,
+    testkit::Survival,
 };
 
 use crate::store_support::{Bench, p, position, topic};

@@ -42,7 +42,7 @@ fn ct_01_a_large_batch_gets_the_time_of_its_commit_and_not_of_its_caller() {
 
 #[test]
 fn ct_01_a_failed_commit_takes_no_time_back() {
-    use narad_core::testkit::{CallKind, Failure};
+    use narad_core::internal::testkit::{CallKind, Failure};
     let bench = Bench::new(1);
     let log = bench.open_with(options());
     let start = bench.clock.unix_ms();
@@ -80,7 +80,7 @@ fn ct_01_a_newest_record_more_than_an_hour_ahead_does_not_count() {
 
 #[test]
 fn ct_01_a_reopen_in_place_keeps_the_floor() {
-    use narad_core::testkit::{CallKind, Failure};
+    use narad_core::internal::testkit::{CallKind, Failure};
     let bench = Bench::new(1);
     let log = bench.open_with(options());
     let start = bench.clock.unix_ms();

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     clock::Clock,
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, seed},
     store::{Store, StoreOptions},
-    testkit::{CallKind, Failure, Fault, seed},
 };
 use narad_retention::Age;
 use rand::{RngExt, SeedableRng, rngs::StdRng};

@@ -6,8 +6,9 @@ use std::time::Duration;
 use narad_core::{
     Error,
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, FaultId},
     store::{Store, TopicSpec},
-    testkit::{CallKind, Failure, Fault, FaultId, Survival},
+    testkit::Survival,
 };
 
 use crate::store_support::{Bench, p, position, topic};

@@ -3,10 +3,14 @@
 
 use narad_core::{
     Error,
-    format::{AHEAD_SLOT_LEN, Batch},
+    format::Batch,
+    internal::{
+        AHEAD_SLOT_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
     runtime::Runtime,
     store::Store,
-    testkit::{CallKind, Failure, Fault, SimDisk},
+    testkit::SimDisk,
 };
 
 use crate::store_support::{self, Bench, p, position, topic};

@@ -6,8 +6,9 @@ use narad_core::{
     disk::Disk,
     format::Batch,
     identity::Incarnation,
+    internal::testkit::{CallKind, Failure, Fault, seed},
     store::Store,
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 
 use crate::store_support::{Bench, p, position, topic};

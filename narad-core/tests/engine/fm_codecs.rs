@@ -7,7 +7,8 @@ use std::sync::{
 
 use narad_core::{
     Error,
-    format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES},
+    format::{Batch, CodecNumber, MAX_FRAME_BYTES},
+    internal::{FrameHeader, HEADER_LEN},
     log::LogOptions,
     plugin::{Codec, FrameContext, MissingResource, PluginError},
 };

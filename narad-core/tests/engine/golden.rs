@@ -9,12 +9,14 @@ use narad_codecs::{None as NoCodec, Zstd};
 use narad_core::{
     Error,
     disk::OsDisk,
-    format::{Batch, FrameHeader, HEADER_LEN, Offset, Record, decode_consumer_offset, split_records},
+    format::{Batch, Offset, Record},
     identity::LogIdentity,
-    log::{
-        Log,
+    internal::{
+        FrameHeader, HEADER_LEN, decode_consumer_offset,
         inspect::{Inspected, inspect},
+        split_records,
     },
+    log::Log,
     plugin::{Codec, FrameContext},
     runtime::Runtime,
 };
@@ -142,7 +144,7 @@ fn inspection_reports_what_the_manifests_say_and_changes_nothing() {
                     (range, true)
                 }
                 Inspected::Unreadable { offsets, reason } => {
-                    use narad_core::log::inspect::UnreadableReason::UnknownCodec;
+                    use narad_core::internal::inspect::UnreadableReason::UnknownCodec;
                     let list = if matches!(reason, UnknownCodec(_)) { &mut unknown } else { &mut lost };
                     list.extend(offsets.start.get()..offsets.end.get());
                     (offsets, false)

@@ -5,8 +5,9 @@ use std::{path::Path, sync::Arc, time::Duration};
 use narad_core::{
     Error,
     disk::{Disk, OpenMode, OsDisk},
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::Survival,
 };
 use narad_retention::Age;
 

@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
-    testkit::{CallKind, Failure, Fault, SimDisk, Survival},
+    testkit::{SimDisk, Survival},
 };
 
 use crate::{

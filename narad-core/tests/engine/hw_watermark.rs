@@ -5,9 +5,13 @@ use std::path::Path;
 use narad_core::{
     Error,
     disk::Disk,
-    format::{Batch, encode_watermark},
-    log::{Log, peek},
-    testkit::{CallKind, Failure, Fault, Survival},
+    format::Batch,
+    internal::{
+        encode_watermark, peek,
+        testkit::{CallKind, Failure, Fault},
+    },
+    log::Log,
+    testkit::Survival,
 };
 
 use crate::write_path::{self, Bench, DIR, offset, options, payloads, record, records};

@@ -5,8 +5,12 @@ use narad_core::{
     disk::Disk,
     format::Batch,
     identity::Incarnation,
-    store::{Store, TopicDirectory, TopicSpec},
-    testkit::{CallKind, Failure, Fault, Survival, seed},
+    internal::{
+        TopicDirectory,
+        testkit::{CallKind, Failure, Fault, seed},
+    },
+    store::{Store, TopicSpec},
+    testkit::Survival,
 };
 
 use crate::store_support::{Bench, at, p, position, topic};
@@ -275,7 +279,7 @@ fn st_04_a_peek_at_a_log_that_is_closing_waits_for_the_close() {
     bench.clock.advance(half_an_hour);
     store.tick();
     bench.clock.advance(half_an_hour);
-    let gate = narad_core::testkit::Gate::new();
+    let gate = narad_core::internal::testkit::Gate::new();
     // The close is held at the moment when `hwm` is half written.
     bench.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("hwm"));
     std::thread::scope(|scope| {

@@ -8,8 +8,9 @@ use std::{
 use narad_core::{
     format::Batch,
     identity::LogIdentity,
+    internal::testkit::{SeedGuard, seed},
     log::Log,
-    testkit::{SeedGuard, Survival, seed},
+    testkit::Survival,
 };
 
 use crate::{
@@ -70,14 +71,19 @@ fn check_after_crash(rig: &Rig, known: &mut Known, why: &str) -> Log {
     // The index agrees with the file: an inspection, which uses no index, finds the same records.
     let mut inspected = BTreeMap::new();
     let name = LogIdentity::named("test");
-    let summary =
-        narad_core::log::inspect::inspect(&rig.disk, DIR.as_ref(), &name, &common::codecs(), &mut |what| {
-            if let narad_core::log::inspect::Inspected::Record { record, .. } = what {
+    let summary = narad_core::internal::inspect::inspect(
+        &rig.disk,
+        DIR.as_ref(),
+        &name,
+        &common::codecs(),
+        &mut |what| {
+            if let narad_core::internal::inspect::Inspected::Record { record, .. } = what {
                 inspected.insert(record.offset.get(), record.payload.to_vec());
             }
             std::ops::ControlFlow::Continue(())
-        })
-        .unwrap();
+        },
+    )
+    .unwrap();
     let high_watermark = log.high_watermark();
     inspected.retain(|at, _| *at < high_watermark.get() && *at >= log.oldest_offset().get());
     assert_eq!(inspected, records, "{why}");

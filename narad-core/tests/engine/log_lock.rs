@@ -4,10 +4,10 @@ use narad_core::{
     Error,
     format::Batch,
     identity::{Incarnation, PartitionId},
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{CallKind, Failure, Fault},
 };
 
 use crate::{

@@ -8,8 +8,8 @@ use std::sync::{
 use narad_core::{
     format::{Batch, CodecNumber, Offset, RecordRef},
     identity::{Incarnation, PartitionId},
+    internal::metrics::PluginCalls,
     log::{Log, LogOptions},
-    metrics::PluginCalls,
     plugin::{
         Codec, CompactionPolicy, CompactionView, FrameContext, PluginError, Role, SyncDecision, SyncPolicy,
         Unsynced,

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use narad_core::{
     clock::Clock,
-    format::{Batch, HEADER_LEN},
+    format::Batch,
+    internal::{HEADER_LEN, testkit::CallKind},
     log::{Log, OffsetAt},
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    testkit::CallKind,
 };
 
 use crate::write_path::{Bench, offset, options, segment_path, segments_of};

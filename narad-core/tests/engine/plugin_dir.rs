@@ -11,11 +11,13 @@ use narad_core::{
     disk::Disk,
     format::Batch,
     identity::{Incarnation, LogIdentity},
-    plugin::{
-        Codec, MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginContext, PluginDir, PluginPlace, Registry,
+    internal::{
+        PluginPlace,
+        testkit::{Failure, Fault, seed},
     },
+    plugin::{Codec, MAX_PLUGIN_FILE_BYTES, MAX_PLUGIN_FILES, PluginContext, PluginDir, Registry},
     store::Store,
-    testkit::{Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 
 use crate::store_support::{Bench, Verbatim, p, topic};
@@ -228,10 +230,10 @@ fn a_caller_can_implement_the_place() {
     #[derive(Debug)]
     struct Shut;
     impl PluginPlace for Shut {
-        fn look(&self, _: narad_core::plugin::Visit<'_>) -> narad_core::Result<()> {
+        fn look(&self, _: narad_core::internal::Visit<'_>) -> narad_core::Result<()> {
             Err(Error::Closed)
         }
-        fn change(&self, _: narad_core::plugin::Visit<'_>) -> narad_core::Result<()> {
+        fn change(&self, _: narad_core::internal::Visit<'_>) -> narad_core::Result<()> {
             Err(Error::Closed)
         }
     }

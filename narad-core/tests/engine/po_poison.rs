@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::Survival,
 };
 use narad_retention::{Age, Forever};
 

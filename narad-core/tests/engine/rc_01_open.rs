@@ -2,7 +2,7 @@
 
 use narad_core::{
     Error,
-    testkit::{CallKind, Failure, Fault},
+    internal::testkit::{CallKind, Failure, Fault},
 };
 
 use crate::{

@@ -3,8 +3,10 @@
 
 use narad_core::{
     disk::{Disk, OpenMode},
-    format::HEADER_LEN,
-    testkit::{CallKind, Failure, Fault},
+    internal::{
+        HEADER_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
 };
 
 use crate::{
@@ -103,11 +105,12 @@ fn rc_02_opening_for_reading_cuts_nothing() {
     let codecs = common::codecs();
     let name = narad_core::identity::LogIdentity::named("test");
     let mut records = 0;
-    let summary = narad_core::log::inspect::inspect(&rig.disk, DIR.as_ref(), &name, &codecs, &mut |what| {
-        records += usize::from(matches!(what, narad_core::log::inspect::Inspected::Record { .. }));
-        std::ops::ControlFlow::Continue(())
-    })
-    .unwrap();
+    let summary =
+        narad_core::internal::inspect::inspect(&rig.disk, DIR.as_ref(), &name, &codecs, &mut |what| {
+            records += usize::from(matches!(what, narad_core::internal::inspect::Inspected::Record { .. }));
+            std::ops::ControlFlow::Continue(())
+        })
+        .unwrap();
     assert_eq!((records, summary.torn_tail_bytes, summary.next_offset.get()), (3, 4, 3));
     assert!(before == rig.files());
     assert!(rig.disk.open(segment(0).as_path(), OpenMode::Read).is_ok());

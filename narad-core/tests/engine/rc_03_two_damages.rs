@@ -2,7 +2,7 @@
 //! lost, and no frame with a valid CRC is cut.
 #![allow(clippy::single_range_in_vec_init, reason = "a list of lost ranges may have one")]
 
-use narad_core::{format::HEADER_LEN, plugin::Codec};
+use narad_core::{internal::HEADER_LEN, plugin::Codec};
 
 use crate::disk::{Made, Rig, assert_recovers, none, segment, zstd};
 

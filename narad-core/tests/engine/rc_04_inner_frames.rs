@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use narad_core::{format::HEADER_LEN, plugin::Codec};
+use narad_core::{internal::HEADER_LEN, plugin::Codec};
 
 use crate::disk::{
     self, Made, Rig, Said, assert_reads, assert_recovers, frame, none, payload, read_all, say, segment, zstd,

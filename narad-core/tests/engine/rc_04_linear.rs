@@ -1,10 +1,7 @@
 //! RC-04, RC-07: a payload that is made to mislead a scan costs only linear time and memory.
 #![allow(clippy::single_range_in_vec_init, reason = "a list of lost ranges may have one")]
 
-use narad_core::{
-    format::{FrameHeader, HEADER_LEN},
-    testkit::CallKind,
-};
+use narad_core::internal::{FrameHeader, HEADER_LEN, testkit::CallKind};
 
 use crate::{
     common,

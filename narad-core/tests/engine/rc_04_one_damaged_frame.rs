@@ -2,7 +2,7 @@
 #![allow(clippy::single_range_in_vec_init, reason = "a list of lost ranges may have one")]
 
 use narad_core::{
-    format::{FrameHeader, HEADER_LEN},
+    internal::{FrameHeader, HEADER_LEN},
     plugin::Codec,
 };
 

@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use narad_core::{
     Error,
-    format::{Batch, FrameHeader, HEADER_LEN},
+    format::Batch,
+    internal::{
+        FrameHeader, HEADER_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
     log::Log,
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::Survival,
 };
 
 use crate::write_path::{Bench, offset, record, segments_of};

@@ -8,8 +8,10 @@ use narad_core::{
     Error,
     format::Batch,
     identity::LogIdentity,
-    log::inspect::{Inspected, inspect},
-    testkit::{CallKind, Failure, Fault},
+    internal::{
+        inspect::{Inspected, inspect},
+        testkit::{CallKind, Failure, Fault},
+    },
 };
 
 use crate::{

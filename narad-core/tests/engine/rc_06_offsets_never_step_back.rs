@@ -4,8 +4,11 @@
 
 use narad_core::{
     Error,
-    format::{AheadRecord, Batch, HEADER_LEN, Offset, encode_consumer_offset},
-    testkit::{CallKind, Failure, Fault},
+    format::{Batch, Offset},
+    internal::{
+        AheadRecord, HEADER_LEN, encode_consumer_offset,
+        testkit::{CallKind, Failure, Fault},
+    },
 };
 
 use crate::{

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use narad_core::{
-    format::{Batch, FrameHeader, HEADER_LEN, Record, split_records},
+    format::{Batch, Record},
     identity::LogIdentity,
+    internal::{FrameHeader, HEADER_LEN, split_records},
     plugin::FrameContext,
 };
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -243,7 +244,8 @@ fn check(harms: &[(usize, Harm)]) {
 
 /// Makes each run try identical cases, unless `NARAD_SEED` sets another seed.
 fn config() -> ProptestConfig {
-    let seed = if std::env::var_os("NARAD_SEED").is_some() { narad_core::testkit::seed() } else { 1 };
+    let seed =
+        if std::env::var_os("NARAD_SEED").is_some() { narad_core::internal::testkit::seed() } else { 1 };
     let rng_seed = RngSeed::Fixed(seed);
     ProptestConfig { cases: 3000, failure_persistence: None, rng_seed, ..ProptestConfig::default() }
 }

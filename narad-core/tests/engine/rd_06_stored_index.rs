@@ -6,9 +6,13 @@ use narad_core::{
     Error,
     clock::Clock,
     disk::Disk,
-    format::{Batch, FrameHeader, HEADER_LEN},
+    format::Batch,
+    internal::{
+        FrameHeader, HEADER_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
     log::{Log, LogOptions},
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::Survival,
 };
 
 use crate::{

@@ -5,9 +5,10 @@ use std::{path::PathBuf, sync::Arc};
 use narad_core::{
     Error,
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, seed},
     log::{Log, LogOptions},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 
 use crate::{

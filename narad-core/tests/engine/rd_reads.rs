@@ -8,10 +8,10 @@ use std::sync::{
 use narad_core::{
     Error,
     format::{Batch, CodecNumber},
+    internal::testkit::{CallKind, Failure, Fault},
     log::{Log, LogOptions},
     plugin::{Codec, FrameContext, PluginError},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault},
 };
 
 use crate::{

@@ -10,9 +10,9 @@ use narad_core::{
     Error, Result,
     format::{Offset, Record},
     identity::LogIdentity,
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
     plugin::{WakeNotifier, WakeReason},
-    testkit::{CallKind, Failure, Fault},
 };
 
 use crate::{

@@ -7,9 +7,10 @@ use std::{
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{CallKind, Fault, Gate, seed},
     log::Log,
     store::{Store, StoreOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 
 use crate::{

@@ -5,9 +5,10 @@ use std::{sync::Arc, thread};
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{Call, CallKind, Fault, Gate},
     log::Log,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{Call, CallKind, Fault, Gate, SimDisk},
+    testkit::SimDisk,
 };
 
 use crate::common::options;

@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{CallKind, Fault, Gate},
     log::Log,
     store::StoreOptions,
-    testkit::{CallKind, Fault, Gate},
 };
 
 use crate::{

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use narad_core::{
     Error,
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     log::{Log, LogOptions},
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    testkit::{CallKind, Failure, Fault, Gate},
 };
 
 use crate::{

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use narad_core::{
     Error,
-    format::{Batch, CodecNumber, FrameHeader, HEADER_LEN},
+    format::{Batch, CodecNumber},
+    internal::{FrameHeader, HEADER_LEN},
     log::Log,
     plugin::{Codec, CodecSet, FrameContext, PluginError},
     store::TopicSpec,
@@ -140,8 +141,10 @@ fn an_open_with_settings_from_before_the_change_ends_with_the_new_codec() {
     // The store knows the topic, so it remembers the change. The other partition is opened with its caller's older
     // settings.
     store.log(&spec(5), p(1)).unwrap();
-    let gate = narad_core::testkit::Gate::new();
-    let fault = narad_core::testkit::Fault::hold(narad_core::testkit::CallKind::List, &gate).named("p00000");
+    let gate = narad_core::internal::testkit::Gate::new();
+    let fault =
+        narad_core::internal::testkit::Fault::hold(narad_core::internal::testkit::CallKind::List, &gate)
+            .named("p00000");
     bench.disk.inject(fault);
     let log = std::thread::scope(|scope| {
         let opening = scope.spawn(|| store.log(&spec(5), p(0)).unwrap());

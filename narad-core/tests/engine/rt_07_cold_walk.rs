@@ -11,9 +11,9 @@ use std::{
 use narad_core::{
     disk::Disk,
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{CallKind, Failure, Fault, Gate},
 };
 
 use crate::store_support::{Bench, TakeSettled, at, p, position, topic};

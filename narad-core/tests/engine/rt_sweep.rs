@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use narad_core::{
     clock::Clock,
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault},
     log::{Log, LogOptions},
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    testkit::{CallKind, Failure, Fault},
 };
 use narad_retention::Age;
 

@@ -78,7 +78,7 @@ fn sg_03_the_age_of_a_recovered_segment_is_that_of_its_first_record() {
 
 #[test]
 fn sg_03_a_roll_age_that_is_set_later_counts_from_the_first_record_too() {
-    use narad_core::testkit::{CallKind, Failure};
+    use narad_core::internal::testkit::{CallKind, Failure};
     for reopened_in_place in [false, true] {
         let bench = Bench::new(1);
         let log = bench.open_with(options());
@@ -103,7 +103,7 @@ fn sg_03_a_roll_age_that_is_set_later_counts_from_the_first_record_too() {
 
 #[test]
 fn sg_03_records_that_a_failed_commit_took_back_do_not_make_a_segment_old() {
-    use narad_core::testkit::{CallKind, Failure};
+    use narad_core::internal::testkit::{CallKind, Failure};
     let bench = Bench::new(1);
     let log = bench.open_with(hourly());
     bench.fail(CallKind::Read, Failure::Io, "*.log");

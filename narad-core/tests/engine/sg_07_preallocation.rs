@@ -4,11 +4,14 @@ use std::path::Path;
 
 use narad_core::{
     disk::Disk,
-    format::{FrameHeader, HEADER_LEN},
     identity::LogIdentity,
-    log::{Log, LogOptions, inspect},
+    internal::{
+        FrameHeader, HEADER_LEN, inspect,
+        testkit::{CallKind, Failure, Fault},
+    },
+    log::{Log, LogOptions},
     plugin::CodecSet,
-    testkit::{CallKind, Failure, Fault, Survival},
+    testkit::Survival,
 };
 
 use crate::{

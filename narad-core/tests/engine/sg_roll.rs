@@ -1,7 +1,10 @@
 //! Tests segment rolls: when a segment is full, when its successor is created, and the state after a failure in
 //! between.
 
-use narad_core::testkit::{CallKind, Failure, Survival};
+use narad_core::{
+    internal::testkit::{CallKind, Failure},
+    testkit::Survival,
+};
 
 use crate::write_path::{Bench, frame_len, offset, payloads, record, records, segments_of};
 
@@ -60,7 +63,7 @@ fn sg_02_a_name_that_a_dead_process_left_unsynced_is_durable_before_a_frame_reli
     let log = bench.open_with(segments_of(10));
     log.commit(record("first")).unwrap();
     // The process dies after it creates the successor and before it syncs the name, which is the call left out here.
-    let skip = narad_core::testkit::Fault::skip(CallKind::SyncDir).named("p00000");
+    let skip = narad_core::internal::testkit::Fault::skip(CallKind::SyncDir).named("p00000");
     bench.disk.inject(skip);
     log.commit(record("second")).unwrap();
     assert_eq!(bench.segments(), [0, 1, 2]);
@@ -106,9 +109,9 @@ fn sg_02_a_roll_that_fails_before_the_first_frame_fails_the_commit_and_leaves_no
     for (kind, name) in [(CallKind::Create, "*.log"), (CallKind::SyncDir, "p00000")] {
         let bench = Bench::new(1);
         let log = bench.open_with(segments_of(10));
-        bench
-            .disk
-            .inject(narad_core::testkit::Fault::fail(kind, Failure::NoSpace).named(name).at(2).onwards());
+        bench.disk.inject(
+            narad_core::internal::testkit::Fault::fail(kind, Failure::NoSpace).named(name).at(2).onwards(),
+        );
         log.commit(record("a")).unwrap();
         assert_eq!(bench.errors("roll"), 1, "{kind:?}: after the advance it is logged and counted");
         let before = bench.segment(0).unwrap();

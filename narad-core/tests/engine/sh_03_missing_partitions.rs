@@ -7,8 +7,12 @@ use narad_core::{
     Error,
     disk::Disk,
     format::Batch,
-    store::{PartitionHistory, Store, TopicSpec},
-    testkit::{Failure, Fault, Survival, seed},
+    internal::{
+        PartitionHistory,
+        testkit::{Failure, Fault, seed},
+    },
+    store::{Store, TopicSpec},
+    testkit::Survival,
 };
 
 use crate::store_support::{Bench, at, p, position, topic};

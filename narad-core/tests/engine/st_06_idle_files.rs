@@ -3,10 +3,13 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
-    format::encode_watermark,
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, Gate},
+    },
     log::{Log, LogOptions},
     plugin::RetentionPolicy,
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
+    testkit::{SimDisk, Survival},
 };
 use narad_retention::Age;
 

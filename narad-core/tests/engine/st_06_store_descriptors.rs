@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
-    testkit::{CallKind, Failure, Fault},
 };
 
 use crate::store_support::{Bench, at, p, topic};

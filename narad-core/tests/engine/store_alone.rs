@@ -7,8 +7,9 @@ use narad_core::{
     disk::Disk,
     format::{Batch, Offset},
     identity::Incarnation,
+    internal::testkit::{Failure, Fault},
     store::{Store, StoreOptions},
-    testkit::{Failure, Fault, Survival},
+    testkit::Survival,
 };
 
 use crate::{

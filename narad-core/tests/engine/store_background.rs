@@ -4,10 +4,13 @@ use std::{path::Path, sync::Arc};
 
 use narad_core::{
     clock::SystemClock,
-    format::encode_watermark,
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Fault, Gate},
+    },
     runtime::Runtime,
     store::{Store, StoreOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk},
+    testkit::SimDisk,
 };
 
 use crate::store_support::{DATA, p, position, topic};

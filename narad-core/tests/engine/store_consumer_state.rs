@@ -3,9 +3,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use narad_core::{
-    format::{AHEAD_SLOT_LEN, AheadRecord, FanoutCursor, encode_watermark},
-    store::{ConsumerPosition, Store},
-    testkit::{CallKind, Failure, Fault, Survival, seed},
+    internal::{
+        AHEAD_SLOT_LEN, AheadRecord, ConsumerPosition, FanoutCursor, encode_watermark,
+        testkit::{CallKind, Failure, Fault, seed},
+    },
+    store::Store,
+    testkit::Survival,
 };
 
 use crate::store_support::{self, Bench, at, p, position, topic};

@@ -6,8 +6,8 @@ use narad_core::{
     Error,
     disk::Disk,
     identity::Incarnation,
+    internal::testkit::{CallKind, Failure, Fault, seed},
     store::Store,
-    testkit::{CallKind, Failure, Fault, seed},
 };
 
 use crate::store_support::{Bench, p, position, topic};
@@ -94,7 +94,9 @@ fn in_02_a_replaced_incarnation_does_not_push_its_successor_out() {
 fn in_01_a_marker_whose_sync_failed_is_written_again() {
     let bench = Bench::new(seed());
     let store = bench.open();
-    bench.disk.inject(Fault::fail(narad_core::testkit::CallKind::SyncData, Failure::Io).named("incarnation"));
+    bench.disk.inject(
+        Fault::fail(narad_core::internal::testkit::CallKind::SyncData, Failure::Io).named("incarnation"),
+    );
     use_topic(&bench, &store, "orders", 1);
     bench.ticks(&store, 30);
     bench.disk.power_loss();

@@ -11,11 +11,14 @@ use std::{
 use narad_core::{
     Error,
     disk::Disk,
-    format::{Batch, Offset, encode_watermark},
+    format::{Batch, Offset},
     identity::Incarnation,
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, Gate, seed},
+    },
     log::Log,
     store::{Store, StoreOptions},
-    testkit::{CallKind, Failure, Fault, Gate, seed},
 };
 
 use crate::store_support::{Bench, at, p, position, topic};

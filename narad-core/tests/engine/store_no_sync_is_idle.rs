@@ -2,9 +2,11 @@
 //! loss must then lose a topic, its marker or a position.
 
 use narad_core::{
-    format::{AHEAD_SLOT_LEN, AheadRecord, encode_watermark},
-    store::ConsumerPosition,
-    testkit::{CallKind, Failure, Fault, SimDisk, Survival},
+    internal::{
+        AHEAD_SLOT_LEN, AheadRecord, ConsumerPosition, encode_watermark,
+        testkit::{CallKind, Failure, Fault},
+    },
+    testkit::{SimDisk, Survival},
 };
 
 use crate::{

@@ -8,9 +8,10 @@ use std::{
 use narad_core::{
     format::{Batch, Offset},
     identity::{Incarnation, PartitionId},
+    internal::{Expired, Followed, Followers},
     log::Log,
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    store::{Expired, Followed, Followers, StoreOptions},
+    store::StoreOptions,
 };
 
 use crate::store_support::{Bench, TakeAll, TakeSettled, at, p, position, topic};

@@ -11,9 +11,10 @@ use std::{
 use narad_core::{
     clock::Clock,
     format::{Batch, Offset},
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival, seed},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 
 use crate::store_support::{DATA, at, p, position, topic};

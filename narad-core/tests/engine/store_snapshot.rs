@@ -10,10 +10,14 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, File, FileExt, OpenMode, Snapshot},
+    disk::{Disk, File, OpenMode},
     format::{Batch, Offset},
+    internal::{
+        FileExt, Snapshot,
+        testkit::{CallKind, Fault, Gate, seed},
+    },
     store::{Store, StoreOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk, Survival, seed},
+    testkit::{SimDisk, Survival},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 

@@ -10,9 +10,10 @@ use std::{
 use narad_core::{
     format::Batch,
     identity::LogIdentity,
+    internal::testkit::{CallKind, Failure},
     log::{Log, LogOptions},
     plugin::{WakeNotifier, WakeReason},
-    testkit::{CallKind, Failure, SimDisk},
+    testkit::SimDisk,
 };
 use parking_lot::Mutex;
 

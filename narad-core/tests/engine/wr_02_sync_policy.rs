@@ -10,9 +10,10 @@ use std::{
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     log::Log,
     plugin::{SyncDecision, SyncPolicy, Synced, Unsynced},
-    testkit::{CallKind, Failure, Fault, Gate, Survival},
+    testkit::Survival,
 };
 use parking_lot::Mutex;
 

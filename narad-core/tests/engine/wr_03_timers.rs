@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{CallKind, Failure, Fault},
     log::Log,
     plugin::{SyncDecision, SyncPolicy, Unsynced},
-    testkit::{CallKind, Failure, Fault},
 };
 
 use crate::write_path::{self, Bench, options, record};

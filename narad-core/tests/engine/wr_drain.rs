@@ -5,7 +5,8 @@ use std::time::Duration;
 use narad_core::{
     Error,
     format::Batch,
-    testkit::{CallKind, Failure, Fault, Survival},
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::Survival,
 };
 
 use crate::write_path::{Bench, frame_len, offset, options, payloads, record, records};

@@ -4,9 +4,10 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     log::Log,
     plugin::RetentionPolicy,
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
+    testkit::{SimDisk, Survival},
 };
 use narad_retention::Age;
 

@@ -8,9 +8,10 @@ use narad_core::{
     disk::Disk,
     format::Offset,
     identity::{Incarnation, PartitionId},
+    internal::ConsumerPosition,
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
     runtime::Runtime,
-    store::{ConsumerPosition, Store, StoreOptions, TopicSpec},
+    store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk},
 };
 

@@ -7,6 +7,8 @@
 //! <target>/data/…         the files of the data directory
 //!          backup.json    the manifest, written last
 //! ```
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod linked;
 mod manifest;
@@ -27,14 +29,9 @@ pub use self::{
     topic_record::TopicRecord,
     write::{Part, Progress, clean_up, finish, write, write_part},
 };
+pub use crate::{
+    linked::damaged_in_backup,
+    restore::{UNFINISHED, restore_until},
+    write::{FROM_BACKUP, TABLES},
+};
 use manifest::{DATA, MANIFEST, hex};
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{
-        linked::damaged_in_backup,
-        restore::{UNFINISHED, restore_until},
-        write::{FROM_BACKUP, TABLES},
-    };
-}

@@ -3,9 +3,8 @@
 use std::{io, path::Path};
 
 use narad_core::{
-    disk::{Disk, File, FileExt, OpenMode, named},
-    format::{FrameHeader, HEADER_LEN},
-    internal::SegmentName,
+    disk::{Disk, File, OpenMode},
+    internal::{FileExt, FrameHeader, HEADER_LEN, SegmentName, named},
 };
 
 use crate::{BackupDir, Manifest};

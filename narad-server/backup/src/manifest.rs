@@ -7,7 +7,10 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use narad_core::disk::{Disk, File, FileExt, FileKind, OpenMode, named};
+use narad_core::{
+    disk::{Disk, File, FileKind, OpenMode},
+    internal::{FileExt, named},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};

@@ -5,7 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, named};
+use narad_core::{
+    disk::{Disk, OpenMode},
+    internal::{DiskExt, FileExt, named},
+};
 use sha2::{Digest, Sha256};
 
 use crate::{BackupDir, FileRecord, Manifest, copy_side_by_side, hex};

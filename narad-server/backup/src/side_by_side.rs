@@ -16,7 +16,6 @@ const SMALL: u64 = 1 << 20;
 ///
 /// # Errors
 /// A copy has failed. No further one begins, and all running ones have ended.
-#[doc(hidden)]
 pub fn copy_side_by_side<F: Sync, T: Send, E: Send>(
     files: &[F],
     len: impl Fn(&F) -> u64,

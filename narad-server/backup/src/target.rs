@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use narad_core::disk::{Disk, DiskExt, named};
+use narad_core::{
+    disk::Disk,
+    internal::{DiskExt, named},
+};
 
 use crate::DATA;
 
@@ -23,7 +26,6 @@ pub struct BackupDir {
 
 impl BackupDir {
     /// Returns the folder that holds the files.
-    #[doc(hidden)]
     pub fn data(&self) -> PathBuf {
         self.dir.join(DATA)
     }

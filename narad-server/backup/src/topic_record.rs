@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode},
+    disk::{Disk, OpenMode},
     format::Offset,
     identity::Incarnation,
-    store::PartitionHistory,
+    internal::{FileExt, PartitionHistory},
 };
 use narad_meta::{Durability, GivenSettings, Group, GroupStart, Table, Topic, TopicSettings, UpTo};
 use serde::{Deserialize, Serialize};

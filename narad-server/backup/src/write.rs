@@ -8,7 +8,10 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
-use narad_core::disk::{Disk, File, FileExt, FileKind, OpenMode, Snapshot, SnapshotFile, named};
+use narad_core::{
+    disk::{Disk, File, FileKind, OpenMode},
+    internal::{FileExt, Snapshot, SnapshotFile, named},
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -5,9 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_core::identity::PartitionId;
-pub use narad_meta::MoveState;
-#[doc(hidden)]
-pub use narad_meta::is_local_shard;
+pub use narad_meta::{MoveState, is_local_shard};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
@@ -31,14 +29,13 @@ pub struct Member {
 }
 
 impl Member {
-    #[doc(hidden)]
+    /// Creates a member that has no front ends yet.
     pub fn new(id: &str, addr: &str, version: &str, is_draining: bool) -> Self {
         let (number, front_ends) = (Self::number_of(id), BTreeMap::new());
         Self { id: id.into(), number, addr: addr.into(), front_ends, version: version.into(), is_draining }
     }
 
     /// Returns the number of the member called `id`. Clients remember it, so this must never change.
-    #[doc(hidden)]
     pub fn number_of(id: &str) -> u32 {
         Sha256::digest(id).first_chunk().map_or(0, |&bytes| u32::from_be_bytes(bytes) >> 1)
     }
@@ -64,12 +61,10 @@ pub struct View {
     /// The name of the owner of each shard. The owner of shard 0 is the leader.
     pub owners: Vec<Option<Arc<str>>>,
     /// The local shards of the members, by number.
-    #[doc(hidden)]
     pub local_shards: BTreeMap<u32, LocalShard>,
     /// The epoch of each shard, while its owner serves it.
     pub epochs: Vec<Option<u64>>,
-    /// The shards that their owner gives away, or has been given and does not serve yet. Not promised.
-    #[doc(hidden)]
+    /// The shards that their owner gives away, or has been given and does not serve yet.
     pub hand_overs: Vec<u32>,
 }
 
@@ -106,9 +101,9 @@ pub struct ClusterReport {
 }
 
 /// A shard on the disk of a member.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalShard {
+    /// The member that has it.
     pub node: Arc<str>,
     /// True if an operator drains the node. One that only stops keeps its partitions.
     pub is_drained: bool,
@@ -191,7 +186,6 @@ pub enum Order {
 }
 
 /// Why a call to another node has no answer.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub enum CallError {
     /// The node never got it.
@@ -201,7 +195,6 @@ pub enum CallError {
 }
 
 /// The cluster of a node.
-#[doc(hidden)]
 #[async_trait]
 pub trait Cluster: Send + Sync + 'static {
     /// Watches the nodes and the owners. While etcd is away, the last view stays.

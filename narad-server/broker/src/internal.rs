@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-pub use narad_backup::internal::{UNFINISHED, damaged_in_backup};
-pub use narad_queue::internal::Sought;
+pub use narad_backup::{UNFINISHED, damaged_in_backup};
 use narad_security::quotas::InFlightLimit;
 
 use crate::{
@@ -16,10 +15,22 @@ pub use crate::{
         Applied, AppliedChange, ApplyError, CheckedFile, Declarations, apply, apply_at_start,
         check_may_apply, parse_start,
     },
+    broker::opening::Opening,
     hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
+    node::{Leave, ShardHost},
     routing::calls::restores::{NewRestore, RestoreReport},
-    shard::{Seek, SeekTo, is_needed_for, separate_from_backup},
+    shard::{is_needed_for, separate_from_backup},
 };
+
+/// Writes and reads backups.
+pub mod backup {
+    pub use crate::backup::*;
+}
+
+/// What a broker knows of its cluster.
+pub mod cluster {
+    pub use crate::cluster::*;
+}
 
 /// Returns the handle for a front end with so many connections. The consumes of one caller get at most three
 /// quarters of them, unless consumes in flight have no limit.

@@ -99,7 +99,6 @@ pub struct TopicDefaults {
     /// Partitions: 1 to `max_partitions`. Unless this is set, a topic that a Kafka client creates has one.
     pub default_partitions: u32,
     /// True if the configuration names `default_partitions`, even with its default value.
-    #[doc(hidden)]
     #[serde(skip)]
     pub names_partitions: bool,
     /// The most partitions a topic may have.

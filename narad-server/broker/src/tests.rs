@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use narad_core::{
+    internal::testkit::seed,
     origin,
     plugin::{BatchedSync, NoConfig, Registry, SilentWake},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_security::Caller;
 

@@ -24,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["front_end"],
 ];
 /// These files name everything by its public path.
-const ON_TOP: [&str; 4] = ["lib.rs", "compat.rs", "internal.rs", "tests.rs"];
+const ON_TOP: [&str; 3] = ["lib.rs", "internal.rs", "tests.rs"];
 
 fn layer(module: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&module))

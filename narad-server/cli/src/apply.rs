@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use clap::Args;
 use hyper::StatusCode;
-use narad_core::units::{count::counted, text};
+use narad_core::internal::{count::counted, text};
 use serde_json::{Value, json};
 
 use crate::{

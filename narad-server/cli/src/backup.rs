@@ -3,7 +3,7 @@
 use std::{io::IsTerminal, time::Duration};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use narad_core::units::count::counted;
+use narad_core::internal::count::counted;
 use tokio::time::sleep;
 
 use crate::{

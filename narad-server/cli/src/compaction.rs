@@ -4,7 +4,7 @@ use std::{ffi::OsString, os::unix::ffi::OsStringExt};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Subcommand;
-use narad_core::units::count::counted;
+use narad_core::internal::count::counted;
 use serde_json::json;
 
 use crate::{

@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use narad_core::units::text;
+use narad_core::internal::text;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

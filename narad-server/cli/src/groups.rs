@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use narad_core::units::count::counted;
+use narad_core::internal::count::counted;
 use serde_json::{Value, json};
 
 use crate::{

@@ -2,6 +2,8 @@
 //!
 //! Start with [`Command`], which lists the commands; each has its own module. They use the HTTP API `/v1`, or
 //! narad-core to read files. This crate does not depend on the broker's code.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod access_key;
 mod apply;
@@ -55,13 +57,8 @@ pub use terminal::block_on;
 
 /// The heading in every command's help above the options that all commands share.
 pub const EVERYWHERE: &str = "For every command";
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{
-        apply::{ApplyArgs, apply},
-        output::complaint,
-        restore::restore_topic,
-    };
-}
+pub use crate::{
+    apply::{ApplyArgs, apply},
+    output::complaint,
+    restore::restore_topic,
+};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
-use narad_core::units::text::{escaped, is_control};
+use narad_core::internal::text::{escaped, is_control};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::Errno,

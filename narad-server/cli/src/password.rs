@@ -9,10 +9,14 @@ use std::{
 
 use clap::Args;
 use console::Term;
-use narad_core::units::{secret::Secret, text};
+use narad_core::{internal::text, units::secret::Secret};
 use zeroize::Zeroizing;
 
-use crate::{error::CliError, lines::{decoded, input_error}, terminal::stdin_is_terminal};
+use crate::{
+    error::CliError,
+    lines::{decoded, input_error},
+    terminal::stdin_is_terminal,
+};
 
 /// The most bytes up to the end of the line with a password.
 const MAX_LINE: u64 = 4096;

@@ -64,7 +64,7 @@ pub(super) async fn run(
     if out.is_terminal() {
         out.remark(format_args!(
             "{}, none of them leased",
-            narad_core::units::count::counted(shown, "message")
+            narad_core::internal::count::counted(shown, "message")
         ));
     }
     Ok(Outcome::of(complete))

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
-use narad_core::units::{count::counted, duration};
+use narad_core::{internal::count::counted, units::duration};
 use serde_json::json;
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use narad_core::units::{duration, time};
+use narad_core::{internal::time, units::duration};
 
 use crate::{
     client::{Client, cursor::MAX_RUN, model::PartitionStats},

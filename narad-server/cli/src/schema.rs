@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use narad_core::units::text;
+use narad_core::internal::text;
 use serde_json::value::RawValue;
 
 use crate::{client::Client, error::CliError, output::Output};

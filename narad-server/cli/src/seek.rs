@@ -3,7 +3,7 @@
 //! Neither repeats its request: a repeat would undo what consumers and producers have done in between.
 
 use clap::{ArgGroup, Args, Subcommand};
-use narad_core::units::count::counted;
+use narad_core::internal::count::counted;
 use serde_json::{Value, json};
 
 use crate::{

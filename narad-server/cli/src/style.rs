@@ -2,7 +2,7 @@
 
 use std::io;
 
-use narad_core::units::text::escaped;
+use narad_core::internal::text::escaped;
 
 use crate::{
     client::Message,

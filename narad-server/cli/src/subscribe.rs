@@ -13,7 +13,7 @@ use std::{
 use clap::Args;
 use futures_util::FutureExt;
 use hyper::StatusCode;
-use narad_core::units::{count::counted, duration};
+use narad_core::{internal::count::counted, units::duration};
 use tokio::task::coop::unconstrained;
 
 use crate::{

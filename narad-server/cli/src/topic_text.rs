@@ -2,7 +2,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use narad_core::units::{count::counted, duration::shown, text::escaped};
+use narad_core::{
+    internal::{count::counted, text::escaped},
+    units::duration::shown,
+};
 use serde_json::{Number, Value};
 
 use crate::{

@@ -11,8 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use narad_broker::{ShardHost, cluster::Cluster};
-use narad_core::disk::Replica;
+use narad_broker::internal::{ShardHost, cluster::Cluster};
+use narad_core::internal::Replica;
 use object_store::{ObjectStoreExt, PutPayload, path::Path};
 use tokio::time::{Instant, sleep_until, timeout};
 

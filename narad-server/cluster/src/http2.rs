@@ -13,8 +13,8 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use narad_broker::ShardHost;
-use narad_bucket::internal::Addresses;
+use narad_broker::internal::ShardHost;
+use narad_bucket::Addresses;
 use narad_core::units::secret::Secret;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;

@@ -8,7 +8,7 @@ use std::{
 
 use narad_core::{
     clock::Clock,
-    metrics::{Histogram, WAIT_BOUNDS},
+    internal::metrics::{Histogram, WAIT_BOUNDS},
 };
 use tokio::{
     sync::watch,

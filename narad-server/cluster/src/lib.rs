@@ -20,6 +20,8 @@
 //! | `local` | the shards that lie on the disks of the members |
 //! | `shared`, `state` | what these tasks share; the keys in etcd |
 //! | `etcd`, `http2` | implement `coordinator` and `network`. Tests have simulated ones |
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod bucket_id;
 mod checkup;
@@ -54,9 +56,4 @@ pub use self::{
     shared::{Options, Services},
     tls::TlsFiles,
 };
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{etcd::with_login, http2::with_other_secret, tls::publish_expiry};
-}
+pub use crate::{etcd::with_login, http2::with_other_secret, tls::publish_expiry};

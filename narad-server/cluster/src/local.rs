@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use narad_broker::cluster::LocalShard;
+use narad_broker::internal::cluster::LocalShard;
 use tokio::time::{Instant, sleep};
 
 use crate::{

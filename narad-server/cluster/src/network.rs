@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use narad_broker::ShardHost;
+use narad_broker::internal::ShardHost;
 
 /// Why a call has no answer.
 #[derive(Debug, Clone)]

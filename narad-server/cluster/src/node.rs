@@ -7,8 +7,11 @@ use std::{
 
 use bytes::Bytes;
 use narad_broker::{
-    Broker, BrokerError, ShardHost,
-    cluster::{Cluster, Member},
+    Broker, BrokerError,
+    internal::{
+        ShardHost,
+        cluster::{Cluster, Member},
+    },
 };
 use narad_bucket::{BucketDisk, last_owner, shards};
 use tokio::{

@@ -8,13 +8,18 @@ use std::{
     time::Duration,
 };
 
-use narad_broker::{BrokerError, Leave, ShardHost};
-use narad_bucket::{
-    BucketDisk, BucketSnapshot, Local,
-    internal::{Opening, begin_hand_over, check_copy, finish_hand_over},
-    last_owner, shards, wait_for_turn,
+use narad_broker::{
+    BrokerError,
+    internal::{Leave, ShardHost},
 };
-use narad_core::disk::{Disk, FileKind, Replica};
+use narad_bucket::{
+    BucketDisk, BucketSnapshot, Local, Opening, begin_hand_over, check_copy, finish_hand_over, last_owner,
+    shards, wait_for_turn,
+};
+use narad_core::{
+    disk::{Disk, FileKind},
+    internal::Replica,
+};
 use narad_meta::TopicName;
 use object_store::ObjectStore;
 use tokio::{

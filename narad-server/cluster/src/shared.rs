@@ -12,15 +12,17 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use narad_broker::{
-    ShardHost,
-    cluster::{CallError, Cluster, Order, View, is_local_shard},
+    internal::{
+        ShardHost,
+        cluster::{CallError, Cluster, Order, View, is_local_shard},
+    },
     metric_names,
     series::{Families, Labels},
 };
 use narad_bucket::BucketDisk;
 use narad_core::{
     disk::Disk,
-    metrics::{Histogram, WAIT_BOUNDS},
+    internal::metrics::{Histogram, WAIT_BOUNDS},
 };
 use object_store::{ObjectStore, path::Path};
 use parking_lot::Mutex;

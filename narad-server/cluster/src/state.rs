@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use narad_broker::cluster::{Member, View};
+use narad_broker::internal::cluster::{Member, View};
 use serde::{Deserialize, Serialize};
 
 use crate::{

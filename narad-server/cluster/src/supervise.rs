@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use narad_broker::ShardHost;
+use narad_broker::internal::ShardHost;
 use tokio::{
     sync::watch,
     task::{Id, JoinSet},

@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use narad_broker::ShardHost;
+use narad_broker::internal::ShardHost;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,

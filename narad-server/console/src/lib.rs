@@ -4,6 +4,8 @@
 //! The browser loads the files in `static/` as they are, without a build step. The page uses `/v1` like any other
 //! client.
 //! `static/app.js` is its first module.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod files;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_core::metrics::{
+use narad_core::internal::metrics::{
     HistogramSnapshot,
     series::{Families, Kind, Sample, Value},
 };
@@ -75,7 +75,10 @@ fn histogram(durations: &HistogramSnapshot) -> proto::Histogram {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::metrics::{Histogram, series::{Labels, Metric}};
+    use narad_core::internal::metrics::{
+        Histogram,
+        series::{Labels, Metric},
+    };
 
     use super::*;
 

@@ -1,4 +1,6 @@
 //! The broker's HTTP API: the `/v1` routes and the mapping of errors to statuses. Handlers delegate to the broker.
+//!
+//! Only the items that the manual names are promised.
 
 mod app;
 mod call_span;
@@ -17,6 +19,7 @@ pub mod settings;
 pub mod spans;
 mod tls;
 
+pub use crate::{error::shortened, request_span::RequestSpan, tls::reload_certificates};
 pub use app::App;
 pub(crate) use app::{ACK, CONSUME, METRICS, OPENAPI, PATTERN_OF_NAMES, PRODUCE, PRODUCE_BATCH};
 pub use error::ApiError;
@@ -27,13 +30,7 @@ pub use requests::{link::Link, peer::Peer};
 pub use router::Routes;
 pub use tls::{Tls, TlsError, TlsStream};
 
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{error::shortened, request_span::RequestSpan, tls::reload_certificates};
-
-    /// Decompresses within limits on the size and on the work.
-    pub mod decompress {
-        pub use crate::requests::decompress::{Failure, MAX_BLOCKS, fitted, gzip, zstd};
-    }
+/// Decompresses within limits on the size and on the work.
+pub mod decompress {
+    pub use crate::requests::decompress::{Failure, MAX_BLOCKS, fitted, gzip, zstd};
 }

@@ -9,7 +9,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use narad_core::disk::{File, FileExt};
+use narad_core::{disk::File, internal::FileExt};
 use redb::StorageBackend;
 
 /// The size of redb's pages in bytes.
@@ -77,7 +77,8 @@ mod tests {
 
     use narad_core::{
         disk::{Disk, OpenMode},
-        testkit::{CallKind, Failure, Fault, SimDisk},
+        internal::testkit::{CallKind, Failure, Fault},
+        testkit::SimDisk,
     };
 
     use super::*;

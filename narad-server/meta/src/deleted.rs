@@ -48,7 +48,6 @@ impl DeletedNames {
 
 impl RedbMetaStore {
     /// Returns true if a topic of this name was ever deleted. The first call reads the names of all deleted topics.
-    #[doc(hidden)]
     pub async fn was_deleted(&self, name: Arc<str>) -> Result<bool, MetaError> {
         let store = self.clone();
         self.reading(move |transaction| {

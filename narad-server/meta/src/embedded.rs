@@ -43,7 +43,7 @@ fn take_name(transaction: &Writing<'_>, topic: &Topic) -> Result<(), Failure> {
             wanted: Arc::clone(&topic.name),
         }));
     }
-    if let Some(owner) = topic.owner.as_ref().filter(|owner| !crate::internal::is_external(owner)) {
+    if let Some(owner) = topic.owner.as_ref().filter(|owner| !crate::is_external(owner)) {
         // The owner may have been deleted since the request. A later user of that name must not own this topic.
         users::expect(&transaction.read(USERS)?, owner)?;
     }

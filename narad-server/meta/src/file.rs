@@ -8,7 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use narad_core::disk::{Disk, DiskExt, FileKind, OpenMode, parent_of};
+use narad_core::{
+    disk::{Disk, FileKind, OpenMode},
+    internal::{DiskExt, parent_of},
+};
 use redb::{Builder, Database, ReadableDatabase, WriteTransaction};
 
 use crate::{

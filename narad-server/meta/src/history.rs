@@ -1,11 +1,11 @@
 //! Stores the history of each topic's partitions in the metastore; see
-//! [`TopicHistory`](narad_core::store::TopicHistory).
+//! [`TopicHistory`](narad_core::internal::TopicHistory).
 
 use std::sync::Arc;
 
 use narad_core::{
     identity::{Incarnation, PartitionId},
-    store::{PartitionHistory, TopicHistory},
+    internal::{PartitionHistory, TopicHistory},
 };
 
 use crate::{

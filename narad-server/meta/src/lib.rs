@@ -6,7 +6,10 @@
 //! So callers must not assume that a write is local or instant, or
 //! that a read sees it if the read began before the write was answered. This crate opens no logs, grants
 //! no leases and serves no HTTP.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
+pub mod as_record;
 mod backend;
 mod compaction;
 mod coordinators;
@@ -20,8 +23,6 @@ mod file;
 mod group;
 mod history;
 mod id;
-#[doc(hidden)]
-pub mod internal;
 mod journal;
 mod link;
 mod linking;
@@ -46,6 +47,20 @@ mod user_record;
 mod users;
 mod writing;
 
+pub use self::{
+    compaction::{COMPACTION, compaction_in, keeps_latest},
+    copy::{
+        change::Recorded,
+        image::{Position, image_after},
+        store::position_of,
+    },
+    group::MAX_GROUPS,
+    journal::{Changed, Key},
+    link::{check_link, check_retention},
+    reads::records_read,
+    topic::{expects_default_group, is_queue},
+    user::{external_user, is_external},
+};
 pub use database::RedbMetaStore;
 pub use error::MetaError;
 pub use group::{Group, GroupStart, is_group_name};

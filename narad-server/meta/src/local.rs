@@ -7,24 +7,21 @@ use std::sync::Arc;
 
 use narad_core::{
     identity::PartitionId,
-    store::{PartitionHistory, TopicHistory},
+    internal::{PartitionHistory, TopicHistory},
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{Durability, MoveState, Topic, moves};
 
 /// The lowest number of a local shard.
-#[doc(hidden)]
 pub const FIRST_LOCAL_SHARD: u32 = 1_000_000_000;
 
 /// Returns true if `shard` lies on the disk of one node, and not in the bucket.
-#[doc(hidden)]
 pub fn is_local_shard(shard: u32) -> bool {
     shard >= FIRST_LOCAL_SHARD
 }
 
 /// What a topic knows of a local shard.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalPlace {
     /// The node that had it last.
@@ -34,8 +31,8 @@ pub struct LocalPlace {
 }
 
 /// A change of a topic's local shards.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum LocalStep {
     /// The partition is to go to the local shard `to`, which `node` has. Refused unless it still lies in `from`.
     Order { partition: PartitionId, from: u32, to: u32, node: Arc<str> },
@@ -45,7 +42,6 @@ pub enum LocalStep {
     Forget { shard: u32, accepts_loss: bool },
 }
 
-#[doc(hidden)]
 impl Topic {
     /// Returns true for a local topic of a single broker. It lies in shard 0, and the bucket leaves its directory out.
     pub fn is_beside_bucket(&self) -> bool {

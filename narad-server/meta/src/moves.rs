@@ -18,7 +18,6 @@ use crate::{
 };
 
 /// How many moves may be copying or switching at a time.
-#[doc(hidden)]
 pub const MAX_RUNNING_MOVES: usize = 2;
 
 /// How far a move is.
@@ -54,14 +53,16 @@ impl MoveState {
 }
 
 /// A move that was ordered and is not finished.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Move {
     /// The version of the metadata at which it was ordered.
     pub ordered_at: u64,
+    /// The partition that moves.
     pub partition: PartitionId,
+    /// The shard that gets it.
     pub to: u32,
+    /// How far the move is.
     pub state: MoveState,
     /// The number that the target has drawn for its last attempt.
     pub attempt: u64,
@@ -70,8 +71,8 @@ pub struct Move {
 }
 
 /// A change of a topic's moves.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum MoveStep {
     /// Each partition is to go to this shard. Its own shard cancels its move. Refused while one of them is switching.
     Order(Vec<(PartitionId, u32)>),

@@ -3,7 +3,7 @@
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::PartitionHistory,
+    internal::PartitionHistory,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;

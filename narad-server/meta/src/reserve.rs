@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use narad_core::disk::{Disk, FileExt, FileKind, OpenMode};
+use narad_core::{
+    disk::{Disk, FileKind, OpenMode},
+    internal::FileExt,
+};
 use parking_lot::Mutex;
 
 /// The size of the reserve in bytes: many times what one change takes.

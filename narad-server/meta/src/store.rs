@@ -27,7 +27,6 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
 
     /// Returns the parts that the versions after `version` may have changed. Read [`version`](Self::version) first: the
     /// answer covers at least that one. `None` means that anything may have changed.
-    #[doc(hidden)]
     fn changed_since(&self, version: u64) -> Option<Changed>;
 
     /// Adds a topic and returns it with its version.
@@ -52,7 +51,6 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`create_topic`](Self::create_topic) and [`create_group`](Self::create_group).
-    #[doc(hidden)]
     async fn create_topic_with_groups(
         &self,
         topic: Topic,
@@ -137,7 +135,6 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation.
-    #[doc(hidden)]
     async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError>;
 
     /// Deletes a topic and its links. Its children become independent topics.
@@ -176,19 +173,15 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError>;
 
     /// Returns the shard that coordinates the names of each slot, as far as one is picked.
-    #[doc(hidden)]
     async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError>;
 
     /// Gives `slot` to `shard`, unless it has one. Returns the shard that it has.
-    #[doc(hidden)]
     async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError>;
 
     /// Returns the id of the metadata, if one is picked.
-    #[doc(hidden)]
     async fn id(&self) -> Result<Option<u64>, MetaError>;
 
     /// Stores `id` as that of the metadata, unless they have one. Returns the stored id.
-    #[doc(hidden)]
     async fn pick_id(&self, id: u64) -> Result<u64, MetaError>;
 
     /// Adds a user and returns it with its version.

@@ -8,7 +8,7 @@ use std::{
 
 use narad_core::{
     identity::{Incarnation, PartitionId},
-    store::PartitionHistory,
+    internal::PartitionHistory,
 };
 use serde_json::Value;
 
@@ -52,16 +52,12 @@ pub struct Topic {
     /// The shards that keep its partitions, in turn: see [`shard_of`](Self::shard_of). Empty if shard 0 keeps all.
     pub places: Arc<[u32]>,
     /// The shards of the partitions that have moved. They count instead of `places`.
-    #[doc(hidden)]
     pub moved: Arc<BTreeMap<PartitionId, u32>>,
     /// How often each of these partitions has moved.
-    #[doc(hidden)]
     pub times_moved: Arc<BTreeMap<PartitionId, u32>>,
     /// The moves that are not finished. They change without a new `version`.
-    #[doc(hidden)]
     pub moves: Vec<Move>,
     /// The local shards among its places and the targets of its moves. They change without a new `version`.
-    #[doc(hidden)]
     pub nodes: BTreeMap<u32, LocalPlace>,
     /// True if its default group is known to be in use: it has consumed from one of several shards, or the topic has got
     /// messages as a queue.
@@ -259,6 +255,17 @@ impl fmt::Display for TopicName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+/// Returns true if the default group is owed all messages, also in a shard from which it has never consumed.
+pub fn expects_default_group(topic: &Topic) -> bool {
+    topic.has_default_group || is_queue(topic)
+}
+
+/// Returns true if an SQS client has created or changed the topic. Such clients read in the default group. The record
+/// must say so alone, because the broker may run without that front end.
+pub fn is_queue(topic: &Topic) -> bool {
+    topic.table.keys().any(|key| key.starts_with("sqs."))
 }
 
 #[cfg(test)]

@@ -152,3 +152,16 @@ impl UserName {
         &self.0
     }
 }
+
+/// Begins the name of a user that is not stored. No stored name has a colon.
+const EXTERNAL: &str = "external:";
+
+/// Returns a user that the authenticator of a custom broker has let in. It has no rights yet.
+pub fn external_user(name: &str) -> User {
+    User::new(UserName(format!("{EXTERNAL}{name}").into()), PasswordHash::new(""), 0)
+}
+
+/// Returns true if this is the name of an [`external_user`]. Such a user owns topics although it has no record.
+pub fn is_external(name: &str) -> bool {
+    name.starts_with(EXTERNAL)
+}

@@ -211,7 +211,6 @@ impl ProduceLog {
     }
 
     /// Like [`clear_of`](Self::clear_of), but leaves out the partitions whose commits fail or hang.
-    #[doc(hidden)]
     pub async fn clear_of_working(&self, id: Incarnation) {
         self.inner.lanes.clear_of(Some(id), true).await;
     }
@@ -230,7 +229,6 @@ impl ProduceLog {
     ///
     /// # Errors
     /// The checkpoint could not be written or synced.
-    #[doc(hidden)]
     pub async fn is_drained(&self) -> Result<bool, Error> {
         let Inner { lanes, checkpoints, produce_log, .. } = &*self.inner;
         if lanes.parked.has_releases() {

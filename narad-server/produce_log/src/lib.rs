@@ -19,6 +19,8 @@
 //! Three rules hold everywhere here. No message is acknowledged before an fsync of the produce log or of its partition.
 //! The checkpoint never passes a record before it is durable in its partition, or parked. A failing partition never
 //! holds up another one.
+//!
+//! Only the example of this crate's README is promised.
 
 mod checkpoint_task;
 mod error;
@@ -34,25 +36,18 @@ mod staged;
 mod thread_lender;
 mod trace_context;
 
+pub use crate::{
+    handle::{append_at, clear_of_all_working, count_waiting, finish_topic},
+    lanes::Waiting,
+    trace_context::incoming,
+};
 pub use error::ProduceLogError;
 pub use handle::ProduceLog;
 pub use lanes::FailingPartition;
-#[doc(hidden)]
 pub use log::dispatched::Dispatched;
 pub use options::ProduceLogOptions;
 pub use staged::Staged;
-#[doc(hidden)]
 pub use thread_lender::ThreadLender;
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{
-        handle::{append_at, clear_of_all_working, count_waiting, finish_topic},
-        lanes::Waiting,
-        trace_context::incoming,
-    };
-}
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

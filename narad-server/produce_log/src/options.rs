@@ -13,8 +13,7 @@ pub struct ProduceLogOptions {
     /// The size at which a produce log segment is full, in bytes. Dispatched records are deleted in whole segments.
     /// On a disk with little room, a segment ends at a sixteenth of the free space, but not below 1 MiB.
     pub segment_bytes: u64,
-    /// False if segments do not end after an hour. Not promised.
-    #[doc(hidden)]
+    /// False if segments do not end after an hour.
     pub rolls_by_age: bool,
     /// True if segments are filled with zeros ahead of the messages; see `LogOptions::prepare_segments`.
     pub prepare_segments: bool,
@@ -56,8 +55,7 @@ pub struct ProduceLogOptions {
     pub sync: Option<Arc<dyn SyncPolicy>>,
     /// Without `sync`: how long a lane waits for more messages while many arrive. A lone message never waits.
     pub linger: Duration,
-    /// The longest time that a lane defers its commit while the consumers of its topic are busy. Not promised.
-    #[doc(hidden)]
+    /// The longest time that a lane defers its commit while the consumers of its topic are busy.
     pub defer_for: Duration,
     /// How long to wait before a failed partition is retried.
     pub retry: Duration,
@@ -65,8 +63,7 @@ pub struct ProduceLogOptions {
     /// partition stay.
     pub reroute_after: Duration,
     /// Once the oldest message of a partition has waited one to two times this long, its messages are parked: copied to a
-    /// second log, so that the checkpoint passes them. Not promised.
-    #[doc(hidden)]
+    /// second log, so that the checkpoint passes them.
     pub park_after: Duration,
     /// How often the checkpoint is synced while it advances. A power loss repeats at most the messages of this time.
     pub checkpoint_sync: Duration,

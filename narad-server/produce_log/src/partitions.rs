@@ -59,37 +59,31 @@ pub trait Partitions: Send + Sync + 'static {
     }
 
     /// If all readers of the topic are busy with earlier messages, returns a future that ends when one needs more. Lanes
-    /// may defer their commits until then. Never waits. Not promised.
-    #[doc(hidden)]
+    /// may defer their commits until then. Never waits.
     fn busy_until(&self, topic: &str, id: Incarnation) -> Option<OwnedNotified> {
         _ = (topic, id);
         None
     }
 
     /// Returns the lender of serving threads, or `None` if only workers may commit.
-    #[doc(hidden)]
     fn thread_lender(&self) -> Option<&Arc<ThreadLender>> {
         None
     }
 
     /// Returns true if a consumer may be waiting for the topic. Never waits.
-    #[doc(hidden)]
     fn is_read(&self, topic: &str, id: Incarnation) -> bool {
         _ = (topic, id);
         true
     }
 
     /// Returns true if later messages of the topic replace earlier ones. No power loss then repeats a pinned message
-    /// behind a later one without repeating that too. Never waits. Not promised.
-    #[doc(hidden)]
+    /// behind a later one without repeating that too. Never waits.
     fn is_compacted(&self, topic: &str, id: Incarnation) -> bool {
         _ = (topic, id);
         false
     }
 
     /// Returns the partition of `key` among `partitions`, for a copy to a topic that was just looked up. Never waits.
-    /// Not promised.
-    #[doc(hidden)]
     fn of_key(&self, topic: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
         _ = topic;
         crate::partitioner::of_key(key, partitions)

@@ -62,7 +62,6 @@ pub fn messaging(operation: Operation, topic: &str) -> Span {
 }
 
 /// Like [`messaging`], with the operation's own `name` and a consumer group.
-#[doc(hidden)]
 pub fn of_group(operation: Operation, name: &str, topic: &str, group: Option<&str>) -> Span {
     if is_untraced() {
         return Span::none();
@@ -86,7 +85,6 @@ pub fn of_group(operation: Operation, name: &str, topic: &str, group: Option<&st
 }
 
 /// Marks the span as failed. `kind` comes from a small set.
-#[doc(hidden)]
 pub fn failed(span: &Span, kind: &str) {
     span.record("error.type", kind).record("otel.status_code", "ERROR");
 }

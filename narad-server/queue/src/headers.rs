@@ -12,7 +12,6 @@ pub const DUE: &str = "narad-due";
 /// The only consumer group that gets the message; empty for the default group.
 pub const GROUP: &str = "narad-group";
 /// The sequence of a batch, in its last record. It is true only in that partition, so neither clients nor copies get it.
-#[doc(hidden)]
 pub const PRODUCER: &str = "narad-producer";
 /// The prefix of the headers in which a front end keeps its own data. They stay with each copy of a message.
 pub const OF_FRONT_END: &str = "narad-x-";
@@ -23,7 +22,6 @@ pub fn own<'h>(headers: &'h Headers, name: &str) -> Option<&'h [u8]> {
 }
 
 /// Removes one of the broker's headers, if it is there.
-#[doc(hidden)]
 #[inline]
 pub fn remove(headers: &mut Headers, name: &str) {
     if !headers.is_empty() && own(headers, name).is_some() {

@@ -2,24 +2,21 @@
 //! topic to its children.
 //!
 //! This crate knows no HTTP, no users and no metastore. A program can use its parts on top of narad-core alone.
+//!
+//! Only the example of this crate's README is promised.
 
 pub mod fanout;
 pub mod headers;
 pub mod leases;
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{
-        fanout::engine::{parent_of, set_links_of},
-        leases::{
-            amend::settle_below,
-            backlog::backlog_since,
-            look::is_empty,
-            seek::{Sought, has_default_group, seek, sync_positions, try_seek},
-        },
-    };
-}
+pub use crate::{
+    fanout::engine::{parent_of, set_links_of},
+    leases::{
+        amend::settle_below,
+        backlog::backlog_since,
+        look::is_empty,
+        seek::{Sought, has_default_group, seek, sync_positions, try_seek},
+    },
+};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

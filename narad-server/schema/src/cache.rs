@@ -42,7 +42,6 @@ impl Checkers {
     }
 
     /// Like [`get`](Self::get), for a version of the whole topic.
-    #[doc(hidden)]
     pub fn get_at(&self, id: u64, version: u64) -> Option<Arc<Checker>> {
         let mut kept = self.0.lock();
         kept.uses += 1;
@@ -58,7 +57,6 @@ impl Checkers {
     }
 
     /// Like [`put`](Self::put), for a version of the whole topic.
-    #[doc(hidden)]
     pub fn put_at(&self, id: u64, version: u64, checker: &Arc<Checker>) {
         let mut kept = self.0.lock();
         if kept.by_topic.get(&id).is_some_and(|ready| ready.version > version) {

@@ -3,6 +3,8 @@
 //!
 //! This crate is pure computation and knows nothing about topics or HTTP. It never fetches anything, and never runs a
 //! regular expression that backtracks. It rejects most schemas that would let a document keep a thread busy for long.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod cache;
 mod compat;

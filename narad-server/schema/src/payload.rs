@@ -59,7 +59,6 @@ impl Checker {
     }
 
     /// Like [`is_quick`](Self::is_quick), for `count` payloads with `bytes` in all.
-    #[doc(hidden)]
     pub fn are_quick(&self, count: usize, bytes: usize) -> bool {
         let once = count.saturating_mul(VISIT_BYTES).min(bytes);
         bytes <= SMALL

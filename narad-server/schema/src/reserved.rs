@@ -11,7 +11,6 @@ const RESERVED: &str = "$serde_json::private::RawValue";
 ///
 /// # Errors
 /// A field has the reserved name, with or without escapes.
-#[doc(hidden)]
 pub fn check_field_names(json: &[u8]) -> Result<(), String> {
     let mut starts = memchr2_iter(b'$', b'\\', json).filter_map(|at| json.get(at.checked_sub(1)?..));
     if starts.any(|start| long_name(start).is_some_and(|name| name == RESERVED)) {

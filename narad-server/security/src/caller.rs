@@ -6,7 +6,7 @@ use narad_meta::{Action, Grant, Topic, User, UserLimits};
 
 use crate::{
     grants::{matches, name_of},
-    internal::Shown,
+    login::Shown,
 };
 
 /// The caller of a request: an authenticated user, or any client while security is off.

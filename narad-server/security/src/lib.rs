@@ -2,6 +2,8 @@
 //!
 //! This crate uses the metastore's users and topics, and knows nothing about HTTP. No password is logged or shown, and
 //! none is hashed on an async thread. Only the generated password of the first user is stored, in its own file.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod access;
 mod access_key;
@@ -11,8 +13,7 @@ mod caller;
 mod grants;
 mod guesses;
 mod hasher;
-#[doc(hidden)]
-pub mod internal;
+pub mod login;
 mod password_file;
 pub mod quotas;
 pub mod secrets;

@@ -7,7 +7,8 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode},
+    disk::{Disk, OpenMode},
+    internal::FileExt,
     units::secret::Secret,
 };
 

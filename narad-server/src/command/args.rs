@@ -39,7 +39,7 @@ pub(super) enum Command {
     #[command(flatten)]
     Client(narad_cli::Command),
     /// Create and change the topics, groups and SQS queues that a file declares
-    Apply(narad_cli::internal::ApplyArgs),
+    Apply(narad_cli::ApplyArgs),
     /// Restore a backup, or one topic from it
     Restore(restore::RestoreArgs),
     /// Inspect a running broker

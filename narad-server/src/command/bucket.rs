@@ -7,10 +7,13 @@ use std::{
 };
 
 use clap::Subcommand;
-use narad_broker::backup::copy_side_by_side;
+use narad_broker::internal::backup::copy_side_by_side;
 use narad_bucket::{BucketSnapshot, check_conditions, last_owner, shards::prefix_of};
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
-use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, OsDisk};
+use narad_core::{
+    disk::{Disk, FileKind, OpenMode, OsDisk},
+    internal::{DiskExt, FileExt},
+};
 use serde_json::json;
 use tokio::{runtime::Handle, task::block_in_place};
 
@@ -210,7 +213,7 @@ impl Download {
         let incomplete = to.with_added_extension("incomplete");
         OsDisk.create_dir(&incomplete).map_err(cannot_write(&incomplete))?;
         self.content(from, &incomplete)?;
-        let folder = narad_core::disk::parent_of(to);
+        let folder = narad_core::internal::parent_of(to);
         OsDisk.rename(&incomplete, to).and_then(|()| OsDisk.sync_dir(folder)).map_err(error)
     }
 

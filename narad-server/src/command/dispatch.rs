@@ -6,7 +6,7 @@ use clap::Parser;
 use narad_broker::security::secrets::masked_text;
 use narad_cli::{CliError, Format, Outcome, Output, block_on};
 use narad_core::plugin::RegistryError;
-use narad_telemetry::internal::stderr;
+use narad_telemetry::stderr;
 
 use super::{
     Args,
@@ -52,7 +52,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             });
             // A direct write could block for ever, and SIGTERM no longer kills the process.
             if let Err(error) = &served {
-                stderr::write_line(narad_cli::internal::complaint(format, masked_text(&error.to_string())));
+                stderr::write_line(narad_cli::complaint(format, masked_text(&error.to_string())));
             }
             stderr::flush();
             return Ok(Outcome::of(served.is_ok()));
@@ -64,7 +64,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             narad_cli::run_server(command, &args.target, &mut out)
         }
         Command::Cluster(command) => narad_cli::run_cluster(command, &args.target, &mut out),
-        Command::Apply(command) => narad_cli::internal::apply(&command, &args.target, &mut out),
+        Command::Apply(command) => narad_cli::apply(&command, &args.target, &mut out),
         Command::Restore(command) => restore::run(command, &args.target, builder, &mut out),
         Command::Completions(command) => completions::run(command, &mut out),
         Command::Man(command) => man::run(command),

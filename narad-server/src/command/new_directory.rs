@@ -3,7 +3,10 @@
 use std::{io, path::Path};
 
 use narad_cli::CliError;
-use narad_core::disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk};
+use narad_core::{
+    disk::{Disk, OpenMode, OsDisk},
+    internal::{DiskExt, FileExt},
+};
 
 use crate::serve::COPY_OF_BUCKET;
 

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use narad_cli::{CliError, Outcome, Output, table};
-use narad_core::plugin::{PluginInfo, Registry};
+use narad_core::{internal::PluginInfo, plugin::Registry};
 use serde_json::{Value, json};
 
 /// The subcommands of `narad plugin`.

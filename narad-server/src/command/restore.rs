@@ -14,18 +14,18 @@ use std::{
 };
 
 use narad_broker::{
-    BrokerError,
-    backup::{BackupDir, Manifest, Restored, damaged_segments, restore},
-    check_plugins,
-    internal::{is_needed_for, separate_from_backup},
+    BrokerError, check_plugins,
+    internal::{
+        backup::{BackupDir, Manifest, Restored, damaged_segments, restore},
+        is_needed_for, separate_from_backup,
+    },
     settings::BrokerSettings,
 };
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::{
-    disk::{Disk, OsDisk, if_there, parent_of},
+    disk::{Disk, OsDisk},
     identity::Incarnation,
-    store::{RESTORING, mark_directory},
-    units::count::counted,
+    internal::{RESTORING, count::counted, if_there, mark_directory, parent_of},
 };
 use narad_meta::TopicName;
 use serde_json::json;
@@ -90,7 +90,7 @@ pub(super) fn run(
         return block_on(async { block_in_place(|| restore_all(&from, data_dir, bucket, out)) });
     };
     let Some(data_dir) = data_dir else {
-        return narad_cli::internal::restore_topic(target, &from, &topic, new_name.as_deref(), out);
+        return narad_cli::restore_topic(target, &from, &topic, new_name.as_deref(), out);
     };
     let name = new_name.as_ref().unwrap_or(&topic);
     // A topic has no directory before its first message.

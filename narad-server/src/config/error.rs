@@ -30,7 +30,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// The file contains a key that is not a setting.
-    #[error("unknown key \"{}\" in {}{hint}", narad_core::units::text::escaped(key), path.display())]
+    #[error("unknown key \"{}\" in {}{hint}", narad_core::internal::text::escaped(key), path.display())]
     UnknownKey {
         /// The key, with its section.
         key: String,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use figment::value::{Dict, Value};
 use narad_broker::front_end::check_toml;
-use narad_core::units::text;
+use narad_core::internal::text;
 
 use super::{AnySection, ConfigError, Source, keys, source::Layer, typed::NULL, unique::Unique};
 

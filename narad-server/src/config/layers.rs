@@ -67,7 +67,7 @@ pub(crate) fn read_with(
         ours.iter()
             .filter(|(name, _)| name == variable)
             // `$(cat FILE)` keeps the byte order mark and the carriage return of a file.
-            .map(|(_, value)| narad_core::units::text::trim_line(value.as_bytes()))
+            .map(|(_, value)| narad_core::internal::text::trim_line(value.as_bytes()))
             .find(|secret| !secret.is_empty())
             .map(|secret| Secret::from(secret.to_vec()))
     };

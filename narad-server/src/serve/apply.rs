@@ -11,7 +11,7 @@ use narad_broker::{
     internal::{Declarations, apply_at_start},
     security::Caller,
 };
-use narad_core::units::text;
+use narad_core::internal::text;
 use tokio::time::{Instant, sleep};
 
 use super::ServeError;

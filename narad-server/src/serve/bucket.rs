@@ -8,11 +8,15 @@ use std::{
     time::Duration,
 };
 
-use narad_broker::{Broker, BrokerError, backup::BackupDir, metric_names};
+use narad_broker::{
+    Broker, BrokerError,
+    internal::{Opening, backup::BackupDir},
+    metric_names,
+};
 use narad_bucket::{
     BackupFolder, BucketDisk, Figures, Local, Options, check_new_bucket, last_owner, shards, wait_for_turn,
 };
-use narad_core::{disk::Disk, metrics::series::Labels, plugin::Registry, runtime::Runtime};
+use narad_core::{disk::Disk, internal::metrics::series::Labels, plugin::Registry, runtime::Runtime};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 use parking_lot::Mutex;
 use tokio::{
@@ -214,14 +218,14 @@ impl Bucket {
         let open_disk = |shard, dir| -> Pin<Box<dyn Future<Output = _> + Send>> {
             Box::pin(self.clone().open_shard(shard, dir))
         };
-        let broker = Broker::open_shards(runtime, registry, config, |_| (), &open_disk).await?;
+        let broker = Opening::default().with_shards(&open_disk).open(runtime, registry, config).await?;
         let disks: Vec<_> = self.disks().iter().map(Arc::downgrade).collect();
         add_series(&broker, move || disks.iter().filter_map(Weak::upgrade).collect());
         Ok(broker)
     }
 
     async fn open_shard(self, shard: u32, dir: PathBuf) -> io::Result<Arc<dyn Disk>> {
-        if narad_broker::cluster::is_local_shard(shard) {
+        if narad_broker::internal::cluster::is_local_shard(shard) {
             return Ok(self.local);
         }
         let (local, prefix) =

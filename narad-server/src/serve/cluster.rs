@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_broker::{Broker, front_end::Socket, security::secrets::masked_url};
+use narad_broker::{Broker, front_end::Socket, internal::Opening, security::secrets::masked_url};
 use narad_bucket::check_new_bucket;
 use narad_cluster::{
-    Etcd, Http2, Options, Services, TlsFiles,
-    internal::{publish_expiry, with_login, with_other_secret},
+    Etcd, Http2, Options, Services, TlsFiles, publish_expiry, with_login, with_other_secret,
 };
 use narad_core::{
     plugin::Registry,
@@ -80,14 +79,10 @@ impl Node {
         let services = Services { coordinator, network, store, prefix, disk };
         let shards = cluster.shards as usize;
         let open = async |cluster| {
-            Broker::open_node(
-                Runtime::new(runtime),
-                registry,
-                config.into(),
-                |store| store.held_position_files /= shards,
-                cluster,
-            )
-            .await
+            Opening::default()
+                .adjust(|store| store.held_position_files /= shards)
+                .join(Runtime::new(runtime), registry, config.into(), cluster)
+                .await
         };
         let on_wait = |reason: String| {
             tracing::warn!(reason, "this node waits for its cluster");

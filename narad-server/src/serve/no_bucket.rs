@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use narad_broker::{Broker, BrokerError, backup::BackupDir};
+use narad_broker::{Broker, BrokerError, internal::backup::BackupDir};
 use narad_core::{disk::Disk, plugin::Registry, runtime::Runtime};
 
 use super::{ServeError, front_ends::Bound};

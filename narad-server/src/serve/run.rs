@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     config::{self, Flag, Overrides},
-    telemetry::{self, internal::stderr},
+    telemetry::{self, stderr},
 };
 
 /// How long a shutdown waits for the telemetry collector.

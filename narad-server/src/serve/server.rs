@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use narad_broker::{Broker, BrokerError, front_end::Stopper, security::Access};
-use narad_core::{disk::Disk, metrics::series::Source, runtime::Runtime, units::secret::Secret};
+use narad_core::{disk::Disk, internal::metrics::series::Source, runtime::Runtime, units::secret::Secret};
 use narad_http::Api;
 use narad_telemetry::failures;
 use tokio::time::Instant;
@@ -132,7 +132,7 @@ impl Server {
         topics: Option<TopicsFile>,
     ) -> Result<Self, ServeError> {
         #[cfg(feature = "sqs")]
-        narad_broker::internal::set_queue_rules(&broker, narad_sqs::internal::queue_rules);
+        narad_broker::internal::set_queue_rules(&broker, narad_sqs::queue_rules);
         let stopper = Stopper::default();
         let ready = async {
             let bound = bound?;

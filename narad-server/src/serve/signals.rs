@@ -3,7 +3,7 @@
 use std::{convert::Infallible, future::pending, io};
 
 use narad_broker::{Broker, internal::reload_keys};
-use narad_http::internal::reload_certificates;
+use narad_http::reload_certificates;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     task::JoinSet,

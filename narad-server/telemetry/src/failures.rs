@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use narad_core::metrics::series::{ERRORS, Families, Labels};
+use narad_core::internal::metrics::series::{ERRORS, Families, Labels};
 use parking_lot::Mutex;
 
 /// The component's name in `narad_errors_total`.

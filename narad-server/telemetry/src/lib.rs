@@ -3,6 +3,8 @@
 //! Start with [`start()`], which sets up everything for the process. The settings are in [`settings`].
 //!
 //! Telemetry must never delay a request: what cannot be written or sent in time is counted and dropped.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 pub mod failures;
 mod logging;
@@ -10,15 +12,6 @@ mod logging;
 mod otlp;
 pub mod settings;
 mod start;
-mod stderr;
+pub mod stderr;
 
 pub use start::{Telemetry, start};
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    /// Standard error, for a process that must go on when the reader of its log stops.
-    pub mod stderr {
-        pub use crate::stderr::{flush, write_line};
-    }
-}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_core::metrics::series::Source;
+use narad_core::internal::metrics::series::Source;
 use tokio::time::Instant;
 use tracing_subscriber::{layer::SubscriberExt, util::SubscriberInitExt};
 

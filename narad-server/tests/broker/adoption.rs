@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{BrokerError, Consume, GivenSettings, GroupStart};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use narad_broker::internal::separate_from_backup;
-use narad_server::broker::{backup::separate_topic, default_plugins};
+use narad_server::broker::{default_plugins, internal::backup::separate_topic};
 use reqwest::Method;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use narad_core::{
+use narad_core::internal::{
     metrics::series::Families,
     testkit::{CallKind, Failure, Fault},
 };
@@ -134,8 +134,9 @@ mod with_a_bucket {
         testkit::{Faults, SimBucket},
     };
     use narad_core::{
+        internal::testkit::seed,
         runtime::{Runtime, RuntimeOptions},
-        testkit::{SimDisk, seed},
+        testkit::SimDisk,
     };
     use narad_server::broker::{Broker, BrokerError, NewTopic, default_plugins};
 

@@ -3,13 +3,13 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
+    internal::testkit::{CallKind, Fault, Gate},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk},
+    testkit::SimDisk,
 };
 use narad_server::broker::{
-    Broker, BrokerError, Message, NewTopic,
-    backup::{BackupDir, BackupState, Manifest},
-    default_plugins,
+    Broker, BrokerError, Message, NewTopic, default_plugins,
+    internal::backup::{BackupDir, BackupState, Manifest},
 };
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Settling and rejecting leases of several partitions at once.
 
-use narad_core::metrics::series::Families;
+use narad_core::internal::metrics::series::Families;
 use narad_server::broker::{Message, PartitionId, Receipt, Settle};
 use serde_json::json;
 

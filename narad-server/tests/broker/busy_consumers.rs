@@ -2,7 +2,7 @@
 
 use std::{sync::mpsc, time::Duration};
 
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{Consume, Message, PartitionId, Settle};
 use serde_json::json;
 use tokio::{task::yield_now, time::advance};

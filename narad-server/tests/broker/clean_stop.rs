@@ -3,8 +3,9 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
+    internal::testkit::{CallKind, Fault, Gate, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_server::broker::{Broker, Settle, default_plugins, settings::BrokerSettings};
 use serde_json::json;

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use narad_core::{
-    metrics::{series::Families, text::text as exposition},
-    testkit::{CallKind, Failure, Fault, Gate, Survival},
+    internal::{
+        metrics::series::Families,
+        testkit::{CallKind, Failure, Fault, Gate},
+    },
+    testkit::Survival,
 };
 use narad_server::broker::{
     BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record,
@@ -70,7 +73,7 @@ impl Simulated {
     pub(crate) async fn series(&self) -> String {
         let mut families = Families::default();
         self.broker.add_all_series(&mut families).await;
-        exposition(&families)
+        narad_http::metrics_text(&families)
     }
 
     async fn lose_power(self) -> Self {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_broker::Redrive;
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{
     BrokerError, Consume, DeliverTime, Delivery, Message, PartitionId, Settle, Topic, TopicEdit,
 };
@@ -231,11 +232,14 @@ async fn cp_43_nothing_is_redriven_into_a_compacted_topic_and_gaps_stop_no_redri
     let letters = bed.consumer("dead", "");
 
     for to in [None, Some("t")] {
-        let refused = letters.redrive(to, 10).await;
+        let refused = letters.redrive(Redrive { to: to.map(str::to_owned), ..Redrive::up_to(10) }).await;
         assert!(matches!(refused, Err(BrokerError::RedriveToCompacted(_))), "{refused:?}");
     }
 
-    assert_eq!(letters.redrive(Some("other"), 10).await.unwrap(), 1);
+    assert_eq!(
+        letters.redrive(Redrive { to: Some("other".to_owned()), ..Redrive::up_to(10) }).await.unwrap(),
+        1
+    );
     assert_eq!(bed.take_one("other", "").await.record.payload, "300");
     bed.assert_is_done("dead", "").await;
 }
@@ -249,7 +253,11 @@ async fn cp_43_a_redrive_takes_no_tombstone_past_a_schema() {
     bed.session.update_topic(&typed, TopicEdit { schema, ..TopicEdit::default() }).await.unwrap();
     bed.put("t", tombstone("a")).await;
 
-    let refused = bed.consumer("t", "").redrive(Some("typed"), 10).await.unwrap_err();
+    let refused = bed
+        .consumer("t", "")
+        .redrive(Redrive { to: Some("typed".to_owned()), ..Redrive::up_to(10) })
+        .await
+        .unwrap_err();
 
     assert!(refused.to_string().contains("schema"), "{refused}");
 }

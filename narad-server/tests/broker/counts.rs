@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use narad_core::{
-    metrics::series::Families,
-    testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, seed},
+    internal::{
+        metrics::series::Families,
+        testkit::{CallKind, Failure, Fault, seed},
+    },
+    testkit::{ManualClock, SimDisk},
 };
 use narad_server::broker::{GroupStart, Message};
 use serde_json::json;

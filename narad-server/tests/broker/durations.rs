@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use narad_server::{
-    config::{Config, ConfigErrors, Overrides, load},
-    duration::WithUnits,
-};
+use narad_core::units::duration::WithUnits;
+use narad_server::config::{Config, ConfigErrors, Overrides, load};
 use reqwest::Method;
 use serde_json::json;
 

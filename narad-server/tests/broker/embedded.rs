@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, try_join_all};
-use narad_core::testkit::{SimDisk, seed};
+use narad_core::{internal::testkit::seed, testkit::SimDisk};
 use narad_server::{
     broker::{BrokerError, Consume, Delivery, Message, Settle},
     config::Config,

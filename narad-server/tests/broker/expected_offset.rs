@@ -1,7 +1,7 @@
 //! `Producer::append_at` stores a batch only at the offset that its caller expects.
 
 use futures_util::future::join_all;
-use narad_core::testkit::CallKind;
+use narad_core::internal::testkit::CallKind;
 use narad_server::broker::{BrokerError, Message, PartitionId};
 use serde_json::json;
 

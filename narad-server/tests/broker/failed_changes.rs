@@ -2,7 +2,7 @@
 
 use narad_core::{
     disk::Disk,
-    testkit::{CallKind, Failure, Fault},
+    internal::testkit::{CallKind, Failure, Fault},
 };
 use narad_server::broker::{BrokerError, GroupStart};
 use serde_json::json;

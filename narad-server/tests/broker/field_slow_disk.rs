@@ -9,8 +9,9 @@ use std::{
 
 use axum::{Extension, Router};
 use narad_core::{
+    internal::testkit::{CallKind, Fault, Gate, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{Broker, default_plugins},

@@ -12,8 +12,9 @@ use narad_bucket::{
 };
 use narad_core::{
     disk::Disk,
+    internal::testkit::seed,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_server::broker::{Broker, Message, PartitionId, TableChange, TopicEdit, default_plugins};
 use object_store::ObjectStoreExt;

@@ -3,8 +3,9 @@
 use std::{path::PathBuf, sync::Arc};
 
 use narad_core::{
+    internal::testkit::{Failure, Fault},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{Failure, Fault, SimDisk},
+    testkit::SimDisk,
     units::secret::Secret,
 };
 use narad_server::{

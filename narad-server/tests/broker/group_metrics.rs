@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     disk::Disk,
-    metrics::series::Families,
+    internal::metrics::series::Families,
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk},
 };

@@ -2,8 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-use narad_core::testkit::{CallKind, Failure, Fault};
-use narad_server::broker::{TopicEdit, backup::separate_topic, default_plugins};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
+use narad_server::broker::{TopicEdit, default_plugins, internal::backup::separate_topic};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -4,8 +4,11 @@ use std::{path::PathBuf, time::Duration};
 
 use narad_core::{
     disk::Disk,
-    metrics::{self, series::Families},
-    testkit::{CallKind, Failure, Fault, SimDisk},
+    internal::{
+        metrics::series::Families,
+        testkit::{CallKind, Failure, Fault},
+    },
+    testkit::SimDisk,
 };
 use narad_server::broker::{
     Consume, GivenSettings, GroupStart, IdempotencyKey, Message, PartitionId, Settle,
@@ -166,7 +169,9 @@ async fn the_lag_counts_a_new_message_at_the_offset_of_an_acked_one() {
         let mut families = Families::default();
         narad.broker.add_all_series(&mut families).await;
         let series = "narad_consumer_lag_messages{topic=\"t\",partition=\"0\"} ";
-        narad_http::metrics_text(&families).lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
+        narad_http::metrics_text(&families)
+            .lines()
+            .find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
     };
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use narad_core::testkit::{SimDisk, seed};
+use narad_broker::Redrive;
+use narad_core::{internal::testkit::seed, testkit::SimDisk};
 use narad_server::{
     broker::{
         BrokerError, Envelope, Headers, IdempotencyKey, MAX_HEADERS, MAX_PAYLOAD_BYTES, Message, PartitionId,
@@ -154,13 +155,19 @@ async fn copies_keep_their_headers_and_only_a_redrive_elsewhere_is_checked() {
     let (copies, dead) = (narad.take("child", "").await, narad.consumer("dead", ""));
 
     kill(2).await;
-    assert_eq!(dead.redrive(None, 10).await.unwrap(), 2);
+    assert_eq!(dead.redrive(Redrive::up_to(10)).await.unwrap(), 2);
     kill(2).await;
     assert_eq!(*check.0.lock(), ["t:a", "t:lax"]);
-    assert_eq!(dead.redrive(Some("strict"), 10).await.unwrap(), 1);
+    assert_eq!(
+        dead.redrive(Redrive { to: Some("strict".to_owned()), ..Redrive::up_to(10) }).await.unwrap(),
+        1
+    );
     assert_eq!(check.0.lock()[2..], ["strict:a", "strict:lax"]);
 
-    assert!(matches!(dead.redrive(Some("strict"), 10).await, Err(BrokerError::Refused(_))));
+    assert!(matches!(
+        dead.redrive(Redrive { to: Some("strict".to_owned()), ..Redrive::up_to(10) }).await,
+        Err(BrokerError::Refused(_))
+    ));
     let stayed = narad.take_within("dead", "", PATIENCE).await;
     assert_eq!(stayed.iter().map(text).collect::<Vec<_>>(), ["lax"]);
     assert!(copies.iter().chain(&stayed).all(|one| one.record.headers.get("sender").is_some()));

@@ -7,14 +7,15 @@ use axum::{Extension, Router};
 use narad_core::{
     clock::{Clock, SystemClock},
     disk::Disk,
+    internal::testkit::{CallKind, Failure, Fault},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, SimDisk},
+    testkit::SimDisk,
 };
+use narad_meta::UpTo;
 use narad_server::{
     broker::{Broker, BrokerError, ChildOf, NewTopic, TopicEdit, default_plugins},
     config::{Config, Overrides, load},
     http::{App, Peer},
-    meta::UpTo,
 };
 use reqwest::{Client, Method};
 use serde_json::Value;

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use narad_broker::internal::Opening;
 use narad_core::{
-    metrics::series::Families,
+    internal::metrics::series::Families,
     runtime::{Runtime, RuntimeOptions},
 };
-use narad_server::broker::{Broker, Message, NewTopic, default_plugins, metric_names};
+use narad_server::broker::{Message, NewTopic, default_plugins, metric_names};
 use reqwest::Method;
 use serde_json::json;
 
@@ -198,7 +199,8 @@ async fn a_look_at_partitions_keeps_no_log_open_and_closed_ones_keep_their_serie
         options.idle_eviction = Some(Duration::from_millis(200));
         options.sweep_interval = Duration::from_millis(50);
     };
-    let broker = Broker::open_with(runtime, default_plugins().unwrap(), &config, idle).await.unwrap();
+    let broker =
+        Opening::default().adjust(idle).open(runtime, default_plugins().unwrap(), &config).await.unwrap();
     let new = NewTopic { name: "t".to_owned(), ..NewTopic::default() };
     session(&broker).create_topic(new).await.unwrap();
     let message = Message {

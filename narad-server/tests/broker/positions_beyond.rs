@@ -1,8 +1,11 @@
 //! A consumer's position beyond the end of its log skips no message, even if a second fault follows.
 
 use narad_core::{
-    format::AHEAD_SLOT_LEN,
-    testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, Survival},
+    internal::{
+        AHEAD_SLOT_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
+    testkit::{ManualClock, SimDisk, Survival},
 };
 use narad_server::broker::Settle;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! A topic is deleted while a request opens its partitions.
 
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{BrokerError, GroupStart, Message, PartitionId, Readiness};
 use serde_json::json;
 

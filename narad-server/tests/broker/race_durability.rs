@@ -7,8 +7,9 @@ use narad_bucket::{
     testkit::{Faults, SimBucket},
 };
 use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::broker::{
     Broker, BrokerError, Consume, NewTopic, PartitionId, Readiness, Topic, TopicEdit, default_plugins,

@@ -14,11 +14,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::{format::Offset, identity::PartitionId, runtime::Runtime, testkit::SeedGuard};
-use narad_server::{
-    broker::{Broker, BrokerError, ChildOf, Message, NewTopic, Replayed, default_plugins},
-    meta::Topic,
-};
+use narad_core::{format::Offset, identity::PartitionId, internal::testkit::SeedGuard, runtime::Runtime};
+use narad_meta::Topic;
+use narad_server::broker::{Broker, BrokerError, ChildOf, Message, NewTopic, Replayed, default_plugins};
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::task::JoinSet;
@@ -175,7 +173,7 @@ fn check(found: Vec<String>, expected: &HashSet<String>, context: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn children_come_and_go_under_load_and_get_what_was_promised() {
-    let seed = SeedGuard::new(narad_core::testkit::seed());
+    let seed = SeedGuard::new(narad_core::internal::testkit::seed());
     let mut random = StdRng::seed_from_u64(seed.get());
     let dir = tempfile::tempdir().unwrap();
     let config = crate::http_support::config(dir.path());

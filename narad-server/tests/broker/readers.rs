@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use narad_broker::internal::{Declarations, apply_at_start};
 use narad_server::broker::{
-    Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Readiness,
-    backup::BackupState,
-    internal::{Seek, SeekTo},
+    Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Readiness, Seek, SeekTo,
+    internal::backup::BackupState,
 };
 use serde_json::json;
 

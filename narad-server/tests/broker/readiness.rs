@@ -1,6 +1,6 @@
 //! What readiness reports after a partition could not be opened at the start.
 
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::Readiness;
 use serde_json::json;
 

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
+use narad_broker::internal::Opening;
 use narad_core::runtime::Runtime;
-use narad_server::{
-    broker::{Broker, default_plugins},
-    serve::Server,
-};
+use narad_server::{broker::default_plugins, serve::Server};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -16,9 +14,11 @@ async fn start() -> Narad {
     let dir = tempfile::tempdir().unwrap();
     let mut config = crate::http_support::config(dir.path());
     config.storage.retention = json!("consumed");
-    let broker = Broker::open_with(Runtime::default(), default_plugins().unwrap(), &config, |options| {
-        options.sweep_interval = Duration::from_millis(50);
-    });
+    let broker = Opening::default()
+        .adjust(|options| {
+            options.sweep_interval = Duration::from_millis(50);
+        })
+        .open(Runtime::default(), default_plugins().unwrap(), &config);
     let server = Server::start_on(broker.await.unwrap(), config).await.unwrap();
     let client = crate::clean_env::client_builder().timeout(Duration::from_secs(30)).build().unwrap();
     Narad { server, client, dir }

@@ -2,7 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, seed};
+use narad_broker::Redrive;
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::{ManualClock, SimDisk},
+};
 use narad_server::broker::{
     BrokerError, Consume, GroupStart, Message, PartitionId, Settle, Topic, TopicEdit,
 };
@@ -127,7 +131,7 @@ async fn a_redrive_moves_a_message_that_was_just_rejected() {
     let leased = narad.take("t", "").await;
     narad.consumer("t", "").reject(leased[0].receipt, None).await.unwrap();
 
-    assert_eq!(narad.consumer("dead", "").redrive(None, 10).await.unwrap(), 1);
+    assert_eq!(narad.consumer("dead", "").redrive(Redrive::up_to(10)).await.unwrap(), 1);
 
     narad.stop().await;
 }
@@ -260,7 +264,7 @@ async fn a_redrive_counts_as_a_use_of_the_default_group() {
         let leased = narad.take_within("t", "", PATIENCE).await;
         narad.consumer("t", "").reject(leased[0].receipt, None).await.unwrap();
     };
-    let redrive = async || narad.consumer("dead", "").redrive(None, 10).await.unwrap();
+    let redrive = async || narad.consumer("dead", "").redrive(Redrive::up_to(10)).await.unwrap();
     assert_eq!(redrive().await, 0);
     narad.put("t", message("x")).await;
     reject().await;

@@ -2,12 +2,12 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use narad_core::testkit::{ManualClock, SimDisk};
-use narad_server::{
-    meta::{MetaStore, RedbMetaStore, User, UserChange, UserName},
-    secret::Secret,
-    security::{AuthError, Authenticator},
+use narad_core::{
+    testkit::{ManualClock, SimDisk},
+    units::secret::Secret,
 };
+use narad_meta::{MetaStore, RedbMetaStore, User, UserChange, UserName};
+use narad_server::security::{AuthError, Authenticator};
 
 const NAME: &str = "ann";
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use narad_broker::internal::{self, Seek, SeekTo, Sought};
+use narad_broker::{Seek, SeekTo, Sought};
 use narad_core::{
     clock::Clock,
-    testkit::{CallKind, Failure, Fault, Survival},
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::Survival,
 };
 use narad_server::broker::{BrokerError, GroupStart, Message, PartitionId, Settle};
 use serde_json::json;

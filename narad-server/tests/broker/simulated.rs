@@ -2,10 +2,12 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use narad_broker::internal::Opening;
 use narad_core::{
     clock::Clock,
+    internal::testkit::{CallKind, Fault, Gate, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_server::broker::{
     Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionReport,
@@ -55,10 +57,11 @@ impl Simulated {
         (options.disk, options.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
         let mut settings = BrokerSettings::from(&crate::http_support::config(Path::new("/data")));
         change(&mut settings);
-        let broker =
-            Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, |options| {
+        let broker = Opening::default()
+            .adjust(|options| {
                 (options.sweep_interval, options.cold_walk) = (interval, Some(interval));
-            });
+            })
+            .open(Runtime::new(options), default_plugins().unwrap(), settings);
         let broker = broker.await.unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
         Self { disk, clock, session: crate::session(&broker), broker }

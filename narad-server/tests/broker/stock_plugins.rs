@@ -3,20 +3,20 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
+use narad_broker::internal::Opening;
 use narad_core::runtime::Runtime;
-use narad_server::{
-    broker::{Broker, default_plugins},
-    serve::Server,
-};
+use narad_server::{broker::default_plugins, serve::Server};
 use serde_json::json;
 
 use crate::http_support::{Narad, config};
 
 async fn start(dir: tempfile::TempDir) -> Narad {
     let config = config(dir.path());
-    let broker = Broker::open_with(Runtime::default(), default_plugins().unwrap(), &config, |options| {
-        options.codec_maintenance = Duration::from_millis(50);
-    });
+    let broker = Opening::default()
+        .adjust(|options| {
+            options.codec_maintenance = Duration::from_millis(50);
+        })
+        .open(Runtime::default(), default_plugins().unwrap(), &config);
     let server = Server::start_on(broker.await.unwrap(), config).await.unwrap();
     let client = crate::clean_env::client_builder().timeout(Duration::from_secs(30)).build().unwrap();
     let narad = Narad { server, client, dir };

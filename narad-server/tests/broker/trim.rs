@@ -1,6 +1,9 @@
 //! A trim deletes the messages of a partition below an offset, and its readers go on behind them.
 
-use narad_core::testkit::{CallKind, Failure, Fault, Survival};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::Survival,
+};
 use narad_server::broker::{BrokerError, Consume, GroupStart, Message, Offset, PartitionId, Settle, Topic};
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! Messages without a key go to the partitions in turn. A refused request uses up no turn.
 
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{Envelope, NewTopic};
 use serde_json::json;
 

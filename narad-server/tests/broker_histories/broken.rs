@@ -6,9 +6,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     format::CodecNumber,
+    internal::testkit::CallKind,
     origin,
     plugin::{Codec, FrameContext, PluginError, Registry},
-    testkit::CallKind,
 };
 use narad_server::broker::{Consume, Message, NewTopic, PartitionId, Settle, default_plugins};
 use rand::RngExt;

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 use narad_produce_log::partitioner;
 use narad_server::broker::{
     BrokerError, Consume, Consumer, GroupStart, IdempotencyKey, Message, NewTopic, Offset, PartitionId,
-    ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, backup::BackupState, internal,
+    ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, internal, internal::backup::BackupState,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use serde_json::json;
@@ -157,7 +157,7 @@ impl Compacted {
             let mut table = TableChange::default();
             table.set_compaction(Some(&json!({"name": policy, "max_delay": "1h", "tombstone_life": "1h"})));
             let new = NewTopic { name: name.to_owned(), settings, ..NewTopic::default() };
-            internal::create_topic(&session, new, Some(true), table).await.unwrap()
+            session.create_topic(NewTopic { spread: Some(true), table, ..new }).await.unwrap()
         };
         let topic = create(TABLE, if keeps_history { "tombstones" } else { "latest" }).await;
         let delay_ms = if rng.random_bool(0.5) { 0 } else { 3 * 3_600_000 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{CallKind, Fault};
+use narad_core::internal::testkit::{CallKind, Fault};
 use narad_server::broker::PartitionReport;
 use tokio::time::timeout;
 

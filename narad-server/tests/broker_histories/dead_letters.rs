@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{BrokerError, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Record};
+use narad_server::broker::{BrokerError, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Record, Redrive};
 use rand::RngExt;
 use serde_json::json;
 
@@ -71,7 +71,11 @@ impl History {
     pub(crate) async fn redrive(&mut self) {
         let session = self.machine.session();
         if self.model.link_ms.is_some_and(|delay_ms| delay_ms > 0) {
-            let answer = session.consumer(DEAD).unwrap().redrive(Some(AUDIT), 1).await;
+            let answer = session
+                .consumer(DEAD)
+                .unwrap()
+                .redrive(Redrive { to: Some(AUDIT.to_owned()), ..Redrive::up_to(1) })
+                .await;
             assert!(answer.is_err(), "a child with a delay takes a redrive: {answer:?}");
         }
         // Dead letters can be older than the schema.
@@ -82,8 +86,13 @@ impl History {
         let earlier =
             partitions.map(|partition| Offset::new(self.model.topics[DEAD].end(partition) / 2).unwrap());
         let before = self.rng.random_bool(0.3).then(|| earlier.collect::<Vec<_>>());
-        let redrive =
-            async || session.consumer(DEAD).unwrap().redrive_before(None, 1000, before.clone()).await;
+        let redrive = async || {
+            session
+                .consumer(DEAD)
+                .unwrap()
+                .redrive(Redrive { before: before.clone(), ..Redrive::up_to(1000) })
+                .await
+        };
         let answer = until_answered(redrive).await;
         self.note(format!("redrive before {before:?}: {answer:?}"));
         self.model.topic(DEAD).was_asked = true;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use narad_core::metrics::series::Families;
+use narad_core::internal::metrics::series::Families;
 
 use crate::{
     history::{History, Patience},

@@ -10,22 +10,26 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use narad_broker::internal::Opening;
 use narad_bucket::{
     BucketDisk, Local, Options,
     testkit::{Faults, Limits, SimBucket},
 };
 use narad_core::{
     clock::Clock,
-    disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
-    format::HEADER_LEN,
+    disk::{Disk, OpenMode, OsDisk},
+    internal::{
+        DiskExt, FileExt, HEADER_LEN,
+        testkit::{CallKind, Failure, Fault, FaultId, Gate},
+    },
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
-    testkit::{CallKind, Failure, Fault, FaultId, Gate, ManualClock, SimDisk, Survival},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 use narad_server::{
     broker::{
         Broker, PartitionId, Readiness, Session, Topic,
-        backup::{BackupDir, Manifest, damaged_segments, restore, separate_topic},
+        internal::backup::{BackupDir, Manifest, damaged_segments, restore, separate_topic},
         settings::BrokerSettings,
     },
     config::{Config, Overrides, load},
@@ -223,8 +227,11 @@ impl Machine {
         let mut settings = BrokerSettings::from(&*CONFIG);
         settings.shards = if self.shape == Shape::Shards { 3 } else { 1 };
         settings.max_waiting_messages = self.max_waiting_messages;
-        let broker =
-            Broker::open_with(Runtime::new(options), plugins(), settings, sweep_often).await.unwrap();
+        let broker = Opening::default()
+            .adjust(sweep_often)
+            .open(Runtime::new(options), plugins(), settings)
+            .await
+            .unwrap();
         let (backups, can_link) = (self.backups.clone(), self.can_link);
         broker.set_backup_stores(move |url| Ok(BackupDir { can_link, ..backup_dir(&backups, url) }));
         let patience = Patience::new();

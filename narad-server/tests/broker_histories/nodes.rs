@@ -8,7 +8,7 @@ use std::{
 
 use narad_bucket::{BucketDisk, Local, Options, shards::prefix_of};
 use narad_core::testkit::SimDisk;
-use narad_server::broker::{PartitionId, Readiness, cluster::Order};
+use narad_server::broker::{PartitionId, Readiness, internal::cluster::Order};
 use rand::RngExt;
 use tokio::time::{advance, sleep};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{GivenSettings, Message, backup::BackupState};
+use narad_server::broker::{GivenSettings, Message, internal::backup::BackupState};
 use rand::RngExt;
 use serde_json::json;
 

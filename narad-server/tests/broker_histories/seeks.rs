@@ -1,9 +1,6 @@
 //! The steps that skip, repeat or delete messages on request: a seek and a purge. No crash undoes either.
 
-use narad_broker::{
-    BrokerError,
-    internal::{self, Seek, SeekTo},
-};
+use narad_broker::{BrokerError, Seek, SeekTo};
 
 use crate::{
     history::{History, until_answered},

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::testkit::{SeedGuard, seed};
+use narad_core::internal::testkit::{SeedGuard, seed};
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};

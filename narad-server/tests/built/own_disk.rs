@@ -3,10 +3,7 @@
 use std::{env, path::Path, sync::Arc, time::Duration};
 
 use narad_bucket::{BucketDisk, Local, Options};
-use narad_core::{
-    disk::Disk,
-    testkit::{SimDisk, seed},
-};
+use narad_core::{disk::Disk, internal::testkit::seed, testkit::SimDisk};
 use narad_server::{
     broker::{Consume, Message, NewTopic},
     config::{self, Config, Overrides},

@@ -6,7 +6,7 @@ use narad_bucket::{
     BucketDisk, Local, Options,
     testkit::{Faults, SimBucket},
 };
-use narad_core::testkit::{SimDisk, seed};
+use narad_core::{internal::testkit::seed, testkit::SimDisk};
 use narad_meta::RedbMetaStore;
 
 #[test]

@@ -5,14 +5,14 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use narad_broker::internal::NewRestore;
 use narad_core::{
+    internal::testkit::seed,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::broker::{
     Broker, BrokerError, ErrorKind, GroupStart, NewToken, NewTopic, NewUser, PartitionId, Session,
-    TableChange, Topic, TopicEdit, User,
-    cluster::Order,
-    default_plugins,
+    TableChange, Topic, TopicEdit, User, default_plugins,
+    internal::cluster::Order,
     security::{Caller, access_key_id},
 };
 use serde_json::{Value, from_value, json};

@@ -4,17 +4,21 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use narad_core::{
-    disk::DiskExt,
+    internal::{
+        DiskExt,
+        testkit::{CallKind, Failure, Fault, Gate, seed},
+    },
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{
         Action, Broker, BrokerError, Coordinator, ErrorKind, Grant, NewUser, Readiness, Secret, Session,
-        TableChange,
-        backup::{BackupState, Manifest, restore},
-        cluster::Order,
-        default_plugins,
+        TableChange, default_plugins,
+        internal::{
+            backup::{BackupState, Manifest, restore},
+            cluster::Order,
+        },
     },
     security::Caller,
 };

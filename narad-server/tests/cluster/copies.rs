@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_produce_log::partitioner;
-use narad_server::broker::{Message, PartitionId, Session, Settle, cluster::Order};
+use narad_server::broker::{Message, PartitionId, Session, Settle, internal::cluster::Order};
 use serde_json::json;
 use tokio::time::sleep;
 

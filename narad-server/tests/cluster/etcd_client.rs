@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use narad_cluster::{Coordinator, Etcd, TlsFiles, Write, internal::with_login};
+use narad_cluster::{Coordinator, Etcd, TlsFiles, Write, with_login};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -1,7 +1,7 @@
 //! An etcd that is full, and its limit of operations in one transaction.
 
 use narad_cluster::{Coordinator, Write};
-use narad_server::broker::cluster::Order;
+use narad_server::broker::internal::cluster::Order;
 use tokio::time::sleep;
 
 use crate::{

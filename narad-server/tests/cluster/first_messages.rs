@@ -6,7 +6,8 @@ use futures_util::future::join_all;
 use narad_core::{disk::Disk, testkit::Survival};
 use narad_meta::{MetaStore, RedbMetaStore};
 use narad_server::broker::{
-    Consume, DeliverTime, ErrorKind, GroupStart, Message, PartitionId, Session, Settle, backup::BackupState,
+    Consume, DeliverTime, ErrorKind, GroupStart, Message, PartitionId, Session, Settle,
+    internal::backup::BackupState,
 };
 use serde_json::json;
 

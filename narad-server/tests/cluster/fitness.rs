@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{PartitionId, Readiness, cluster::Order};
+use narad_server::broker::{PartitionId, Readiness, internal::cluster::Order};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

@@ -5,11 +5,13 @@ use narad_core::{
     origin,
     plugin::{NoConfig, Registry},
 };
-use narad_server::broker::{NewTopic, cluster::Order, default_plugins};
+use narad_server::broker::{NewTopic, default_plugins, internal::cluster::Order};
 use serde_json::{from_value, json};
 
-use crate::sim_cluster::{SimCluster, simulate};
-use crate::support::{calm, create, empty, epochs, start, until};
+use crate::{
+    sim_cluster::{SimCluster, simulate},
+    support::{calm, create, empty, epochs, start, until},
+};
 
 fn with_another_plugin() -> Registry {
     let mut registry = default_plugins().unwrap();

@@ -15,8 +15,8 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use narad_server::broker::{
-    cluster::Order,
     front_end::{Address, FrontEnd, Section, Socket, Stopper},
+    internal::cluster::Order,
 };
 use serde_json::json;
 use tokio::{

@@ -2,6 +2,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
+use narad_broker::Redrive;
 use narad_cluster::Network;
 use narad_server::broker::{BrokerError, IdempotencyKey, PartitionId, Session, TopicEdit};
 use serde_json::{from_value, json};
@@ -127,7 +128,11 @@ fn a_redrive_fails_if_a_lost_call_may_have_leased_its_messages() {
         produce(&session, "waits", Some(partition)).await.unwrap();
 
         drop(cluster.snares.break_under("pick"));
-        let moved = session.consumer("t").unwrap().redrive(Some("target"), 10).await;
+        let moved = session
+            .consumer("t")
+            .unwrap()
+            .redrive(Redrive { to: Some("target".to_owned()), ..Redrive::up_to(10) })
+            .await;
 
         assert!(matches!(moved, Err(BrokerError::InDoubt(_))), "{moved:?}");
     });

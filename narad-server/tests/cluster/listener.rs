@@ -6,13 +6,17 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use narad_broker::cluster::{CallError, Cluster, Order, View};
-use narad_cluster::{Http2, Network, NetworkError, TlsFiles, internal::with_other_secret};
-use narad_core::{
-    runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
+use narad_broker::internal::{
+    Opening,
+    cluster::{CallError, Cluster, Order, View},
 };
-use narad_server::broker::{Broker, default_plugins};
+use narad_cluster::{Http2, Network, NetworkError, TlsFiles, with_other_secret};
+use narad_core::{
+    internal::testkit::seed,
+    runtime::{Runtime, RuntimeOptions},
+    testkit::SimDisk,
+};
+use narad_server::broker::default_plugins;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tokio::{net::TcpListener, sync::watch};
 
@@ -65,7 +69,7 @@ async fn serve(network: Http2) {
     let mut runtime = RuntimeOptions::default();
     runtime.disk = Arc::new(SimDisk::new(seed()));
     let (settings, alone) = ((&empty().config).into(), Arc::new(Alone(watch::Sender::default())));
-    let node = Broker::open_node(Runtime::new(runtime), default_plugins().unwrap(), settings, |_| (), alone);
+    let node = Opening::default().join(Runtime::new(runtime), default_plugins().unwrap(), settings, alone);
     let (_, host) = node.await.unwrap();
     tokio::spawn(async move { network.serve(host).await });
 }

@@ -2,11 +2,11 @@
 //!
 //! These tests run on real time, because simulated time cannot tell that the process of a command still works.
 
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::{
     broker::{
-        cluster::Order,
         front_end::{Address, FrontEnd, Socket, Stopper},
+        internal::cluster::Order,
     },
     http::Api,
 };

@@ -1,8 +1,13 @@
 //! Local partitions whose node dies, loses its disk, changes its name, or is forgotten.
 
 use futures_util::future::join_all;
-use narad_core::testkit::{CallKind, Failure, Fault, Survival};
-use narad_server::broker::{ErrorKind, GroupStart, NewTopic, Offset, PartitionId, cluster::MoveState};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::Survival,
+};
+use narad_server::broker::{
+    ErrorKind, GroupStart, NewTopic, Offset, PartitionId, internal::cluster::MoveState,
+};
 use serde_json::json;
 
 use crate::{

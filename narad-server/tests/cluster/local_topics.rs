@@ -3,16 +3,20 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
-    disk::DiskExt,
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    internal::{
+        DiskExt,
+        testkit::{CallKind, Failure, Fault, seed},
+    },
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{
         Broker, BrokerError, Consume, ErrorKind, IdempotencyKey, PartitionId, Session, Settle, Topic,
-        TopicEdit,
-        backup::{BackupState, Manifest, restore},
-        cluster::Order,
-        default_plugins,
+        TopicEdit, default_plugins,
+        internal::{
+            backup::{BackupState, Manifest, restore},
+            cluster::Order,
+        },
     },
     security::Caller,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_meta::internal::records_read;
+use narad_meta::records_read;
 use narad_server::broker::{GroupStart, NewUser, Session, TopicEdit};
 use serde_json::{from_value, json};
 use tokio::time::sleep;

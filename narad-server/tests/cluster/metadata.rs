@@ -6,7 +6,7 @@ use std::{
 };
 
 use narad_core::disk::Disk;
-use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, cluster::Order};
+use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, internal::cluster::Order};
 use serde_json::json;
 
 use crate::{

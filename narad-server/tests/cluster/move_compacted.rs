@@ -1,6 +1,6 @@
 //! A pass of compaction does not wait for a move. The partition arrives as the source has it in the end.
 
-use narad_core::testkit::{CallKind, Failure, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 use narad_server::broker::{Message, PartitionId, Topic};
 use serde_json::json;
 

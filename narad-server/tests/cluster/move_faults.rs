@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
     Consume, Consumer, Delivery, GroupStart, IdempotencyKey, PartitionId, Session, Settle,
 };

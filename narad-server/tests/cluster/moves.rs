@@ -5,10 +5,10 @@ use std::{
     time::Duration,
 };
 
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
     BrokerError, Consume, ErrorKind, GroupStart, IdempotencyKey, NewTopic, Offset, PartitionId, ReadRun,
-    Session, Settle, Topic, cluster::MoveState,
+    Session, Settle, Topic, internal::cluster::MoveState,
 };
 use serde_json::{from_value, json};
 use tokio::time::sleep;

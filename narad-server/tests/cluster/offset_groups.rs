@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use narad_broker::internal::NewRestore;
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
-    Coordinator, ErrorKind, GroupMember, Offset, PartitionId, Position, Session,
-    backup::BackupState,
-    internal::{Seek, SeekTo},
+    Coordinator, ErrorKind, GroupMember, Offset, PartitionId, Position, Seek, SeekTo, Session,
+    internal::backup::BackupState,
 };
 use serde_json::json;
 use tokio::time::{sleep, timeout};

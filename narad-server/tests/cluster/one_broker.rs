@@ -2,18 +2,24 @@
 
 use std::{path::Path, pin::Pin, sync::Arc, time::Duration};
 
+use narad_broker::internal::Opening;
 use narad_bucket::{BucketDisk, Local, last_owner, shards};
 use narad_core::{
-    disk::{Disk, DiskExt},
+    disk::Disk,
+    internal::{
+        DiskExt,
+        testkit::{CallKind, Fault, Gate, seed},
+    },
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{
-        Broker, BrokerError, Consume, GroupStart, NewTopic, PartitionId, Session, Settle,
-        backup::{BackupState, Manifest, restore},
-        cluster::is_local_shard,
-        default_plugins,
+        Broker, BrokerError, Consume, GroupStart, NewTopic, PartitionId, Session, Settle, default_plugins,
+        internal::{
+            backup::{BackupState, Manifest, restore},
+            cluster::is_local_shard,
+        },
     },
     security::Caller,
 };
@@ -51,7 +57,7 @@ pub(crate) async fn take_over(cluster: &SimCluster) -> (Broker, Arc<BucketDisk>)
         Box::pin(async move { Ok(opened.await as Arc<dyn Disk>) })
     };
     let (runtime, plugins) = (runtime_on(first.clone()), default_plugins().unwrap());
-    (Broker::open_shards(runtime, plugins, &cluster.config, |_| (), &others).await.unwrap(), first)
+    (Opening::default().with_shards(&others).open(runtime, plugins, &cluster.config).await.unwrap(), first)
 }
 
 async fn all_contents(session: &Session, topic: &str) -> Vec<String> {

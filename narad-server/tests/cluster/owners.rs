@@ -7,7 +7,7 @@ use narad_cluster::Coordinator;
 use narad_server::{
     broker::{
         Broker, BrokerError, Consume, Offset, PartitionId, ReadRun, Session, Settle,
-        cluster::{Order, Owner},
+        internal::cluster::{Order, Owner},
     },
     security::Caller,
     serve::Builder,

@@ -7,18 +7,20 @@ use std::{
 
 use narad_bucket::testkit::Faults;
 use narad_cluster::{Coordinator, Network};
-use narad_core::{disk::DiskExt, testkit::SimDisk};
+use narad_core::{internal::DiskExt, testkit::SimDisk};
 use narad_server::broker::{
-    Consume, ErrorKind, Offset, PartitionId, ReadRun, Readiness, Settle, cluster::Order,
+    Consume, ErrorKind, Offset, PartitionId, ReadRun, Readiness, Settle, internal::cluster::Order,
 };
 use object_store::ObjectStoreExt;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::sim_cluster::{Outage, PATIENCE, Point, simulate};
-use crate::support::{
-    LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce, receive,
-    request, shard_at, start, until,
+use crate::{
+    sim_cluster::{Outage, PATIENCE, Point, simulate},
+    support::{
+        LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce,
+        receive, request, shard_at, start, until,
+    },
 };
 
 #[test]

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use narad_cluster::{Coordinator, Write};
-use narad_server::broker::{Consume, ErrorKind, PartitionId, cluster::Order};
+use narad_server::broker::{Consume, ErrorKind, PartitionId, internal::cluster::Order};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::sim_cluster::{Point, SimCluster, simulate};
-use crate::support::{NODES, calm, create, partition_at, produce, request, shard_at, start, until};
+use crate::{
+    sim_cluster::{Point, SimCluster, simulate},
+    support::{NODES, calm, create, partition_at, produce, request, shard_at, start, until},
+};
 
 /// Twice as long as a request waits for a dead node.
 const LONG: Duration = Duration::from_secs(6);

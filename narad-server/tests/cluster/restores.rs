@@ -5,12 +5,15 @@ use std::{path::Path, pin::pin, sync::Arc, time::Duration};
 use narad_broker::internal::NewRestore;
 use narad_bucket::{BucketSnapshot, shards};
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode},
-    testkit::{CallKind, Fault, Gate},
+    disk::{Disk, OpenMode},
+    internal::{
+        FileExt,
+        testkit::{CallKind, Fault, Gate},
+    },
 };
 use narad_server::broker::{
     BrokerError, Consume, ErrorKind, GroupStart, NewTopic, PartitionId, Session, Settle, Topic, TopicEdit,
-    backup::BackupState,
+    internal::backup::BackupState,
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;

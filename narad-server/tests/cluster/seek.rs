@@ -1,7 +1,7 @@
 //! A seek and a purge reach all shards, and last over a takeover. All nodes can apply one file at once.
 
 use futures_util::future::join_all;
-use narad_broker::internal::{self, Declarations, Seek, SeekTo};
+use narad_broker::{Seek, SeekTo, internal, internal::Declarations};
 use narad_server::broker::{PartitionId, Session};
 use serde_json::json;
 

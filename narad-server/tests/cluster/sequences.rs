@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use narad_server::broker::{
     Appended, BrokerError, Created, NewRecord, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch,
-    Sequence, Session, cluster::Order,
+    Sequence, Session, internal::cluster::Order,
 };
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use narad_bucket::testkit::{Faults, SimBucket};
-use narad_core::{
+use narad_core::internal::{
     metrics::series::Families,
     testkit::{CallKind, Failure, Fault, seed},
 };

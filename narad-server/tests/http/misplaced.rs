@@ -9,8 +9,9 @@ use std::{
 };
 
 use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{Broker, default_plugins},

@@ -12,7 +12,7 @@ use narad_core::{
     disk::{Disk, OsDisk},
     identity::Incarnation,
 };
-use narad_server::meta::{MetaStore, RedbMetaStore, Topic, TopicName, TopicSettings};
+use narad_meta::{MetaStore, RedbMetaStore, Topic, TopicName, TopicSettings};
 use serde_json::{Value, json};
 
 use crate::http_support::{Answer, Narad};

@@ -3,15 +3,12 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use narad_broker::internal::Opening;
 use narad_core::{
     plugin::{Registry, RetentionDecision, RetentionPolicy, RetentionView},
     runtime::Runtime,
 };
-use narad_server::{
-    broker::{Broker, default_plugins},
-    config::Config,
-    serve::Server,
-};
+use narad_server::{broker::default_plugins, config::Config, serve::Server};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -61,10 +58,12 @@ pub async fn start(mut config: Config) -> (Server, Runtime) {
     config.storage.cold_retention_walk_ms = 200;
     config.storage.consumer_offset_commit_interval_ms = 50;
     let runtime = Runtime::default();
-    let broker = Broker::open_with(runtime.clone(), registry(), &config, |options| {
-        options.sweep_interval = Duration::from_millis(100);
-        options.descriptor_release = Duration::from_millis(100);
-    });
+    let broker = Opening::default()
+        .adjust(|options| {
+            options.sweep_interval = Duration::from_millis(100);
+            options.descriptor_release = Duration::from_millis(100);
+        })
+        .open(runtime.clone(), registry(), &config);
     (Server::start_on(broker.await.unwrap(), config).await.unwrap(), runtime)
 }
 

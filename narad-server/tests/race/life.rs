@@ -10,11 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use narad_core::identity::PartitionId;
-use narad_server::{
-    broker::{Broker, BrokerError, Message, NewTopic, Session},
-    meta::{GivenSettings, UpTo},
-    queue::{Consume, Settle},
-};
+use narad_meta::{GivenSettings, UpTo};
+use narad_queue::leases::{Consume, Settle};
+use narad_server::broker::{Broker, BrokerError, Message, NewTopic, Session};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinHandle, time::Instant};
 

@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use narad_broker::internal::Opening;
 use narad_bucket::testkit::{Limits, SimBucket};
 use narad_cluster::{
     Coordinator, Error, Node, Options, Services,
@@ -25,7 +26,9 @@ use narad_core::{
     testkit::SimDisk,
 };
 use narad_server::{
-    broker::{Broker, Readiness, Session, backup::BackupDir, default_plugins, settings::BrokerSettings},
+    broker::{
+        Broker, Readiness, Session, default_plugins, internal::backup::BackupDir, settings::BrokerSettings,
+    },
     config::Config,
     security::Caller,
 };
@@ -140,7 +143,7 @@ impl SimCluster {
         let runtime = Runtime::new(runtime);
         time::drive_timers(&runtime);
         let open = async |cluster| {
-            Broker::open_node(runtime, (self.plugins)(), settings, self.adjust, cluster).await
+            Opening::default().adjust(self.adjust).join(runtime, (self.plugins)(), settings, cluster).await
         };
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await?;
         let backups = self.backups.clone();

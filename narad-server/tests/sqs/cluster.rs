@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_bucket::testkit::{Faults, SimBucket};
-use narad_core::testkit::seed;
+use narad_core::internal::testkit::seed;
 use narad_server::broker::{Action, PartitionId};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use serde_json::{Value, json};
 
 use crate::support::{Bed, bodies, redrive};

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use narad_core::{
+    internal::testkit::{CallKind, Fault, Gate, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{Broker, Message, NewTopic, PartitionId, default_plugins, settings::BrokerSettings},

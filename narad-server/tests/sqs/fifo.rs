@@ -1,6 +1,7 @@
 //! FIFO queues. `histories` mixes these rules.
 
 use futures_util::future::join_all;
+use narad_broker::Redrive;
 use serde_json::{Value, json};
 
 use crate::support::{Bed, bodies, redrive};
@@ -146,7 +147,9 @@ async fn a_redrive_keeps_the_order_of_a_group_that_was_looked_at() {
     bed.receive_with(Q, json!({ "VisibilityTimeout": 0 })).await;
 
     let source = bed.session.consumer(Q).unwrap();
-    while source.redrive(Some("dead.fifo"), 100).await.unwrap() > 0 {}
+    while source.redrive(Redrive { to: Some("dead.fifo".to_owned()), ..Redrive::up_to(100) }).await.unwrap()
+        > 0
+    {}
 
     let mut moved = Vec::new();
     while let run @ [_, ..] = &bed.receive("dead.fifo").await[..] {

@@ -1,6 +1,6 @@
 //! Messages of standard queues, and how they meet `/v1`.
 
-use narad_core::testkit::CallKind;
+use narad_core::internal::testkit::CallKind;
 use narad_server::broker::{
     Consume, DeliverTime, GroupStart, Headers, Message, NewTopic, PartitionId, Settle, TopicEdit,
 };

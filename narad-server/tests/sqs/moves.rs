@@ -1,6 +1,7 @@
 //! Move tasks.
 
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_broker::Redrive;
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use serde_json::{Value, json};
 
 use crate::support::{Bed, arn, bodies, redrive, until};
@@ -135,7 +136,13 @@ async fn a_redrive_moves_as_many_messages_as_its_destination_has_room_for() {
         bed.send("from", &"x".repeat(10_000)).await;
     }
 
-    let moved = bed.session.consumer("from").unwrap().redrive(Some("to"), 100).await.unwrap();
+    let moved = bed
+        .session
+        .consumer("from")
+        .unwrap()
+        .redrive(Redrive { to: Some("to".to_owned()), ..Redrive::up_to(100) })
+        .await
+        .unwrap();
 
     assert_eq!((moved, bed.counts("from").await, bed.counts("to").await), (3, [2, 0, 0], [3, 0, 0]));
     assert_eq!(bed.rejections().await, 1, "the first that did not fit");

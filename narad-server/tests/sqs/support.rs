@@ -2,12 +2,13 @@
 
 use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
 
+use narad_broker::internal::Opening;
 use narad_core::{
     disk::Disk,
-    metrics::series::Families,
+    internal::{metrics::series::Families, testkit::seed},
     runtime::{Runtime, RuntimeOptions},
     store::StoreOptions,
-    testkit::{ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_server::{
     broker::{
@@ -242,7 +243,9 @@ impl Bed {
         let (mut options, mut settings) = (RuntimeOptions::default(), BrokerSettings::from(&config()));
         (options.disk, options.clock, settings.access) =
             (Arc::new(disk.process()), Arc::new(clock.clone()), access);
-        let broker = Broker::open_with(Runtime::new(options), default_plugins().unwrap(), settings, adjust)
+        let broker = Opening::default()
+            .adjust(adjust)
+            .open(Runtime::new(options), default_plugins().unwrap(), settings)
             .await
             .unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;

@@ -19,8 +19,11 @@ use std::{
 use futures_util::future::{OptionFuture, join_all};
 use narad_bucket::testkit::{Faults, Limits, SimBucket};
 use narad_core::{
-    internal::trace::Scope,
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    internal::{
+        testkit::{CallKind, Fault, Gate, seed},
+        trace::Scope,
+    },
+    testkit::SimDisk,
 };
 use narad_server::{
     broker::{

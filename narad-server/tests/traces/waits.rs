@@ -8,7 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use narad_core::testkit::{CallKind, Fault, Gate, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Fault, Gate, seed},
+    testkit::SimDisk,
+};
 use narad_server::{
     broker::front_end::{Address, Section},
     serve::Builder,

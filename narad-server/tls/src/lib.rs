@@ -1,4 +1,6 @@
 //! Reads certificates and keys from PEM files, and prepares clients for TLS.
+//!
+//! This crate is a part of narad-server. Any release can change its items.
 
 mod cause;
 mod client_config;

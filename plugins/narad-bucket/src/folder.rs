@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// use std::{path::Path, sync::Arc};
 ///
 /// use narad_bucket::BackupFolder;
-/// use narad_core::disk::{Disk, FileExt, OpenMode};
+/// use narad_core::{disk::Disk, internal::FileExt, disk::OpenMode};
 /// use object_store::memory::InMemory;
 ///
 /// # #[tokio::main]
@@ -338,7 +338,7 @@ impl File for StoredFile {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::disk::FileExt;
+    use narad_core::internal::FileExt;
     use object_store::{ObjectStoreExt, memory::InMemory};
 
     use super::*;

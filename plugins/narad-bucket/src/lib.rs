@@ -61,7 +61,6 @@ mod names;
 mod open;
 mod progress;
 mod refusal;
-#[doc(hidden)]
 pub mod shards;
 mod standby;
 mod store;
@@ -69,6 +68,10 @@ mod take_over;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
+pub use crate::{
+    addresses::Addresses,
+    disk::{Opening, begin_hand_over, check_copy, finish_hand_over},
+};
 pub use check::{Unfit, check_conditions, check_new_bucket};
 pub use disk::{BucketDisk, BucketSnapshot, Figures, Local};
 pub use entry::Entry;
@@ -80,12 +83,3 @@ pub use names::Position;
 pub use open::open;
 pub use standby::{last_owner, wait_for_turn};
 pub use take_over::Entries;
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::{
-        addresses::Addresses,
-        disk::{Opening, begin_hand_over, check_copy, finish_hand_over},
-    };
-}

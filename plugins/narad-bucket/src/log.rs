@@ -44,14 +44,12 @@ pub struct Options {
     pub patience: Duration,
     /// For a [`BucketDisk`](crate::BucketDisk): returns true for the files, by their path in the directory, whose syncs need not
     /// wait for the bucket. Their changes get there in order, within a second. Wait for
-    /// [`settled`](narad_core::disk::Replica::settled) before you promise anything that depends on them.
+    /// [`settled`](narad_core::internal::Replica::settled) before you promise anything that depends on them.
     pub lazy_sync: fn(&str) -> bool,
     /// For a [`BucketDisk`](crate::BucketDisk): the minimum time between two writes of changes. A longer interval saves
     /// requests, but syncs wait longer.
     pub write_interval: Duration,
     /// If true, only syncs of messages wait for `write_interval`. Other calls need several writes in a row.
-    /// Not promised.
-    #[doc(hidden)]
     pub delays_only_commits: bool,
     /// For a [`BucketDisk`](crate::BucketDisk): when the local files take more than this, in bytes, local copies of old
     /// segments are removed.
@@ -59,8 +57,7 @@ pub struct Options {
     /// For a [`BucketDisk`](crate::BucketDisk): false if another service tells who is alive. An idle disk then writes
     /// nothing, and [`wait_for_turn`](crate::wait_for_turn) takes its owner for dead.
     pub sends_heartbeats: bool,
-    /// For a [`BucketDisk`](crate::BucketDisk): gives files their times, and says when to empty old objects. Not promised.
-    #[doc(hidden)]
+    /// For a [`BucketDisk`](crate::BucketDisk): gives files their times, and says when to empty old objects.
     pub clock: Arc<dyn Clock>,
     /// The bytes that all disks with these options keep in memory until their next checkpoints.
     pub(crate) held_bytes: Arc<AtomicU64>,

@@ -57,8 +57,7 @@ pub struct Limits {
     pub read_rate: Option<u32>,
     /// The kinds of requests that get the status 403.
     pub denied: Vec<Right>,
-    /// The size of the largest object, in bytes. The write of a larger one gets the status 413. Not promised.
-    #[doc(hidden)]
+    /// The size of the largest object, in bytes. The write of a larger one gets the status 413.
     pub object_bytes: usize,
 }
 
@@ -178,8 +177,7 @@ impl SimBucket {
         self.state.lock().written_bytes
     }
 
-    /// Returns how many bytes of objects were read. Not promised.
-    #[doc(hidden)]
+    /// Returns how many bytes of objects were read.
     pub fn read_bytes(&self) -> u64 {
         self.state.lock().read_bytes
     }

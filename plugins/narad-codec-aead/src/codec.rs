@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use narad_core::{
-    format::{CodecNumber, EXTENDED_CODEC, read_extended_codec, write_extended_codec},
+    format::CodecNumber,
     identity::LogIdentity,
+    internal::{EXTENDED_CODEC, read_extended_codec, write_extended_codec},
     plugin::{Codec, CodecSet, FrameContext, PluginError, Sample, StoredFrames},
 };
 use zeroize::Zeroize;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use narad_core::{
+    internal::PluginFiles,
     origin,
-    plugin::{Codec, PluginContext, PluginDir, PluginError, PluginFiles, Registry, RegistryError},
+    plugin::{Codec, PluginContext, PluginDir, PluginError, Registry, RegistryError},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;

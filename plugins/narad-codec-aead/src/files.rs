@@ -8,11 +8,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use narad_core::{
-    Error, Result,
-    identity::LogIdentity,
-    plugin::{PluginDir, PluginFiles},
-};
+use narad_core::{Error, Result, identity::LogIdentity, internal::PluginFiles, plugin::PluginDir};
 
 use crate::{error::AeadError, layout::file_bound_to, safe::Safe};
 

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use narad_core::units::text;
+use narad_core::internal::text;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::Value;

@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_compaction::ByKey;
 use narad_core::{
-    format::{Batch, Offset, RecordParts, records},
+    format::{Batch, Offset, RecordParts},
     identity::LogIdentity,
+    internal::records,
     plugin::{CompactionPolicy, CompactionView, PluginContext, Registry, Role, SegmentInfo},
     testkit::conformance,
 };

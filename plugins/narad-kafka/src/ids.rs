@@ -6,8 +6,8 @@ use kafka_protocol::{
 };
 use narad_broker::{
     Topic,
-    cluster::Member,
     front_end::{Address, Section},
+    internal::cluster::Member,
 };
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use narad_broker::{BrokerError, ErrorKind};
-use narad_http::{ApiError, internal::shortened};
+use narad_http::{ApiError, shortened};
 
 /// A kind of error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

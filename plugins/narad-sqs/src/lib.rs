@@ -26,10 +26,5 @@ mod service;
 mod signature;
 mod wire;
 
+pub use crate::queue::queue_rules;
 pub use front_end::{Settings, Sqs};
-
-/// For Narad's own crates. Not promised: any release can change or remove these items.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::queue::queue_rules;
-}

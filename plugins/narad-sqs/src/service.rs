@@ -15,13 +15,7 @@ use narad_broker::{
     security::Caller,
     series::{Kind, Labels, Metric},
 };
-use narad_http::{
-    ApiError, Link, Peer,
-    internal::RequestSpan,
-    protocol::{self, Protocol},
-    settings::Http,
-    spans,
-};
+use narad_http::{ApiError, Link, Peer, RequestSpan, protocol, protocol::Protocol, settings::Http, spans};
 use parking_lot::Mutex;
 use tracing::Span;
 

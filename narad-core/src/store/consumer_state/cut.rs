@@ -39,7 +39,6 @@ impl Store {
     ///
     /// # Errors
     /// The files could not be read or written.
-    #[doc(hidden)]
     pub fn cut_details(
         &self,
         spec: &TopicSpec,

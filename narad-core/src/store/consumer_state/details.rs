@@ -64,11 +64,10 @@ pub trait ConsumerDetails: Debug + Send + Sync + 'static {
 }
 
 impl Store {
-    /// Makes the recorded positions and details of a topic survive a power loss. Blocking. Not promised.
+    /// Makes the recorded positions and details of a topic survive a power loss. Blocking.
     ///
     /// # Errors
     /// A file of this topic could not be written. The store keeps trying.
-    #[doc(hidden)]
     pub fn sync_positions(&self, spec: &TopicSpec) -> Result<()> {
         let store = &*self.inner;
         store.check_open()?;

@@ -58,7 +58,7 @@ impl Survival {
 ///
 /// ```
 /// use std::path::Path;
-/// use narad_core::{disk::{Disk, DiskExt, FileExt, OpenMode}, testkit::SimDisk};
+/// use narad_core::{disk::Disk, internal::DiskExt, internal::FileExt, disk::OpenMode, testkit::SimDisk};
 ///
 /// let disk = SimDisk::new(7);
 /// disk.create_dir_all_durable(Path::new("/data"))?;

@@ -63,7 +63,7 @@ pub(super) enum Verdict {
 /// injected, once.
 ///
 /// ```
-/// use narad_core::testkit::{CallKind, Failure, Fault};
+/// use narad_core::{internal::testkit::CallKind, internal::testkit::Failure, internal::testkit::Fault};
 ///
 /// // The disk is full from the third write to a segment on.
 /// let full = Fault::fail(CallKind::Write, Failure::NoSpace).named("*.log").at(3).onwards();

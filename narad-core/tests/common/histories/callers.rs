@@ -10,7 +10,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use narad_core::{Result, format::Offset, testkit::Fault};
+use narad_core::{Result, format::Offset, internal::testkit::Fault};
 
 use super::{
     driver::History,

@@ -5,10 +5,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, path::Path, sync::Arc};
 use narad_codecs::None as NoCodec;
 use narad_core::{
     identity::LogIdentity,
-    log::{
-        Log,
-        inspect::{Inspected, Summary, inspect},
-    },
+    internal::inspect::{Inspected, Summary, inspect},
+    log::Log,
     plugin::CodecSet,
 };
 

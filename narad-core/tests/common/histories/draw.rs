@@ -1,6 +1,9 @@
 //! Generates a history from a seed.
 
-use narad_core::testkit::{CallKind, Failure, Fault, Survival};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::Survival,
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::steps::{Caller, Down, Drive, Keep, Plan, Records, Setup, Step};

@@ -5,8 +5,9 @@ use std::time::Duration;
 use narad_core::{
     Error, Result,
     format::{Batch, Offset},
+    internal::testkit::{CallKind, Fault, FaultId},
     log::Log,
-    testkit::{CallKind, Fault, FaultId, Survival},
+    testkit::Survival,
 };
 
 use super::{

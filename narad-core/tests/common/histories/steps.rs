@@ -1,6 +1,6 @@
 //! A history as data: the steps that happen to the log and to its disk.
 
-use narad_core::testkit::{Fault, Survival};
+use narad_core::{internal::testkit::Fault, testkit::Survival};
 
 /// The disk under the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,10 +13,11 @@ use narad_core::{
     Result,
     disk::Disk,
     format::CodecNumber,
+    internal::testkit::Garbled,
     log::{Log, LogOptions},
     plugin::{Codec, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView},
     runtime::Runtime,
-    testkit::{Garbled, ManualClock, SimDisk},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_retention::Age;
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use narad_core::{
     format::Batch,
     identity::LogIdentity,
-    log::inspect::{Inspected, inspect},
+    internal::inspect::{Inspected, inspect},
 };
 
 use super::case::Case;

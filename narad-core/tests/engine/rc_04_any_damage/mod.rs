@@ -21,7 +21,7 @@ fn cases() -> u64 {
 }
 
 fn first_seed() -> u64 {
-    if std::env::var_os("NARAD_SEED").is_some() { narad_core::testkit::seed() } else { 1 }
+    if std::env::var_os("NARAD_SEED").is_some() { narad_core::internal::testkit::seed() } else { 1 }
 }
 
 /// Damages one directory after another, and panics with the failing cases. `damage` changes the bytes of a segment, or

@@ -3,8 +3,12 @@
 use std::{io, thread};
 
 use narad_core::{
-    disk::{Disk, FileExt},
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival},
+    disk::Disk,
+    internal::{
+        FileExt,
+        testkit::{CallKind, Failure, Fault, Gate},
+    },
+    testkit::{SimDisk, Survival},
 };
 
 use super::{EIO, SECTOR, create, durable, outcomes, path};

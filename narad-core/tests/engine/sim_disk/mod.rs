@@ -8,8 +8,12 @@ mod survival;
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
-    disk::{Disk, DiskExt, File, FileExt, OpenMode, OsDisk},
-    testkit::{CallKind, Failure, Fault, Garbled, ManualClock, SimDisk, Survival, conformance},
+    disk::{Disk, File, OpenMode, OsDisk},
+    internal::{
+        DiskExt, FileExt,
+        testkit::{CallKind, Failure, Fault, Garbled},
+    },
+    testkit::{ManualClock, SimDisk, Survival, conformance},
 };
 
 const SECTOR: usize = 512;

@@ -3,8 +3,12 @@
 use std::collections::BTreeSet;
 
 use narad_core::{
-    disk::{Disk, FileExt},
-    testkit::{CallKind, Failure, Fault, SimDisk, Survival},
+    disk::Disk,
+    internal::{
+        FileExt,
+        testkit::{CallKind, Failure, Fault},
+    },
+    testkit::{SimDisk, Survival},
 };
 use proptest::prelude::*;
 

@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, io};
 
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode},
+    disk::{Disk, OpenMode},
+    internal::FileExt,
     testkit::{SimDisk, Survival},
 };
 

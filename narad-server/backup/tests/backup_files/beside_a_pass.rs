@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use narad_core::{
-    disk::Snapshot,
     format::{Offset, RecordRef},
+    internal::Snapshot,
     log::{Log, LogOptions},
     plugin::{CompactionPolicy, CompactionView, Role},
 };

@@ -14,12 +14,15 @@ use std::{
 
 use narad_backup::{BackupDir, Manifest, Progress, Restored, clean_up, damaged_segments, restore, write};
 use narad_core::{
-    disk::DiskExt,
     format::Batch,
     identity::{Incarnation, PartitionId},
+    internal::{
+        DiskExt,
+        testkit::{CallKind, Failure, Fault, Gate},
+    },
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, Survival, Verbatim},
+    testkit::{ManualClock, SimDisk, Survival, Verbatim},
 };
 
 const DATA: &str = "/data";

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use narad_core::units::count::counted;
+use narad_core::internal::count::counted;
 
 use crate::BrokerError;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use narad_core::units::text::{self, escaped};
+use narad_core::internal::{text, text::escaped};
 use narad_meta::{Action, GivenSettings, GroupStart, TableChange, TopicName};
 use serde_json::{Map, Value, json};
 use toml::de::DeTable;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use narad_core::testkit::{SeedGuard, seed};
+use narad_core::internal::testkit::{SeedGuard, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::CheckedFile;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use narad_meta::{Action, GroupStart, MetaError, internal::MAX_GROUPS};
+use narad_meta::{Action, GroupStart, MAX_GROUPS, MetaError};
 use narad_security::audit::Change;
 
 use super::{

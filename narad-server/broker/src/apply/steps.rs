@@ -150,7 +150,7 @@ impl Comparison<'_> {
             }
         }
         let mut table = TableChange::default();
-        let policy = narad_meta::internal::compaction_in(&declared.table.applied_to(&topic.table)?);
+        let policy = narad_meta::compaction_in(&declared.table.applied_to(&topic.table)?);
         if policy != topic.compaction() {
             table = declared.table.clone();
             changed.push(ChangedSetting::new("compaction", topic.compaction(), policy));

@@ -2,7 +2,10 @@
 
 use std::{fmt::Display, ops::Range};
 
-use narad_core::units::{duration, size, text::escaped, time};
+use narad_core::{
+    internal::{text::escaped, time},
+    units::{duration, size},
+};
 use narad_meta::GroupStart;
 use serde_json::{Map, Value};
 use toml::de::{DeTable, DeValue};

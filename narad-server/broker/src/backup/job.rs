@@ -18,7 +18,8 @@ use narad_backup::{
     is_inside, write,
 };
 use narad_core::{
-    disk::{Disk, SnapshotAbort, named},
+    disk::Disk,
+    internal::{SnapshotAbort, named},
     runtime::Runtime,
 };
 use narad_security::secrets::masked_url;

@@ -5,6 +5,6 @@ mod one_topic;
 
 pub(crate) use self::{job::Backups, one_topic::Restores};
 pub use crate::shard::separate_topic;
-#[doc(hidden)]
-pub use narad_backup::copy_side_by_side;
-pub use narad_backup::{BackupDir, BackupReport, BackupState, Manifest, Restored, damaged_segments, restore};
+pub use narad_backup::{
+    BackupDir, BackupReport, BackupState, Manifest, Restored, copy_side_by_side, damaged_segments, restore,
+};

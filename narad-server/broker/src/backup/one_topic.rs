@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use narad_core::store::check_topic_name;
+use narad_core::internal::check_topic_name;
 use narad_meta::TopicName;
 use narad_security::Caller;
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_core::units::time;
+use narad_core::internal::time;
 use narad_meta::Topic;
 
 use super::BrokerError;

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use narad_core::{format::Offset, identity::PartitionId, plugin::RegistryError, units::count::counted};
+use narad_core::{format::Offset, identity::PartitionId, internal::count::counted, plugin::RegistryError};
 use narad_meta::{LinkRefusal, MetaError, TableRefusal};
 
 use super::ErrorKind;

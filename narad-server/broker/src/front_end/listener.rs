@@ -37,7 +37,6 @@ impl Listener {
     }
 
     /// Lets only clients with these addresses log in. The server calls it for a front end without TLS.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_logins_from(self, may_log_in: fn(IpAddr) -> bool) -> Self {
         Self { may_log_in, ..self }

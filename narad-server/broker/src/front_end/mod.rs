@@ -50,6 +50,7 @@ pub use section::{Section, SectionError};
 pub use socket::Socket;
 pub use stop::{Stop, Stopper};
 
-pub use crate::memory::{Held, Memory, NoMemory};
-#[doc(hidden)]
-pub use crate::nesting::{TomlRefusal, check_json, check_toml};
+pub use crate::{
+    memory::{Held, Memory, NoMemory},
+    nesting::{TomlRefusal, check_json, check_toml},
+};

@@ -3,25 +3,24 @@
 use std::{
     collections::BTreeMap,
     iter::zip,
-    pin::pin,
     sync::{Arc, Weak},
 };
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use narad_core::{
-    format::{Header, Headers, Record},
+    format::{Headers, Record},
     identity::PartitionId,
+    internal::Header,
 };
-use narad_meta::{Topic, internal::is_queue};
+use narad_meta::{Topic, is_queue};
 use narad_produce_log::Staged;
 use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
-    leases::{DeadLetter, DeadLetters, Receipt},
+    leases::{DeadLetter, DeadLetters},
 };
-use tracing::Instrument;
 
-use super::{Messages, encrypted::check_stays_encrypted, traced};
+use super::{Messages, encrypted::check_stays_encrypted};
 use crate::{
     BrokerError,
     keys::{Homes, Key},

@@ -1,6 +1,9 @@
 //! Checks the headers of messages, and adds the trace context of their request.
 
-use narad_core::format::{Header, Headers, Record};
+use narad_core::{
+    format::{Headers, Record},
+    internal::Header,
+};
 use narad_queue::headers::{DELIVER_AT, DUE, PREFIX, PRODUCER, remove};
 
 use crate::BrokerError;

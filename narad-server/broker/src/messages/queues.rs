@@ -1,17 +1,12 @@
 //! Amends, purges and counts for queue protocols. Their clients expect to see at once what has happened before.
 
-use std::{
-    pin::pin,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use narad_core::units::count::counted;
+use narad_core::internal::count::counted;
 use narad_meta::{TableChange, TopicChange};
 use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
-use tracing::Instrument;
 
-use super::{LONGEST_LEASE, Messages, traced};
+use super::Messages;
 use crate::{
     BrokerError,
     routing::{

@@ -8,8 +8,9 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use narad_core::{
-    format::{Header, Headers, Offset, Record},
+    format::{Headers, Offset, Record},
     identity::PartitionId,
+    internal::Header,
 };
 use narad_meta::Action;
 use narad_produce_log::Staged;
@@ -29,10 +30,7 @@ use super::{
 use crate::{
     BrokerError,
     keys::Key,
-    routing::{
-        calls,
-        calls::{leases::Pick, reads::EndOf, settle},
-    },
+    routing::calls::{leases::Pick, reads::EndOf, settle},
     shard::{Hosted, LeaseChange},
     tasks::for_partitions,
     topics::TopicEntry,

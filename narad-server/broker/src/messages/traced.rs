@@ -4,15 +4,16 @@ use narad_core::{
     format::Headers,
     internal::trace::{Scope, int, is_traced, is_untraced},
 };
-use narad_produce_log::{
-    internal::incoming,
-    spans::{self, Operation},
-};
+use narad_produce_log::{incoming, spans, spans::Operation};
 use narad_queue::leases::{Amended, Receipt};
 use tracing::Span;
 
 use super::{headers::trace_context, settle::name_of};
-use crate::{BrokerError, ErrorKind, shard::{LeaseChange, LeaseOutcomes}, topics::TopicEntry};
+use crate::{
+    BrokerError, ErrorKind,
+    shard::{LeaseChange, LeaseOutcomes},
+    topics::TopicEntry,
+};
 
 /// The most links of a span for a batch of records.
 const MAX_LINKS: usize = 128;

@@ -13,7 +13,7 @@ use narad_core::{clock::Clock, disk::Disk};
 use super::{Node, moves, open::shards_in_use, status};
 use crate::{
     BrokerError,
-    link::wire::{self, Header},
+    link::wire::{self},
     routing::{ANSWER_ANY, COPIES_WAIT, CallBack, HAND_OVER, answered, calls},
     shard::OtherShards,
 };
@@ -22,7 +22,6 @@ use crate::{
 const BACKLOG: Duration = Duration::from_secs(1);
 
 /// Why a shard leaves a node.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leave {
     /// Another node goes on with it at once.
@@ -34,7 +33,6 @@ pub enum Leave {
 }
 
 /// The shards of a node.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct ShardHost(pub(crate) Arc<Node>);
 

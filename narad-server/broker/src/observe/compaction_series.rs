@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use narad_core::metrics::{
+use narad_core::internal::metrics::{
     LogMetrics,
     series::{Families, Labels},
 };

@@ -5,7 +5,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use narad_core::metrics::series::{Families, Labels};
+use narad_core::internal::metrics::series::{Families, Labels};
 use narad_security::Caller;
 
 use super::Observer;

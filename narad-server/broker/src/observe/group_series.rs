@@ -1,6 +1,6 @@
 //! The metrics of named consumer groups. A group has one series of each metric, whatever the number of partitions.
 
-use narad_core::metrics::series::{Families, Labels};
+use narad_core::internal::metrics::series::{Families, Labels};
 use narad_meta::Group;
 
 use super::metric_names;

@@ -1,6 +1,6 @@
 //! Every metric: its name, its type and its help text. Existing dashboards use the names, so they never change.
 
-pub use narad_core::metrics::series::{ERRORS, Kind, Metric};
+pub use narad_core::internal::metrics::series::{ERRORS, Kind, Metric};
 
 macro_rules! metrics {
     ($($constant:ident = $kind:ident $name:literal, $help:literal;)*) => {

@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use narad_core::{
     identity::Incarnation,
-    metrics::{
+    internal::metrics::{
         LogMetrics, PluginCalls,
         series::{Families, Labels},
     },

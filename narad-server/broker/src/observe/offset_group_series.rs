@@ -1,6 +1,6 @@
 //! The metrics of offset groups. The coordinator of a group reports it, for all partitions.
 
-use narad_core::metrics::series::{Families, Labels};
+use narad_core::internal::metrics::series::{Families, Labels};
 
 use super::{group_series::NAMED_GROUPS, metric_names};
 use crate::routing::calls::offset_groups::OffsetGroup;

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::identity::Incarnation;
 use narad_meta::{
-    Group, MetaError, MetaStore, RedbMetaStore, Topic,
+    Group, MetaError, MetaStore, Position, RedbMetaStore, Topic,
     copy::{Leader, MetaCopy},
-    internal::{Position, image_after, position_of},
+    image_after, position_of,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The session's calls for the data directory, which only admins may make: directories, backups and restores.
 
-use narad_core::store::TopicDirectory;
+use narad_core::internal::TopicDirectory;
 use narad_meta::{GivenSettings, Topic};
 use narad_security::{audit::Change, secrets::masked_url};
 

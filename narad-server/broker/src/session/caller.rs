@@ -61,7 +61,6 @@ impl Session {
 
     /// Returns how large a list of messages for this caller should be at most, in bytes. Unsent responses lower this,
     /// down to 64 KiB.
-    #[doc(hidden)]
     pub fn response_room(&self) -> usize {
         self.parts.response_memory.room(&self.identity())
     }
@@ -70,13 +69,11 @@ impl Session {
     ///
     /// # Errors
     /// It has more than 1 MiB, and the caller's unsent responses have used up their memory.
-    #[doc(hidden)]
     pub fn check_response(&self, bytes: usize) -> Result<(), NoMemory> {
         if bytes <= MAX_PAYLOAD_BYTES || self.response_room() > Memory::FREE { Ok(()) } else { Err(NoMemory) }
     }
 
     /// Counts `body` as an unsent response until the result is dropped.
-    #[doc(hidden)]
     pub fn count_response(&self, body: Vec<u8>) -> Bytes {
         self.parts.response_memory.count(body, &self.identity())
     }

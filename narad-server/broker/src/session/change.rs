@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use narad_security::{audit::Change, internal::Login};
+use narad_security::{audit::Change, login::Login};
 
 use super::{
     Session,

@@ -5,19 +5,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use narad_core::log::Compacted;
-use narad_meta::{
-    TableChange, Topic,
-    internal::{COMPACTION, compaction_in},
-    plugin_name,
-};
+use narad_meta::{COMPACTION, TableChange, Topic, compaction_in, plugin_name};
 use narad_security::audit::Change;
 
-use super::{Consumer, Session, requests::Request};
+use super::{Consumer, Session};
 use crate::{
     BrokerError,
     routing::{TopicRef, calls},
     shard::{ReadRun, Run},
-    topics::TopicEntry,
 };
 
 impl Session {

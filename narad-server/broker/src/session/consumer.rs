@@ -24,6 +24,28 @@ use crate::{
     topics::ConsumerGroup,
 };
 
+/// Which dead letters a [redrive](Consumer::redrive) moves, and where to.
+#[derive(Debug, Clone)]
+pub struct Redrive {
+    /// Another topic for all of them. `None` moves each back to its origin.
+    pub to: Option<String>,
+    /// The most messages to move.
+    pub max: usize,
+    /// Moves only messages below the offset that this has for their partition. Pass the same ends to each call of a
+    /// series. It then ends even if the messages die again.
+    pub before: Option<Vec<Offset>>,
+    /// For a protocol whose messages expire. A message that was committed and due before this time, in Unix milliseconds,
+    /// is acked without a copy, and is not counted.
+    pub since_ms: Option<i64>,
+}
+
+impl Redrive {
+    /// Moves up to `max` messages back to their origins.
+    pub const fn up_to(max: usize) -> Self {
+        Self { to: None, max, before: None, since_ms: None }
+    }
+}
+
 /// An outcome for each lease of a request, in their order.
 type Outcomes = Vec<Result<(), BrokerError>>;
 
@@ -114,7 +136,6 @@ impl<'a> Consumer<'a> {
     }
 
     /// Like [`reject`](Self::reject), for several leases. Tries them in order, and returns each outcome.
-    #[doc(hidden)]
     pub async fn reject_each(
         &self,
         receipts: &[Receipt],
@@ -137,39 +158,13 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`; the errors of a produce to `to`, if no
     /// message was moved.
-    pub async fn redrive(&self, to: Option<&str>, max: usize) -> Result<usize, BrokerError> {
-        self.redrive_before(to, max, None).await
-    }
-
-    /// Like [`redrive`](Self::redrive), but moves only messages below the offset that `before` has for their partition.
-    /// Pass the same ends to each call of a series. It then ends even if the messages die again.
-    ///
-    /// # Errors
-    /// As [`redrive`](Self::redrive).
-    pub async fn redrive_before(
+    pub async fn redrive(
         &self,
-        to: Option<&str>,
-        max: usize,
-        before: Option<Vec<Offset>>,
-    ) -> Result<usize, BrokerError> {
-        self.redrive_unexpired(to, max, before, None).await
-    }
-
-    /// Like [`redrive_before`](Self::redrive_before), for a protocol whose messages expire. A message that was committed
-    /// and due before `since_ms`, in Unix milliseconds, is acked without a copy, and is not counted.
-    ///
-    /// # Errors
-    /// As [`redrive`](Self::redrive).
-    pub async fn redrive_unexpired(
-        &self,
-        to: Option<&str>,
-        max: usize,
-        before: Option<Vec<Offset>>,
-        since_ms: Option<i64>,
+        Redrive { to, max, before, since_ms }: Redrive,
     ) -> Result<usize, BrokerError> {
         self.take_slot()?;
-        let change = Change::new("topic.redrive", self.topic).with("to", to);
-        let (topic, to) = (self.topic.to_owned(), to.map(str::to_owned));
+        let change = Change::new("topic.redrive", self.topic).with("to", &to);
+        let topic = self.topic.to_owned();
         // An audited change runs to its end. If this one stopped half way, messages would be in both topics.
         let redrive = |session: Session| async move {
             if let Some(to) = &to {
@@ -228,19 +223,20 @@ impl<'a> Consumer<'a> {
     /// `LeaseGone` if the lease has expired, was settled, or belongs to another topic.
     pub async fn settle(&self, receipt: Receipt, how: Settle) -> Result<(), BrokerError> {
         let change = [(receipt, LeaseChange::Settle(how))];
-        let outcomes = self.session.parts.messages.change_leases(self.topic, self.group_name(), &change).await?;
+        let outcomes =
+            self.session.parts.messages.change_leases(self.topic, self.group_name(), &change).await?;
         outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
     /// Like [`settle`](Self::settle), for several leases. Returns an outcome for each, in their order.
-    #[doc(hidden)]
     pub async fn settle_each(&self, receipts: &[Receipt], how: Settle) -> Result<Outcomes, BrokerError> {
         self.change_each(receipts, LeaseChange::Settle(how)).await
     }
 
     async fn change_each(&self, receipts: &[Receipt], how: LeaseChange) -> Result<Outcomes, BrokerError> {
         let changes: Vec<_> = receipts.iter().map(|&receipt| (receipt, how.clone())).collect();
-        let outcomes = self.session.parts.messages.change_leases(self.topic, self.group_name(), &changes).await?;
+        let outcomes =
+            self.session.parts.messages.change_leases(self.topic, self.group_name(), &changes).await?;
         Ok(outcomes.into_iter().map(|outcome| outcome.map(drop)).collect())
     }
 

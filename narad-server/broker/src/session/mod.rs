@@ -30,7 +30,7 @@ mod users;
 
 pub use self::{
     caller::Session,
-    consumer::Consumer,
+    consumer::{Consumer, Redrive},
     coordinator::Coordinator,
     leases_here::{Consumed, FailedPartitions},
     owners::OwnerWatch,

@@ -1,7 +1,7 @@
 //! The session's calls that report on topics, without the names that the caller has no grant for.
 
 use futures_util::future::BoxFuture;
-use narad_core::metrics::series::Families;
+use narad_core::internal::metrics::series::Families;
 use narad_meta::Topic;
 use narad_security::secrets::MASK;
 

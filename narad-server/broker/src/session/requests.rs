@@ -3,12 +3,12 @@
 //! In a cluster, requests and answers travel between nodes. So they have no password and no secret, only hashes.
 
 use futures_util::future::BoxFuture;
-use narad_core::{format::Offset, identity::PartitionId};
+use narad_core::identity::PartitionId;
 use narad_meta::{
     Action, GivenSettings, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User,
-    internal::as_record,
+    as_record,
 };
-use narad_queue::internal::Sought;
+use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
 use super::{Session, users::forbid_if};

@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
-use narad_queue::internal::Sought;
+use narad_queue::Sought;
 use narad_security::audit::Change;
 
 use super::{Session, requests::Request};
@@ -55,8 +55,15 @@ impl Session {
     /// `NoTopic`, `Forbidden`; `Invalid` for a partition that the topic does not have, or that ends below `before`;
     /// the partition is away or cannot be opened;
     /// `Waiting` while accepted messages of the topic cannot reach their partition.
-    pub fn trim(&self, topic: &Topic, partition: PartitionId, before: Offset) -> BoxFuture<'_, Result<Offset, BrokerError>> {
-        let change = Change::new("topic.trim", &topic.name).with("partition", partition.0).with("before", before.get());
+    pub fn trim(
+        &self,
+        topic: &Topic,
+        partition: PartitionId,
+        before: Offset,
+    ) -> BoxFuture<'_, Result<Offset, BrokerError>> {
+        let change = Change::new("topic.trim", &topic.name)
+            .with("partition", partition.0)
+            .with("before", before.get());
         let topic = TopicRef::of(topic);
         Box::pin(self.audited(change, move |session| async move {
             let entry = session.owned_at_leader(topic).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
-use narad_meta::{Action, SchemaVersion, TableChange, Topic, TopicSettings};
+use narad_meta::{Action, SchemaVersion, Topic, TopicSettings};
 use narad_security::audit::Change;
 
 use super::{Session, requests::Request};

@@ -3,7 +3,10 @@
 
 use std::{future::pending, io, pin::Pin, time::Duration};
 
-use narad_core::{disk::Replica, internal::trace::step, runtime::Runtime};
+use narad_core::{
+    internal::{Replica, trace::step},
+    runtime::Runtime,
+};
 use tokio::time::{sleep, timeout};
 
 use super::Shard;

@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
-    format::{Batch, RecordParts, records},
+    format::{Batch, RecordParts},
     identity::PartitionId,
+    internal::records,
     log::Compacted,
     plugin::{CompactionPolicy, Role},
 };

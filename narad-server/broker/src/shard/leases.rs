@@ -4,7 +4,7 @@ use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
-    internal::{backlog_since, is_empty},
+    backlog_since, is_empty,
     leases::{
         Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
     },
@@ -116,7 +116,8 @@ impl Shard {
             let receipts: SmallVec<[Receipt; 1]> = run.iter().map(|(receipt, _)| *receipt).collect();
             match how {
                 LeaseChange::Settle(how) => {
-                    self.queues.settle_each(&queue, &receipts, *how, |outcome| outcomes.push(done(outcome)))?;
+                    self.queues
+                        .settle_each(&queue, &receipts, *how, |outcome| outcomes.push(done(outcome)))?;
                 }
                 LeaseChange::Amend(how, proof) => {
                     for receipt in receipts {
@@ -125,7 +126,8 @@ impl Shard {
                     }
                 }
                 LeaseChange::Reject(reason) => {
-                    let rejected = Box::pin(self.queues.reject_each(&queue, &receipts, Arc::clone(reason))).await?;
+                    let rejected =
+                        Box::pin(self.queues.reject_each(&queue, &receipts, Arc::clone(reason))).await?;
                     outcomes.extend(rejected.into_iter().map(done));
                 }
             }

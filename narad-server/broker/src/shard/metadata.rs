@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
-use narad_meta::{MetaError, MetaStore, Topic, internal::Changed};
+use narad_meta::{Changed, MetaError, MetaStore, Topic};
 
 use super::bucket::Bucket;
 use crate::{

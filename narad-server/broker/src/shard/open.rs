@@ -7,9 +7,10 @@ use std::{
     time::Duration,
 };
 
-use narad_backup::internal::UNFINISHED;
+use narad_backup::UNFINISHED;
 use narad_core::{
-    disk::{Disk, if_there},
+    disk::Disk,
+    internal::if_there,
     plugin::Registry,
     runtime::Runtime,
     store::{Store, StoreOptions},

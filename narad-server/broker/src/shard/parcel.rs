@@ -21,7 +21,7 @@ pub(crate) struct Parcel {
     pub(crate) pinned: bool,
     pub(crate) key: Bytes,
     payload: Bytes,
-    #[serde(with = "narad_core::format::headers_as_bytes")]
+    #[serde(with = "narad_core::internal::headers_as_bytes")]
     headers: Headers,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     created_at_ms: Option<i64>,

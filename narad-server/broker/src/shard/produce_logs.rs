@@ -5,17 +5,17 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     Error,
-    disk::{Disk, DiskExt, if_there},
+    disk::Disk,
     identity::Incarnation,
+    internal::{DiskExt, if_there},
     plugin::SyncPolicy,
     runtime::Runtime,
     store::Store,
 };
 use narad_meta::Topic;
 use narad_produce_log::{
-    FailingPartition, ProduceLog, ProduceLogOptions,
-    internal::{Waiting, clear_of_all_working, count_waiting, finish_topic},
-    partitions::Partitions,
+    FailingPartition, ProduceLog, ProduceLogOptions, Waiting, clear_of_all_working, count_waiting,
+    finish_topic, partitions::Partitions,
 };
 use tokio::time::{Instant, timeout};
 

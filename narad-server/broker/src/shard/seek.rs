@@ -3,8 +3,8 @@
 use std::{borrow::Cow, ops::Range};
 
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_meta::internal::expects_default_group;
-use narad_queue::internal::{Sought, has_default_group, seek, sync_positions, try_seek};
+use narad_meta::expects_default_group;
+use narad_queue::{Sought, has_default_group, seek, sync_positions, try_seek};
 use serde::{Deserialize, Serialize};
 
 use super::{

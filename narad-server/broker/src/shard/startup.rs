@@ -6,10 +6,7 @@ use std::{
 };
 
 use backon::{BackoffBuilder, ExponentialBuilder};
-use narad_core::{
-    runtime::Runtime,
-    store::{OpenFailure, TopicSpec},
-};
+use narad_core::{internal::OpenFailure, runtime::Runtime, store::TopicSpec};
 use parking_lot::Mutex;
 
 use super::{Shard, files::durability, leases, plugins::former_codecs, repeats::note_logs};
@@ -83,7 +80,12 @@ enum Progress {
 pub(super) fn open_partitions(shard: &Arc<Shard>) {
     let shard = Arc::downgrade(shard);
     tokio::spawn(async move {
-        for pause in ExponentialBuilder::new().with_min_delay(Duration::from_millis(100)).with_max_delay(Duration::from_secs(10)).without_max_times().build() {
+        for pause in ExponentialBuilder::new()
+            .with_min_delay(Duration::from_millis(100))
+            .with_max_delay(Duration::from_secs(10))
+            .without_max_times()
+            .build()
+        {
             let Some(shard) = shard.upgrade() else { return };
             match open_all(&shard).await {
                 Ok(failures) => {

@@ -10,8 +10,11 @@ use std::{
     sync::Arc,
 };
 
-use narad_backup::internal::{FROM_BACKUP, TABLES};
-use narad_core::disk::{DiskExt, File, FileExt, OpenMode, if_there, parent_of};
+use narad_backup::{FROM_BACKUP, TABLES};
+use narad_core::{
+    disk::{File, OpenMode},
+    internal::{DiskExt, FileExt, if_there, parent_of},
+};
 use narad_meta::Table;
 use serde::de::DeserializeOwned;
 

@@ -16,7 +16,7 @@ use std::{
 
 use futures_util::{TryFutureExt, future::BoxFuture};
 use narad_core::{identity::Incarnation, internal::trace::step};
-use narad_meta::{MetaError, Table, TableChange, Topic, internal};
+use narad_meta::{self as internal, MetaError, Table, TableChange, Topic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{

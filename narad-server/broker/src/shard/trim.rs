@@ -3,12 +3,9 @@
 use std::ops::Range;
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
-use narad_meta::internal::expects_default_group;
+use narad_meta::expects_default_group;
 use narad_produce_log::partitions::with_open_log;
-use narad_queue::{
-    internal::{has_default_group, settle_below},
-    leases::QueueError,
-};
+use narad_queue::{has_default_group, leases::QueueError, settle_below};
 
 use super::{Hosted, Shard, demand::reading, leases, reads::failed, topics::waiting};
 use crate::{

@@ -4,12 +4,12 @@ use std::{pin::pin, time::Duration};
 
 use futures_util::future::BoxFuture;
 use narad_core::{
-    format::{FULL_RECORD_VERSION, Offset},
+    format::Offset,
     identity::PartitionId,
-    internal::trace::step,
+    internal::{FULL_RECORD_VERSION, trace::step},
 };
 use narad_meta::TopicChange;
-use narad_produce_log::{ProduceLog, ProduceLogError, Staged, internal::append_at};
+use narad_produce_log::{ProduceLog, ProduceLogError, Staged, append_at};
 use tokio::sync::RwLockReadGuard;
 
 use super::{FirstRun, Hosted, Shard, files::unreported::News, running_calls::Running, topics::waiting};

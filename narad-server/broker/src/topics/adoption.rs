@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use narad_backup::TopicRecord;
-use narad_core::{identity::Incarnation, store::TopicDirectory};
+use narad_core::{identity::Incarnation, internal::TopicDirectory};
 use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettings, UpTo};
 use narad_security::Caller;
 use tokio::sync::oneshot;
@@ -151,7 +151,7 @@ impl Topics {
         self.note_restored_links(topic, record).await?;
         // A user created after the topic is not its owner, even if the name matches.
         if let Some(owner) = &record.owner
-            && (narad_meta::internal::is_external(owner)
+            && (narad_meta::is_external(owner)
                 || self
                     .meta
                     .user(owner)

@@ -1,6 +1,6 @@
 //! Checks the compaction policy that a topic is to get, also against its links and dead letters.
 
-use narad_meta::{GivenSettings, Table, Topic, UpTo, internal::keeps_latest};
+use narad_meta::{GivenSettings, Table, Topic, UpTo, keeps_latest};
 use narad_security::Caller;
 
 use super::{Planned, Topics};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::metrics::{Histogram, WAIT_BOUNDS};
+use narad_core::internal::metrics::{Histogram, WAIT_BOUNDS};
 use narad_security::quotas::StoredBytes;
 use parking_lot::Mutex;
 

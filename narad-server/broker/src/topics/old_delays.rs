@@ -13,7 +13,7 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use narad_core::format::Record;
-use narad_meta::{TableChange, TopicChange, internal::COMPACTION};
+use narad_meta::{COMPACTION, TableChange, TopicChange};
 use narad_queue::headers::DELIVER_AT;
 use tokio::time::{Instant, timeout_at};
 

@@ -4,8 +4,8 @@
 use std::{cmp::Ordering, sync::Arc};
 
 use narad_meta::{
-    ChildLink, GivenSettings, ParentLink, SchemaChange, TableChange, Topic, TopicSettings,
-    internal::{check_link, check_retention},
+    ChildLink, GivenSettings, ParentLink, SchemaChange, TableChange, Topic, TopicSettings, check_link,
+    check_retention,
 };
 use narad_security::Caller;
 

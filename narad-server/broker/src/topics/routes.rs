@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
-use narad_meta::{Action, GivenSettings, TopicSettings, internal::keeps_latest};
+use narad_meta::{Action, GivenSettings, TopicSettings, keeps_latest};
 use narad_security::Caller;
 use tokio::{sync::OwnedMutexGuard, time::timeout};
 

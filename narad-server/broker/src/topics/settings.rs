@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_core::{identity::Incarnation, store::check_topic_name};
+use narad_core::{identity::Incarnation, internal::check_topic_name};
 use narad_meta::{
     Durability, GivenSettings, Topic, TopicChange, TopicName, TopicSettings, check_visibility_timeout,
     checked_retention,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_meta::{TableChange, Topic, TopicChange, internal::COMPACTION};
+use narad_meta::{COMPACTION, TableChange, Topic, TopicChange};
 use narad_security::Caller;
 
 use super::{TopicEdit, Topics};

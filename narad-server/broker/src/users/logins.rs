@@ -4,10 +4,10 @@ use std::{any::type_name, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use narad_core::{internal::trace::step, plugin::PluginError, units::secret::Secret};
-use narad_meta::internal::external_user;
+use narad_meta::external_user;
 use narad_security::{
     Caller, check_grants,
-    internal::{Shown, external_caller, is_stored_token, is_stored_user, shown_by},
+    login::{Shown, external_caller, is_stored_token, is_stored_user, shown_by},
 };
 use tokio::time::timeout;
 use tracing::Instrument;

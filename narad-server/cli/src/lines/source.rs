@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use narad_core::units::text;
+use narad_core::internal::text;
 use tokio::sync::mpsc;
 
 use super::{

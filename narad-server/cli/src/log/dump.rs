@@ -11,7 +11,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
 use narad_core::{
     format::{Headers, Offset, RecordParts},
-    log::inspect::{Inspected, Summary, UnreadableReason},
+    internal::inspect::{Inspected, Summary, UnreadableReason},
 };
 use serde::Serialize;
 use sha2::{Digest, Sha256};

@@ -9,11 +9,14 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, DiskExt},
+    disk::Disk,
     format::CodecNumber,
     identity::{LogIdentity, PartitionId},
-    log::inspect::{Inspected, Summary, inspect},
-    plugin::{CodecSet, PluginContext, PluginPlace, Registry, Visit},
+    internal::{
+        DiskExt, PluginPlace, Visit,
+        inspect::{Inspected, Summary, inspect},
+    },
+    plugin::{CodecSet, PluginContext, Registry},
 };
 
 use crate::error::CliError;

@@ -180,7 +180,8 @@ mod tests {
 
     use narad_core::{
         disk::OsDisk,
-        testkit::{CallKind, Failure, Fault, SimDisk},
+        internal::testkit::{CallKind, Failure, Fault},
+        testkit::SimDisk,
     };
 
     use super::*;

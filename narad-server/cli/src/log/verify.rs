@@ -9,8 +9,10 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use narad_core::{
     format::Offset,
-    log::inspect::{Inspected, UnreadableReason},
-    units::text::escaped,
+    internal::{
+        inspect::{Inspected, UnreadableReason},
+        text::escaped,
+    },
 };
 use serde::Serialize;
 

@@ -19,7 +19,7 @@ use axum::{
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
 use narad_broker::{Broker, metric_names};
-use narad_core::metrics::{
+use narad_core::internal::metrics::{
     Histogram, WAIT_BOUNDS,
     series::{Families, Labels},
 };

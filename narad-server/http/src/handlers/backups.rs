@@ -8,7 +8,7 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{
     BrokerError, Session,
-    backup::{BackupReport, BackupState},
+    internal::backup::{BackupReport, BackupState},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

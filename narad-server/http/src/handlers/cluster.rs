@@ -11,7 +11,10 @@ use axum::{
 use bytes::Bytes;
 use narad_broker::{
     BrokerError, PartitionId, Session,
-    cluster::{self, ClusterReport, Order, is_local_shard},
+    internal::{
+        cluster,
+        cluster::{ClusterReport, Order, is_local_shard},
+    },
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{ConsumerGroup, GroupStart, OffsetGroup, Session};
-use narad_core::units::time::{self, TimeError};
+use narad_core::internal::{time, time::TimeError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use axum::{Extension, Json};
 use narad_broker::{
     Session,
-    cluster::{LocalPartition, Obstacle},
+    internal::cluster::{LocalPartition, Obstacle},
 };
 use schemars::JsonSchema;
 use serde::Serialize;

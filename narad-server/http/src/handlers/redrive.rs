@@ -2,7 +2,7 @@
 
 use axum::{Extension, Json};
 use bytes::Bytes;
-use narad_broker::{Offset, Session};
+use narad_broker::{Offset, Redrive, Session};
 use narad_meta::UpTo;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,6 @@ pub(crate) async fn redrive(
     let offset = |value| Offset::new(value).unwrap_or(Offset::MAX);
     let before = body.before.map(|before| before.into_iter().map(offset).collect());
     let max = usize::try_from(max).unwrap_or(usize::MAX);
-    let moved = consumer.redrive_before(body.to.as_deref(), max, before).await?;
+    let moved = consumer.redrive(Redrive { to: body.to.clone(), before, ..Redrive::up_to(max) }).await?;
     Ok(Json(Moved { moved }))
 }

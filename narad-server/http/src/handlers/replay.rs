@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use narad_broker::{Consumer, OffsetAt, PartitionId, ReadRun, Replayed, Session, internal};
+use narad_broker::{Consumer, OffsetAt, PartitionId, ReadRun, Replayed, Session};
 use narad_core::format::Offset;
 use schemars::JsonSchema;
 use serde::Serialize;

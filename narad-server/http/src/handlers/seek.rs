@@ -2,10 +2,7 @@
 
 use axum::{Extension, Json};
 use bytes::Bytes;
-use narad_broker::{
-    GroupStart, PartitionId, Session,
-    internal::{self, Seek, SeekTo, Sought},
-};
+use narad_broker::{GroupStart, PartitionId, Seek, SeekTo, Session, Sought, internal};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -13,10 +13,8 @@ use narad_broker::front_end::check_json;
 use narad_core::{
     format::Offset,
     identity::PartitionId,
-    units::{
-        duration::{self, shown},
-        text, time,
-    },
+    internal::{text, time},
+    units::{duration, duration::shown},
 };
 use narad_meta::UpTo;
 use percent_encoding::percent_decode_str;

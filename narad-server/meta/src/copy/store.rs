@@ -35,7 +35,6 @@ pub trait Leader: Debug + Send + Sync + 'static {
 
     /// Returns the leader's answer to [`MetaStore::is_deleted`]. A copy that has loaded
     /// [`image`](crate::RedbMetaStore::image) never asks.
-    #[doc(hidden)]
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
         _ = id;
         Err(MetaError::Unavailable { source: Arc::new(io::Error::from(io::ErrorKind::Unsupported)) })

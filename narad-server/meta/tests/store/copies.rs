@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use narad_core::{
     identity::{Incarnation, PartitionId},
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::SimDisk,
 };
 use narad_meta::{
     Group, GroupStart, Learned, MetaError, MetaStore, MoveStep, NewLink, PasswordHash, RedbMetaStore,
     SchemaChange, TableChange, Topic, TopicChange, User, UserChange, UserName,
     copy::{Leader, MetaCopy},
-    internal::{image_after, position_of},
+    image_after, position_of,
 };
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -138,7 +139,7 @@ async fn change(
         9 => {
             let start = number.into();
             let partitions =
-                vec![(PartitionId(0), narad_core::store::PartitionHistory { start, limit: None })];
+                vec![(PartitionId(0), narad_core::internal::PartitionHistory { start, limit: None })];
             store.remember(vec![Learned { topic: name.into(), id, partitions, is_complete: true }]).await
         }
         10 => store.note_default_group(name, id).await,

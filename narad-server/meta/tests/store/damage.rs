@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use narad_core::testkit::{CallKind, Fault, Garbled, SimDisk};
+use narad_core::{
+    internal::testkit::{CallKind, Fault, Garbled},
+    testkit::SimDisk,
+};
 use narad_meta::{MetaError, MetaStore};
 
 use crate::support::{DIR, FILE, ID, disk, kept_for, names, open, open_on, topic};

@@ -1,7 +1,10 @@
 //! Every disk call fails once, and the power fails at every call. Each acknowledged change must survive, each refused
 //! one must be complete or absent, and the file must open.
 
-use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::{SimDisk, Survival},
+};
 use narad_meta::{MetaStore, RedbMetaStore};
 
 use crate::support::{FILE, Model, disk, names, nearly_full_file, open, script};

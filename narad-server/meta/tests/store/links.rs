@@ -1,7 +1,10 @@
 //! Tests parent-child links in the metastore: their rules, and that the records of both topics change atomically,
 //! whenever the power fails.
 
-use narad_core::testkit::{Failure, Fault, SimDisk, Survival, seed};
+use narad_core::{
+    internal::testkit::{Failure, Fault, seed},
+    testkit::{SimDisk, Survival},
+};
 use narad_meta::{LinkRefusal, MAX_CHILDREN, MetaError, MetaStore, NewLink, RedbMetaStore, Topic};
 
 use crate::support::{ID, disk, kept_for, open, topic};

@@ -2,7 +2,7 @@
 
 use narad_core::{
     identity::Incarnation,
-    testkit::{CallKind, Failure, Fault, Gate},
+    internal::testkit::{CallKind, Failure, Fault, Gate},
 };
 use narad_meta::{Group, GroupStart, MetaError, MetaStore, RedbMetaStore, Topic, TopicChange};
 use tokio::time::{Duration, sleep};

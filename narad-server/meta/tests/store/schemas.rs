@@ -1,6 +1,6 @@
 //! Tests that a schema version and its topic's record are stored atomically, whenever the power fails.
 
-use narad_core::testkit::{Failure, Fault};
+use narad_core::internal::testkit::{Failure, Fault};
 use narad_meta::{MetaError, MetaStore, RedbMetaStore, SchemaChange, Topic, TopicChange};
 
 use crate::support::{ID, disk, open, topic};

@@ -7,11 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use narad_core::{
-    disk::Disk,
-    identity::Incarnation,
-    testkit::{CallKind, SimDisk},
-};
+use narad_core::{disk::Disk, identity::Incarnation, internal::testkit::CallKind, testkit::SimDisk};
 use narad_meta::{
     GivenSettings, MetaError, MetaStore, RedbMetaStore, Topic, TopicChange, TopicName, TopicSettings, UpTo,
 };

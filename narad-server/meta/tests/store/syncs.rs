@@ -4,7 +4,8 @@ use std::path::Path;
 
 use narad_core::{
     disk::Disk,
-    testkit::{CallKind, Failure, Fault, SimDisk, Survival},
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::{SimDisk, Survival},
 };
 use narad_meta::{MetaError, MetaStore};
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use narad_core::{
     disk::OsDisk,
-    testkit::{CallKind, Failure, Fault, Survival},
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::Survival,
 };
 use narad_meta::{
     Action, Grant, MetaError, MetaStore, PasswordHash, RedbMetaStore, User, UserChange, UserName,

@@ -3,10 +3,7 @@
 use std::{iter::repeat_n, panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::FutureExt;
-use narad_core::{
-    Error,
-    log::{CommitObserver, Log},
-};
+use narad_core::{Error, internal::CommitObserver, log::Log};
 use tracing::Instrument;
 
 use super::{Lanes, lane::Load};

@@ -18,8 +18,11 @@ use std::{
 use narad_core::{
     Error,
     format::{Batch, Offset},
-    internal::trace::{Scope, step},
-    log::{CommitObserver, Log},
+    internal::{
+        CommitObserver,
+        trace::{Scope, step},
+    },
+    log::Log,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -196,7 +199,7 @@ impl Direct {
         matches!(tokio::spawn(see_through.in_current_span()).await, Ok(Ok(_)))
     }
 
-    /// See [`append_at`](crate::internal::append_at).
+    /// See [`append_at`](crate::append_at).
     pub(crate) async fn append(
         &self,
         messages: &[Staged],

@@ -8,8 +8,7 @@ use std::{
 
 use narad_core::{
     format::{Offset, RecordParts},
-    internal::trace::is_traced,
-    log::CommitObserver,
+    internal::{CommitObserver, trace::is_traced},
 };
 use opentelemetry::trace::SpanContext;
 use parking_lot::Mutex;

@@ -7,8 +7,8 @@ use std::{ops::Range, sync::Arc};
 use narad_core::{
     Error,
     format::{Offset, Record},
+    internal::metrics::PluginCalls,
     log::Log,
-    metrics::PluginCalls,
     store::TopicSpec,
 };
 

@@ -12,9 +12,11 @@ use std::{
 
 use narad_core::{
     Error,
-    disk::{Disk, DiskExt, File, FileExt, OpenMode, parent_of},
-    format::{Offset, POSITION_LEN, decode_watermark, encode_watermark},
-    metrics::Metrics,
+    disk::{Disk, File, OpenMode},
+    format::Offset,
+    internal::{
+        DiskExt, FileExt, POSITION_LEN, decode_watermark, encode_watermark, metrics::Metrics, parent_of,
+    },
 };
 
 const FILE_NAME: &str = "checkpoint";

@@ -20,10 +20,10 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use narad_core::{
-    disk::{Disk, DiskExt, File, FileExt, OpenMode},
+    disk::{Disk, File, OpenMode},
     format::Offset,
     identity::{Incarnation, PartitionId},
-    log::CommitObserver,
+    internal::{CommitObserver, DiskExt, FileExt},
     runtime::Runtime,
 };
 use parking_lot::Mutex;

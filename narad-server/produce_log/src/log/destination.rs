@@ -22,8 +22,10 @@ use narad_core::{
     Error,
     format::{Batch, RecordParts},
     identity::{Incarnation, PartitionId},
-    internal::trace::Scope,
-    metrics::{Metrics, PluginCalls},
+    internal::{
+        metrics::{Metrics, PluginCalls},
+        trace::Scope,
+    },
     runtime::Runtime,
 };
 use smallvec::SmallVec;

@@ -13,7 +13,7 @@ use narad_core::{
     disk::Disk,
     format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
-    log::inspect::{Inspected, inspect},
+    internal::inspect::{Inspected, inspect},
     plugin::CodecSet,
 };
 

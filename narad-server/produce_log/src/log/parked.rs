@@ -20,8 +20,8 @@ use std::{
 
 use narad_core::{
     Error,
-    disk::if_there,
     format::{Batch, Offset, Record, RecordParts},
+    internal::if_there,
     log::{Log, LogOptions},
     runtime::Runtime,
 };

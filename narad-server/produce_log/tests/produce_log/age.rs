@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_core::{
+    internal::testkit::seed,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_produce_log::{ProduceLog, Staged};
 use tokio::time::{advance, pause, resume};

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
+    testkit::{SimDisk, Survival},
+};
 use narad_produce_log::ProduceLogError;
 
 use crate::support::{BOUND, ID, SEGMENT, message, open, produce_log_writes, quick, until};

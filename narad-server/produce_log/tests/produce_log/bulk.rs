@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
+    testkit::{SimDisk, Survival},
+};
 use narad_produce_log::{ProduceLog, Staged};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 

@@ -9,8 +9,9 @@ use futures_util::{
     future::{BoxFuture, join_all, try_join_all},
 };
 use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_produce_log::{ProduceLog, ProduceLogError, ProduceLogOptions, spans};
 use opentelemetry::{Context, trace::TraceContextExt};

@@ -1,8 +1,11 @@
 //! The checkpoint: where a restart resumes, whatever the file contains, and which segments are deleted.
 
 use narad_core::{
-    format::encode_watermark,
-    testkit::{Call, CallKind, SimDisk, Survival, seed},
+    internal::{
+        encode_watermark,
+        testkit::{Call, CallKind, seed},
+    },
+    testkit::{SimDisk, Survival},
 };
 
 use crate::support::{BOUND, CHECKPOINT, ID, PRODUCE_LOG, message, open, quick, texts, until};

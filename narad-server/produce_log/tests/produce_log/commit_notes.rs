@@ -4,7 +4,8 @@ use std::{collections::HashMap, time::Duration};
 
 use narad_core::{
     format::Batch,
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::ProduceLogOptions;
 

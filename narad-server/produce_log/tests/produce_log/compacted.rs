@@ -7,9 +7,13 @@ use std::{
 };
 
 use narad_core::{
-    format::{Batch, Offset, encode_watermark},
+    format::{Batch, Offset},
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, Gate, seed},
+    },
     log::{Log, LogOptions},
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
+    testkit::{SimDisk, Survival},
 };
 use narad_produce_log::{ProduceLog, ProduceLogError, Staged};
 

@@ -3,8 +3,8 @@
 use std::{collections::HashSet, time::Duration};
 
 use narad_core::{
-    format::encode_watermark,
-    testkit::{SimDisk, Survival, seed},
+    internal::{encode_watermark, testkit::seed},
+    testkit::{SimDisk, Survival},
 };
 
 use crate::support::{BOUND, Fake, ID, message, open, open_with, quick, runtime};

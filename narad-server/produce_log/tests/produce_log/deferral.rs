@@ -7,7 +7,8 @@ use std::{
 
 use narad_core::{
     identity::Incarnation,
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    internal::testkit::{CallKind, Fault, Gate, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::{ProduceLog, Staged};
 use tokio::{sync::Notify, time::timeout};

@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
+    testkit::SimDisk,
+};
 use narad_produce_log::ProduceLog;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 

@@ -8,9 +8,10 @@ use std::sync::{
 use bytes::Bytes;
 use narad_core::{
     format::CodecNumber,
+    internal::testkit::seed,
     plugin::{Codec, FrameContext, MissingResource, PluginError},
     store::TopicSpec,
-    testkit::{SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::Staged;
 

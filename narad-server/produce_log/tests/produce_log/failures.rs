@@ -4,8 +4,11 @@
 use std::time::Duration;
 
 use narad_core::{
-    format::encode_watermark,
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, Gate, seed},
+    },
+    testkit::SimDisk,
 };
 use narad_produce_log::ProduceLogError;
 

@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     identity::Incarnation,
+    internal::testkit::{CallKind, Fault, Gate, seed},
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{CallKind, Fault, Gate, ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_produce_log::ProduceLog;
 use parking_lot::Mutex;

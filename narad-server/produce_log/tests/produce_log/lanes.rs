@@ -4,10 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use narad_core::{
-    format::encode_watermark,
     identity::Incarnation,
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, Gate, seed},
+    },
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::Staged;
 use parking_lot::Mutex;

@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     identity::Incarnation,
+    internal::testkit::seed,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
-    testkit::{SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::{ProduceLog, ProduceLogOptions, Staged};
 use tokio::time::timeout;

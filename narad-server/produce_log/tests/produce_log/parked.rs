@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use narad_core::{
-    format::{Headers, Offset, encode_watermark},
+    format::{Headers, Offset},
     identity::PartitionId,
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, Survival, seed},
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, Gate, seed},
+    },
+    testkit::{SimDisk, Survival},
 };
-use narad_produce_log::{
-    ProduceLog, ProduceLogError, ProduceLogOptions, Staged,
-    internal::{Waiting, count_waiting},
-};
+use narad_produce_log::{ProduceLog, ProduceLogError, ProduceLogOptions, Staged, Waiting, count_waiting};
 
 use crate::support::{
     BOUND, CHECKPOINT, Fake, ID, PRODUCE_LOG, SEGMENT, message, open, open_with, produce_log_bytes, quick,

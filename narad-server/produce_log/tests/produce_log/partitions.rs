@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use narad_core::{
     identity::Incarnation,
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::{ProduceLogError, Staged};
 

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use narad_core::{
     format::Headers,
+    internal::testkit::{CallKind, Fault, Gate, seed},
     store::TopicSpec,
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_produce_log::{ProduceLogError, Staged};
 

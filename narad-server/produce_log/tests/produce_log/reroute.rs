@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use narad_core::testkit::{CallKind, Failure, Fault, Gate, SeedGuard, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, Gate, SeedGuard, seed},
+    testkit::SimDisk,
+};
 use narad_produce_log::Staged;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 

@@ -1,6 +1,6 @@
 //! Finished messages do not fill a disk that is smaller than a segment.
 
-use narad_core::testkit::{SimDisk, seed};
+use narad_core::{internal::testkit::seed, testkit::SimDisk};
 use narad_produce_log::{ProduceLog, ProduceLogError};
 
 use crate::support::{BOUND, ID, message, open, produce_log_bytes, quick, until};

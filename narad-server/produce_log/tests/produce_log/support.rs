@@ -17,11 +17,12 @@ use narad_core::{
     clock::SystemClock,
     format::{Headers, Offset, Record},
     identity::{Incarnation, LogIdentity, PartitionId},
+    internal::testkit::{Call, CallKind},
     log::{Log, LogOptions},
     plugin::{WakeNotifier, WakeReason},
     runtime::{Runtime, RuntimeOptions},
     store::TopicSpec,
-    testkit::{Call, CallKind, SimDisk},
+    testkit::SimDisk,
 };
 use narad_produce_log::{
     ProduceLog, ProduceLogError, ProduceLogOptions, Staged, ThreadLender,

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use narad_core::testkit::{CallKind, Fault, Gate, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Fault, Gate, seed},
+    testkit::SimDisk,
+};
 use narad_produce_log::ProduceLog;
 
 use crate::support::{BOUND, Fake, ID, SEGMENT, message, open, produce_log_writes, quick, spawn, until};

@@ -5,8 +5,12 @@ use std::path::Path;
 
 use narad_core::{
     disk::Disk,
-    format::{Offset, encode_watermark},
-    testkit::{CallKind, Failure, Fault, SimDisk, Survival, seed},
+    format::Offset,
+    internal::{
+        encode_watermark,
+        testkit::{CallKind, Failure, Fault, seed},
+    },
+    testkit::{SimDisk, Survival},
 };
 use narad_produce_log::ProduceLog;
 

@@ -12,8 +12,9 @@ use std::{
 use futures_util::future::join_all;
 use narad_core::{
     identity::{Incarnation, PartitionId},
+    internal::Followers,
     runtime::Runtime,
-    store::{Followers, Store},
+    store::Store,
 };
 use narad_produce_log::partitions::{Lookup, Partitions};
 use parking_lot::RwLock;

@@ -8,7 +8,7 @@ use std::{fmt, sync::Weak};
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{Expired, Followed, Followers},
+    internal::{Expired, Followed, Followers},
     units::duration::millis,
 };
 

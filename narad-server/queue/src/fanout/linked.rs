@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use narad_core::{
     Error,
-    format::{FanoutCursor, Offset},
+    format::Offset,
     identity::{Incarnation, PartitionId},
+    internal::FanoutCursor,
     store::{Store, TopicSpec},
 };
 

@@ -31,8 +31,7 @@ impl Lag {
 pub struct LinkStats {
     /// The parent.
     pub parent: Arc<str>,
-    /// The incarnation of the parent. Not promised.
-    #[doc(hidden)]
+    /// The incarnation of the parent.
     pub parent_id: Incarnation,
     /// The child.
     pub child: Arc<str>,

@@ -63,9 +63,10 @@ mod tests {
     use narad_core::{
         format::Batch,
         identity::Incarnation,
+        internal::testkit::seed,
         runtime::{Runtime, RuntimeOptions},
         store::{Store, StoreOptions, TopicSpec},
-        testkit::{SimDisk, seed},
+        testkit::SimDisk,
     };
 
     use super::*;

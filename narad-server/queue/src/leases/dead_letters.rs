@@ -57,7 +57,6 @@ pub trait DeadLetters: Debug + Send + Sync + 'static {
 
     /// Like [`copy`](Self::copy), for several messages of one topic. Returns each outcome. No message overtakes one
     /// of its key.
-    #[doc(hidden)]
     async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
         let mut copied = Vec::new();
         for letter in letters {
@@ -119,7 +118,6 @@ impl Queues {
 
     /// Stops moving messages to dead-letter topics, except for rejects. Waits up to `deadline` for the running moves:
     /// one that has not ended when the store closes is made again after the next start.
-    #[doc(hidden)]
     pub async fn stop_dead_letters(&self, deadline: Duration) {
         self.shared.moves_stopped.send_replace(true);
         if tokio::time::timeout(deadline, self.shared.moves_stopped.closed()).await.is_err() {

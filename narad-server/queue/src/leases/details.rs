@@ -9,7 +9,8 @@ use narad_core::{
     Error,
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{ConsumerDetails, TopicSpec},
+    internal::ConsumerDetails,
+    store::TopicSpec,
 };
 use parking_lot::Mutex;
 

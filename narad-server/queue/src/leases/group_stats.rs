@@ -3,7 +3,7 @@
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{ConsumerPosition, PartitionStats},
+    internal::{ConsumerPosition, PartitionStats},
 };
 
 use super::{

@@ -10,11 +10,7 @@ use std::{
 };
 
 use narad_core::{
-    Error,
-    format::Offset,
-    log::Log,
-    store::{Expired, TopicSpec},
-    units::duration::millis,
+    Error, format::Offset, internal::Expired, log::Log, store::TopicSpec, units::duration::millis,
 };
 
 use super::{Queues, due::Due, shared::Shared};

@@ -8,9 +8,11 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     Error,
     identity::PartitionId,
-    internal::trace::{Scope, step},
+    internal::{
+        RecoveredPosition,
+        trace::{Scope, step},
+    },
     log::Log,
-    store::RecoveredPosition,
 };
 
 use super::{

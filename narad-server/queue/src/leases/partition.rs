@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{format::Offset, store::ConsumerPosition};
+use narad_core::{format::Offset, internal::ConsumerPosition};
 
 pub(super) use self::{by_offset::Open, changes::decode, facts::Facts, saved::SavedQueue};
 use self::{parked::Parked, turns::Turns, unsettled::Unsettled};

@@ -135,7 +135,6 @@ impl Queues {
     }
 
     /// Like [`settle`](Self::settle), for several leases. Calls `report` for each in order, while the queue is locked.
-    #[doc(hidden)]
     pub fn settle_each(
         &self,
         topic: &QueueTopic,
@@ -167,7 +166,6 @@ impl Queues {
     }
 
     /// Like [`reject`](Self::reject), for several leases. Tries them in order, and returns each outcome.
-    #[doc(hidden)]
     pub async fn reject_each(
         &self,
         topic: &QueueTopic,
@@ -323,7 +321,6 @@ impl Queues {
     }
 
     /// Returns the partitions in which consumers wait for a record that could not be read, each with the reason.
-    #[doc(hidden)]
     pub fn failed_reads(&self) -> BTreeMap<(Arc<str>, PartitionId), String> {
         let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
         let mut failed = BTreeMap::new();

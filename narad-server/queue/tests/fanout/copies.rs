@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use narad_core::{
     format::{Batch, Headers, Offset, Record, RecordParts},
-    testkit::{CallKind, seed},
+    internal::testkit::{CallKind, seed},
 };
 
 use crate::support::{Bed, CHILDREN, PARENT, cursor_path, disk, link, pass, settle};

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use narad_core::{
     format::Offset,
-    testkit::{CallKind, Failure, Fault, ManualClock, SimDisk, Survival, seed},
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 
 use crate::support::{Bed, CHILDREN, PARENT, cursor_path, disk, link, pass, settle};
@@ -206,7 +207,7 @@ async fn a_cursor_is_private_and_goes_with_the_parent() {
     let spec = bed.spec(PARENT);
     bed.store.delete_topic(PARENT, spec.incarnation).unwrap();
     assert_eq!(bed.cursor(0, CHILD), None);
-    let cursor = narad_core::format::FanoutCursor { epoch: 1, next: Offset::from(5) };
+    let cursor = narad_core::internal::FanoutCursor { epoch: 1, next: Offset::from(5) };
     let partition = narad_core::identity::PartitionId(0);
     let written = bed.store.record_fanout_cursor(&spec, partition, CHILD, cursor);
     assert!(written.is_err(), "nothing is written into a directory that is gone");

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use narad_core::{disk::Disk as _, format::Batch, testkit::seed};
+use narad_core::{disk::Disk as _, format::Batch, internal::testkit::seed};
 
 use crate::support::{Bed, CHILDREN, PARENT, disk, link, pass, settle};
 

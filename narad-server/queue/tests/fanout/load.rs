@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use narad_core::{format::Batch, testkit::seed};
+use narad_core::{format::Batch, internal::testkit::seed};
 
 use crate::support::{Bed, CHILDREN, child_id, disk, link, pass, settle};
 

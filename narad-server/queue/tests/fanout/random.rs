@@ -13,8 +13,9 @@ use narad_core::{
     clock::Clock as _,
     format::Batch,
     identity::PartitionId,
+    internal::testkit::{Failure, Fault, SeedGuard, seed},
     store::TopicSpec,
-    testkit::{Failure, Fault, ManualClock, SeedGuard, SimDisk, Survival, seed},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 use narad_queue::fanout::Link;
 use rand::{RngExt, SeedableRng, rngs::StdRng};

@@ -5,9 +5,8 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     format::Offset,
     identity::PartitionId,
+    internal::{ConsumerPosition, Followed, Followers, testkit::seed},
     plugin::{RetentionDecision, RetentionPolicy, RetentionView},
-    store::{ConsumerPosition, Followed, Followers},
-    testkit::seed,
 };
 use narad_queue::fanout::NotKnownYet;
 

@@ -15,8 +15,9 @@ use async_trait::async_trait;
 use narad_core::{
     clock::Clock,
     disk::Disk,
-    format::{Batch, CodecNumber, FanoutCursor, Offset, Record, decode_fanout_cursor},
+    format::{Batch, CodecNumber, Offset, Record},
     identity::{Incarnation, PartitionId},
+    internal::{FanoutCursor, decode_fanout_cursor},
     log::Log,
     plugin::{Codec, FrameContext, PluginError},
     runtime::Runtime,

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use narad_core::testkit::{CallKind, Failure, Fault, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::SimDisk,
+};
 use narad_queue::leases::{Consume, DeadLetter, DeadLetters, QueueError, Receipt, Runs, Settle};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};

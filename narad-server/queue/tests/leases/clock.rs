@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::testkit::{ManualClock, SimDisk, seed};
+use narad_core::{
+    internal::testkit::seed,
+    testkit::{ManualClock, SimDisk},
+};
 use narad_queue::leases::{Amend, Amended, Proof, QueueError, Settle};
 
 use crate::support::{BOUND, Bed, HOUR, ID, text, wait};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use narad_core::{
     clock::Clock,
-    testkit::{SeedGuard, seed},
+    internal::testkit::{SeedGuard, seed},
 };
 use narad_queue::{
     headers::DELIVER_AT,

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use narad_core::{
     identity::PartitionId,
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    internal::testkit::{CallKind, Failure, Fault, seed},
+    testkit::SimDisk,
 };
 use narad_queue::leases::{Consume, QueueError, Runs, Settle};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::{SimDisk, seed};
+use narad_core::{internal::testkit::seed, testkit::SimDisk};
 use narad_queue::leases::{Consume, Settle};
 
 use crate::support::{BOUND, Bed, HOUR, pinned, text, wait};

@@ -5,7 +5,8 @@ use std::time::Duration;
 use narad_core::{
     format::{Batch, Headers, RecordParts},
     identity::{Incarnation, PartitionId},
-    testkit::{CallKind, Failure, Fault, Gate, SimDisk, seed},
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
+    testkit::SimDisk,
 };
 use narad_queue::{
     headers::DELIVER_AT,

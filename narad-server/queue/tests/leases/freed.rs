@@ -11,7 +11,8 @@ use std::{
 use async_trait::async_trait;
 use narad_core::{
     format::Batch,
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    internal::testkit::{CallKind, Fault, Gate, seed},
+    testkit::SimDisk,
 };
 use narad_queue::{
     headers::GROUP,

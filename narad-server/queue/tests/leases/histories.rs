@@ -18,9 +18,10 @@ use narad_core::{
     clock::Clock,
     format::{Batch, Headers, RecordParts},
     identity::PartitionId,
+    internal::testkit::{SeedGuard, seed},
     runtime::Runtime,
     store::{Store, StoreOptions, TopicSpec},
-    testkit::{ManualClock, SeedGuard, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_queue::{
     headers::DELIVER_AT,

@@ -6,8 +6,9 @@ use futures_util::future::{join, maybe_done};
 use narad_core::{
     format::Offset,
     identity::PartitionId,
+    internal::testkit::{CallKind, Failure, Fault, seed},
     plugin::SilentWake,
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_queue::leases::Consume;
 

@@ -5,7 +5,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::testkit::{ManualClock, SeedGuard, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{SeedGuard, seed},
+    testkit::{ManualClock, SimDisk},
+};
 use narad_queue::leases::{Delivery, QueueError, Settle};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 

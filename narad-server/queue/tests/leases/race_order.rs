@@ -5,7 +5,8 @@ use std::time::Duration;
 use narad_core::{
     format::{Batch, Offset},
     identity::PartitionId,
-    testkit::{CallKind, Fault, Gate, SimDisk, seed},
+    internal::testkit::{CallKind, Fault, Gate, seed},
+    testkit::SimDisk,
 };
 use narad_queue::{
     headers::{DELIVER_AT, GROUP},

@@ -11,7 +11,8 @@ use std::{
 use narad_core::{
     clock::{Clock, SystemClock},
     format::{Batch, Headers, RecordParts},
-    testkit::{SimDisk, conformance, seed},
+    internal::testkit::seed,
+    testkit::{SimDisk, conformance},
 };
 use narad_queue::{
     headers::DELIVER_AT,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use narad_broker::backup::{Manifest, Restored};
+use narad_broker::internal::backup::{Manifest, Restored};
 use narad_cli::CliError;
 
 /// Refuses every URL.

@@ -10,15 +10,16 @@ use std::{
     sync::Arc,
 };
 
-use narad_broker::{
+use narad_broker::internal::{
+    UNFINISHED,
     backup::{BackupDir, Manifest, Restored, restore},
-    internal::{UNFINISHED, damaged_in_backup},
+    damaged_in_backup,
 };
 use narad_bucket::{BackupFolder, BucketDisk, Local, Options, check_new_bucket, last_owner, shards};
 use narad_cli::CliError;
 use narad_core::{
-    disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk, Replica, parent_of},
-    internal::SegmentName,
+    disk::{Disk, OpenMode, OsDisk},
+    internal::{DiskExt, FileExt, Replica, SegmentName, parent_of},
 };
 use object_store::{ObjectStore, path::Path as ObjectPath};
 use tokio::runtime::Handle;

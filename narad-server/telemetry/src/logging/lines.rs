@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use narad_core::units::text::{escaped, is_control};
+use narad_core::internal::text::{escaped, is_control};
 use opentelemetry::trace::TraceContextExt;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::metrics::series::Source;
+use narad_core::internal::metrics::series::Source;
 use narad_tls::innermost;
 use opentelemetry::KeyValue;
 use opentelemetry_sdk::{Resource, logs::SdkLoggerProvider, trace::SdkTracerProvider};
@@ -45,17 +45,33 @@ impl Otlp {
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
     {
         let resource = resource(node);
-        let mut refuse = |name: &str, reason| unusable.push(Unusable { name: format!("{name} over OTLP"), reason });
+        let mut refuse =
+            |name: &str, reason| unusable.push(Unusable { name: format!("{name} over OTLP"), reason });
         let traces = targets.traces.and_then(|target| {
             let exporter = exporters::spans(&target).map_err(|reason| refuse("traces", reason)).ok()?;
             Some(traces::provider(exporter, resource.clone()))
         });
         let logs = targets.logs.and_then(|target| {
             let exporter = exporters::logs(&target).map_err(|reason| refuse("logs", reason)).ok()?;
-            Some(SdkLoggerProvider::builder().with_batch_exporter(exporter).with_resource(resource.clone()).build())
+            Some(
+                SdkLoggerProvider::builder()
+                    .with_batch_exporter(exporter)
+                    .with_resource(resource.clone())
+                    .build(),
+            )
         });
         let layers = traces.iter().map(traces::layer).chain(logs.iter().map(logs::layer)).collect();
-        (Self { resource, metrics: targets.metrics, interval: targets.interval, traces, logs, series: None }, layers)
+        (
+            Self {
+                resource,
+                metrics: targets.metrics,
+                interval: targets.interval,
+                traces,
+                logs,
+                series: None,
+            },
+            layers,
+        )
     }
 
     /// Lets requests ask the sampler before they create a span. Call it once the layers are those of the process.

@@ -2,19 +2,21 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use narad_core::metrics::{
-    HistogramSnapshot,
-    series::{self, Families, Kind, Labels, Sample, Value},
+use narad_core::internal::metrics::{
+    HistogramSnapshot, series,
+    series::{Families, Kind, Labels, Sample, Value},
 };
-use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
-use opentelemetry_proto::tonic::{
-    collector::metrics::v1::ExportMetricsServiceRequest,
-    common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value},
-    metrics::v1::{
-        AggregationTemporality, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint,
-        ResourceMetrics, ScopeMetrics, Sum, metric::Data, number_data_point,
+use opentelemetry_proto::{
+    tonic::{
+        collector::metrics::v1::ExportMetricsServiceRequest,
+        common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value},
+        metrics::v1::{
+            AggregationTemporality, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint,
+            ResourceMetrics, ScopeMetrics, Sum, metric::Data, number_data_point,
+        },
+        resource::v1::Resource,
     },
-    resource::v1::Resource,
+    transform::common::tonic::ResourceAttributesWithSchema,
 };
 
 /// The maximum number of data points in one request. By default, collectors accept four megabytes.

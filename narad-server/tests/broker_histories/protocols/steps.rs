@@ -5,9 +5,11 @@ use std::{
     time::Duration,
 };
 
+use narad_broker::Redrive;
 use narad_server::broker::{
     Consume, DeliverTime, ErrorKind, GivenSettings, GroupStart, Headers, Message, NewTopic, Offset,
-    PartitionId, PartitionReport, ReadRun, Record, Settle, TableChange, backup::BackupState, internal,
+    PartitionId, PartitionReport, ReadRun, Record, Settle, TableChange, internal,
+    internal::backup::BackupState,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
@@ -70,7 +72,7 @@ impl Run {
                 table.set_compaction(Some(&json!("latest")));
             }
             let new = NewTopic { name: name.to_owned(), settings: settings(json), ..NewTopic::default() };
-            internal::create_topic(&session, new, Some(true), table).await.unwrap();
+            session.create_topic(NewTopic { spread: Some(true), table, ..new }).await.unwrap();
         }
         for group in [V1_GROUP, SHARE_GROUP] {
             session.consumer(TOPIC).unwrap().create_group(group, GroupStart::Earliest).await.unwrap();
@@ -303,7 +305,7 @@ impl Run {
         let session = self.machine.session();
         let patience = Patience::new();
         // After a restore, letters that were moved just before the backup lie in front of this one again.
-        let redrive = async || session.consumer(DEAD).unwrap().redrive(None, 1000).await;
+        let redrive = async || session.consumer(DEAD).unwrap().redrive(Redrive::up_to(1000)).await;
         while until_answered(redrive).await.unwrap() == 0 {
             patience.wait("the dead letter does not come").await;
         }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use narad_broker::Redrive;
 use narad_bucket::testkit::Limits;
-use narad_core::testkit::{CallKind, Fault};
+use narad_core::internal::testkit::{CallKind, Fault};
 use narad_server::broker::{GroupStart, Message, NewTopic, PartitionId, Session, Settle};
 use serde_json::json;
 
@@ -104,7 +105,8 @@ fn a_redrive_leaves_the_dead_letter_that_arrives_while_it_reads() {
         let segments = format!("{DEAD}/p{partition:05}/*.log");
         let hang = history.machine.hang(|gate| Fault::hold(CallKind::Read, gate).named(segments).at(1));
         let (session, patience) = (history.machine.session(), Patience::new());
-        let redrive = tokio::spawn(async move { session.consumer(DEAD).unwrap().redrive(None, 1000).await });
+        let redrive =
+            tokio::spawn(async move { session.consumer(DEAD).unwrap().redrive(Redrive::up_to(1000)).await });
         while hang.gate.arrived() == 0 {
             patience.wait("the redrive does not read from the disk").await;
         }

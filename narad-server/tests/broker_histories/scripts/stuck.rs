@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_core::testkit::CallKind;
+use narad_core::internal::testkit::CallKind;
 
 use super::setup::{ON_A_DISK, WITH_A_BUCKET};
 use crate::{

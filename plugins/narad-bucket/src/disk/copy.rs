@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use narad_core::disk::{DirEntry, DiskExt, File, FileExt, FileKind, OpenMode, parent_of};
+use narad_core::{
+    disk::{DirEntry, File, FileKind, OpenMode},
+    internal::{DiskExt, FileExt, parent_of},
+};
 
 use super::{
     extents::{Extent, Source},

@@ -6,7 +6,10 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use narad_core::disk::{Disk, DiskExt, FileExt, FileKind, Metadata, OpenMode, if_there};
+use narad_core::{
+    disk::{Disk, FileKind, Metadata, OpenMode},
+    internal::{DiskExt, FileExt, if_there},
+};
 use tokio::time::sleep;
 
 use super::{
@@ -123,7 +126,7 @@ impl Shared {
         Ok(self.find(name))
     }
 
-    /// See [`Replica::exclude`](narad_core::disk::Replica::exclude).
+    /// See [`Replica::exclude`](narad_core::internal::Replica::exclude).
     pub(super) fn exclude(&self, name: &str) -> io::Result<()> {
         let _names = self.names.lock();
         let (is_excluded, is_known) = {
@@ -149,7 +152,7 @@ impl Shared {
         Ok(())
     }
 
-    /// See [`Replica::include`](narad_core::disk::Replica::include).
+    /// See [`Replica::include`](narad_core::internal::Replica::include).
     pub(super) async fn include(self: &Arc<Self>, name: String) -> io::Result<()> {
         let (shared, dir) = (Arc::clone(self), name.clone());
         let Some(id) = run_blocking(move || shared.begin_to_include(&dir)).await?? else { return Ok(()) };
@@ -233,8 +236,11 @@ mod tests {
     use std::cell::RefCell;
 
     use narad_core::{
-        disk::Replica,
-        testkit::{Failure, Fault, SimDisk},
+        internal::{
+            Replica,
+            testkit::{Failure, Fault},
+        },
+        testkit::SimDisk,
     };
     use rand::{RngExt, SeedableRng, rngs::StdRng};
     use tokio::time::{Instant, timeout, timeout_at};

@@ -13,7 +13,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::disk::{Access, File, FileExt, FileId, OpenMode};
+use narad_core::{
+    disk::{Access, File, FileId, OpenMode},
+    internal::FileExt,
+};
 use parking_lot::Mutex;
 
 use super::{

@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 
-use narad_core::disk::{
-    DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode, Replica, if_there, parent_of,
+use narad_core::{
+    disk::{DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode},
+    internal::{Replica, if_there, parent_of},
 };
 use object_store::ObjectStore;
 use tokio::task::JoinHandle;
@@ -42,7 +43,7 @@ pub struct Local {
 /// use std::sync::Arc;
 ///
 /// use narad_bucket::{BucketDisk, Local, Options};
-/// use narad_core::disk::{Disk, FileExt, OpenMode, OsDisk};
+/// use narad_core::{disk::Disk, internal::FileExt, disk::OpenMode, disk::OsDisk};
 /// use object_store::{memory::InMemory, path::Path};
 ///
 /// # #[tokio::main]

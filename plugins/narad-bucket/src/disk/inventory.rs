@@ -5,7 +5,10 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use narad_core::disk::{Disk, DiskExt, OpenMode};
+use narad_core::{
+    disk::{Disk, OpenMode},
+    internal::DiskExt,
+};
 use parking_lot::MutexGuard;
 
 use super::{

@@ -8,7 +8,10 @@
 
 use std::{io, path::Path};
 
-use narad_core::disk::{Disk, File, FileExt};
+use narad_core::{
+    disk::{Disk, File},
+    internal::FileExt,
+};
 
 use super::inventory::Inventory;
 use crate::progress::Progress;

@@ -2,7 +2,10 @@
 
 use std::{io, path::Path};
 
-use narad_core::disk::{Disk, DiskExt, FileKind, Metadata, OpenMode};
+use narad_core::{
+    disk::{Disk, FileKind, Metadata, OpenMode},
+    internal::DiskExt,
+};
 
 use super::{
     copy::complete,

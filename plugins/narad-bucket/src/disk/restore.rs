@@ -2,7 +2,10 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use narad_core::disk::{Disk, DiskExt, File, OpenMode};
+use narad_core::{
+    disk::{Disk, File, OpenMode},
+    internal::DiskExt,
+};
 use object_store::ObjectStore;
 use tokio::time::{Instant, sleep};
 

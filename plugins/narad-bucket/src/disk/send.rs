@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::plugin::EndedCycle;
+use narad_core::internal::EndedCycle;
 use prost::Message;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -114,7 +114,7 @@ impl Shared {
         Ok(true)
     }
 
-    /// See [`Replica::prove_ownership`](narad_core::disk::Replica::prove_ownership).
+    /// See [`Replica::prove_ownership`](narad_core::internal::Replica::prove_ownership).
     pub(super) async fn prove_ownership(&self) -> Result<(), Error> {
         let _sending = self.sending.lock().await;
         let _proving = Proving::begin(self);

@@ -86,7 +86,6 @@ impl BucketSnapshot {
     }
 
     /// Returns the directories that an owner has created on its own disk alone.
-    #[doc(hidden)]
     pub fn outside_dirs(&self) -> Vec<String> {
         self.tree.excluded().filter(|dir| dir.id != 0).map(|dir| dir.path).collect()
     }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{clock::Clock, disk::Disk, plugin::Regroup};
+use narad_core::{clock::Clock, disk::Disk, internal::Regroup};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use tokio::{
     sync::{Notify, Semaphore, watch},

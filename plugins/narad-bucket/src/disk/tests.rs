@@ -25,8 +25,12 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, File, FileExt, OpenMode},
-    testkit::{CallKind, Failure, Fault, SimDisk},
+    disk::{Disk, File, OpenMode},
+    internal::{
+        FileExt,
+        testkit::{CallKind, Failure, Fault},
+    },
+    testkit::SimDisk,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::{

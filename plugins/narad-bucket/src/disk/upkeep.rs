@@ -203,7 +203,7 @@ impl Shared {
         is_done
     }
 
-    /// See [`Replica::troubles`](narad_core::disk::Replica::troubles).
+    /// See [`Replica::troubles`](narad_core::internal::Replica::troubles).
     pub(super) fn troubles(&self) -> Vec<String> {
         let writes = self.heartbeat.failure().map(|(_, why)| why);
         let writes = writes.or_else(|| self.log.write_failure.lock().clone());

@@ -11,8 +11,9 @@ use narad_bucket::{
     testkit::{Faults, SimBucket},
 };
 use narad_core::{
-    disk::{Disk, DiskExt, FileExt, OpenMode, OsDisk},
+    disk::{Disk, OpenMode, OsDisk},
     format::{Batch, Offset},
+    internal::{DiskExt, FileExt},
     log::{Log, LogOptions},
     runtime::{Runtime, RuntimeOptions},
     testkit::Verbatim,

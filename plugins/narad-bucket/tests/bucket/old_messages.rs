@@ -7,8 +7,9 @@ use narad_bucket::{
     testkit::{Faults, Limits, SimBucket},
 };
 use narad_core::{
-    disk::{Disk, FileExt, OpenMode, Replica},
+    disk::{Disk, OpenMode},
     format::Offset,
+    internal::{FileExt, Replica},
     log::{Log, LogOptions},
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk, Verbatim},

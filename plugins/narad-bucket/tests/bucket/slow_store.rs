@@ -8,7 +8,8 @@ use narad_bucket::{
     wait_for_turn,
 };
 use narad_core::{
-    disk::{Disk, OpenMode, Replica},
+    disk::{Disk, OpenMode},
+    internal::Replica,
     testkit::SimDisk,
 };
 use tokio::time::{Instant, sleep, timeout};

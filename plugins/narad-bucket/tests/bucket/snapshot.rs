@@ -9,8 +9,9 @@ use std::{
 
 use narad_bucket::{BucketDisk, BucketSnapshot, Local, Options};
 use narad_core::{
-    disk::{Disk, DiskExt, FileKind, OpenMode, OsDisk},
+    disk::{Disk, FileKind, OpenMode, OsDisk},
     format::Batch,
+    internal::DiskExt,
     log::{Log, LogOptions},
     runtime::{Runtime, RuntimeOptions},
     store::{Store, StoreOptions},

@@ -8,13 +8,17 @@ use std::{
 use narad_codec_aead::{Aead, AeadError, Cipher};
 use narad_core::{
     Error,
-    format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, Offset, RecordParts},
+    format::{Batch, CodecNumber, Offset, RecordParts},
     identity::Incarnation,
+    internal::{
+        FrameHeader, HEADER_LEN,
+        testkit::{CallKind, Failure, Fault},
+    },
     log::{Log, LogOptions},
     plugin::{Codec, FrameContext, MissingResource, PluginError},
     runtime::Runtime,
     store::TopicSpec,
-    testkit::{CallKind, Failure, Fault, ManualClock, SimDisk},
+    testkit::{ManualClock, SimDisk},
 };
 
 use crate::support::{ONE, OTHER_ONE, TWO, aead, log};

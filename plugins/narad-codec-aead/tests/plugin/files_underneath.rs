@@ -12,11 +12,12 @@ use narad_core::{
     disk::Disk,
     format::{CodecNumber, Offset, Record},
     identity::LogIdentity,
+    internal::testkit::{CallKind, Failure, Fault, seed},
     origin,
     plugin::{
         Codec, FrameContext, NoConfig, PluginContext, PluginDir, PluginError, Registry, Sample, StoredFrames,
     },
-    testkit::{CallKind, Failure, Fault, SimDisk, seed},
+    testkit::SimDisk,
 };
 use serde_json::json;
 use tempfile::TempDir;

@@ -2,8 +2,9 @@
 
 use narad_codec_zstd_dict::{ZstdDict, ZstdDictConfig, ZstdDictError};
 use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault},
     plugin::Codec,
-    testkit::{CallKind, Failure, Fault, SimDisk},
+    testkit::SimDisk,
     units::size::WithUnits,
 };
 

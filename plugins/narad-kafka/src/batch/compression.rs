@@ -3,7 +3,7 @@
 use std::{fmt::Display, io::Read};
 
 use kafka_protocol::ResponseError;
-use narad_http::internal::decompress::{Failure, fitted, gzip, zstd};
+use narad_http::decompress::{Failure, fitted, gzip, zstd};
 
 use super::records::Refusal;
 

@@ -8,7 +8,7 @@ use narad_broker::{
     NewRecord,
     front_end::{Held, Memory},
 };
-use narad_http::internal::decompress::{Failure, MAX_BLOCKS};
+use narad_http::decompress::{Failure, MAX_BLOCKS};
 use tokio::time::Instant;
 
 use super::{

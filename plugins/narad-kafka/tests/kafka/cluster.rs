@@ -12,15 +12,16 @@ use kafka_protocol::{
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     },
 };
-use narad_broker::{Broker, security::Access, settings::BrokerSettings};
+use narad_broker::{Broker, internal::Opening, security::Access, settings::BrokerSettings};
 use narad_bucket::testkit::{Faults, SimBucket};
 use narad_cluster::{
     Node, Options, Services,
     testkit::{SimEtcd, SimNetwork},
 };
 use narad_core::{
+    internal::testkit::seed,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_kafka::Settings;
 
@@ -71,7 +72,7 @@ impl Surroundings {
             disk,
         };
         let open = async |cluster| {
-            Broker::open_node(Runtime::new(runtime), registry(), settings, |_| (), cluster).await
+            Opening::default().join(Runtime::new(runtime), registry(), settings, cluster).await
         };
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await.unwrap();
         Member { node, kafka: Listening::on(&broker, Settings::default()).await, broker }

@@ -8,8 +8,9 @@ use narad_broker::{
     settings::BrokerSettings,
 };
 use narad_core::{
+    internal::testkit::seed,
     runtime::{Runtime, RuntimeOptions},
-    testkit::{SimDisk, seed},
+    testkit::SimDisk,
 };
 use narad_kafka::Settings;
 use serde_json::json;

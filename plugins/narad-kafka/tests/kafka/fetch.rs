@@ -10,7 +10,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, Consume, DeliverTime, Message, Offset, PartitionId, Settle};
-use narad_core::testkit::{CallKind, Failure, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 use serde_json::json;
 
 use crate::{

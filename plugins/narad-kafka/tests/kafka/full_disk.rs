@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{CreateTopicsRequest, create_topics_request::CreatableTopic};
 use narad_broker::Readiness;
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 
 use crate::{
     groups::requests::commit,

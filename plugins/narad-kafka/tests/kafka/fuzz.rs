@@ -11,7 +11,7 @@ use kafka_protocol::{
         buf::{ByteBuf, NotEnoughBytesError},
     },
 };
-use narad_core::testkit::{SeedGuard, seed};
+use narad_core::internal::testkit::{SeedGuard, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use crate::rig::{Batch, Bed, PATIENCE};

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use kafka_protocol::ResponseError::InvalidRecord;
 use narad_broker::{
-    BrokerError, ChildOf, Consume, DeliverTime, Message, NewTopic, PartitionId, TableChange, TopicEdit,
+    BrokerError, ChildOf, Consume, DeliverTime, Message, NewTopic, PartitionId, Redrive, TableChange,
+    TopicEdit,
 };
 use serde_json::{Value, json};
 
@@ -300,7 +301,7 @@ async fn a_redrive_returns_each_message_to_its_partition() {
         consumer.reject(next().await.receipt, None).await.unwrap();
     }
 
-    let moved = bed.session.consumer("dead").unwrap().redrive(None, 100).await.unwrap();
+    let moved = bed.session.consumer("dead").unwrap().redrive(Redrive::up_to(100)).await.unwrap();
 
     let mut places = BTreeSet::new();
     for _ in 0..moved {

@@ -17,7 +17,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Session, security::Caller};
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use uuid::Uuid;
 
 use crate::{

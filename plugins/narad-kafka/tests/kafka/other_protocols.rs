@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
-use narad_broker::{Consume, DeliverTime, Delivery, Message, PartitionId};
+use narad_broker::{Consume, DeliverTime, Delivery, Message, PartitionId, Redrive};
 use serde_json::json;
 
 use crate::{
@@ -93,7 +93,7 @@ async fn a_fetch_passes_the_redrives_of_other_groups() {
     bed.create_topic_with("t", json!({"partitions": 1, "dead_letter": "dead"})).await;
     send(&bed, "failed", None).await;
     reject_one(&bed).await;
-    assert_eq!(bed.session.consumer("dead").unwrap().redrive(None, 1).await.unwrap(), 1);
+    assert_eq!(bed.session.consumer("dead").unwrap().redrive(Redrive::up_to(1)).await.unwrap(), 1);
     assert_eq!(lease(&bed, "t").await.record.offset.get(), 1);
     let mut client = bed.client().await;
 
@@ -120,7 +120,7 @@ async fn a_fetched_dead_letter_can_be_sent_on_and_is_none_then() {
     client.put("copies", Batch::of(&letters)).await.unwrap();
 
     assert_eq!(client.get("copies", 0).await.records, letters);
-    assert_eq!(bed.session.consumer("copies").unwrap().redrive(None, 1).await.unwrap(), 0);
+    assert_eq!(bed.session.consumer("copies").unwrap().redrive(Redrive::up_to(1)).await.unwrap(), 0);
 }
 
 #[tokio::test]

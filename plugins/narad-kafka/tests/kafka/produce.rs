@@ -8,7 +8,7 @@ use kafka_protocol::{
     messages::{InitProducerIdRequest, ProduceRequest, TransactionalId},
 };
 use narad_broker::{Action, ChildOf, Message, NewTopic, PartitionId, TableChange};
-use narad_core::testkit::{CallKind, Failure, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 use serde_json::json;
 
 use crate::rig::{Batch, Bed, Rec, produce_request, text, until};

@@ -9,7 +9,10 @@ use narad_broker::{
     Broker, BrokerError, NewRecord, NewTopic, Offset, PartitionId, ReadFrom, ReadLimits, RecordBatch,
     Sequence, Session, TableChange, security::Caller, settings::BrokerSettings,
 };
-use narad_core::testkit::{CallKind, Failure, Fault, Gate, ManualClock, SimDisk, seed};
+use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault, Gate, seed},
+    testkit::{ManualClock, SimDisk},
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 

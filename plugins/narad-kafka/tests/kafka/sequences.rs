@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError::{self, *};
 use narad_broker::{ChildOf, Consume, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Runs};
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use serde_json::json;
 
 use crate::{

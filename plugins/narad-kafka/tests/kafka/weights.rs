@@ -11,7 +11,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::front_end::Memory;
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 
 use crate::{
     memory::{as_client, with_small_budgets},

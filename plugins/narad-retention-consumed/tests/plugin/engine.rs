@@ -9,9 +9,10 @@ use std::{
 use narad_core::{
     format::{Batch, Offset},
     identity::{Incarnation, PartitionId},
+    internal::{ConsumerPosition, Followed, Followers},
     log::Log,
     runtime::Runtime,
-    store::{ConsumerPosition, Followed, Followers, Store, StoreOptions, TopicSpec},
+    store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk, Verbatim},
 };
 use narad_retention_consumed::Consumed;

@@ -4,10 +4,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{CallKind, Fault, Gate},
     log::{Log, LogOptions},
     plugin::SyncPolicy,
     runtime::Runtime,
-    testkit::{CallKind, Fault, Gate, ManualClock, SimDisk, Survival, Verbatim},
+    testkit::{ManualClock, SimDisk, Survival, Verbatim},
 };
 use narad_sync_policies::{Adaptive, AdaptiveLimits, EveryWrite, Never};
 

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use narad_meta::{Topic, internal::compaction_in};
+use narad_meta::{Topic, compaction_in};
 use serde_json::{Map, Value};
 
 use super::{Comparison, DeclaredTopic, Difference, Kind, given, retention::Retention};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use narad_core::{identity::PartitionId, units::count::counted};
+use narad_core::{identity::PartitionId, internal::count::counted};
 use narad_meta::{LocalStep, MoveStep, Topic, is_local_shard};
 use tokio::time::{Instant, sleep};
 

@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use narad_core::disk::{Disk, DiskExt, if_there};
+use narad_core::{
+    disk::Disk,
+    internal::{DiskExt, if_there},
+};
 use narad_meta::{FIRST_LOCAL_SHARD, is_local_shard};
 use parking_lot::Mutex;
 use tokio::time::sleep;

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
-use narad_meta::{MetaError, Topic, internal::expects_default_group};
+use narad_meta::{MetaError, Topic, expects_default_group};
 use tokio::time::{sleep, timeout};
 
 use super::leases::Queue;

@@ -14,7 +14,7 @@ use tracing::Span;
 use super::writes::Origin;
 use crate::{
     BrokerError,
-    routing::{Shards, answered, calls},
+    routing::{Shards, calls},
     shard::Parcel,
 };
 
@@ -83,7 +83,7 @@ impl Gathering {
 }
 
 /// Stores a request together with others for the same target.
-pub(crate) async fn gather(
+pub(super) async fn gather(
     shards: &Arc<Shards>,
     topic: &Arc<Topic>,
     target: Target,
@@ -125,7 +125,8 @@ async fn store_batch(shards: Arc<Shards>, topic: Arc<Topic>, target: Target, Bat
     let mut stored = None;
     if requests.len() > 1 {
         let parcels = requests.iter().flat_map(|(parcels, _)| parcels).cloned().collect();
-        let store = pin!(calls::writes::store_parcels(&shards,
+        let store = pin!(calls::writes::store_parcels(
+            &shards,
             &topic,
             parcels,
             None,

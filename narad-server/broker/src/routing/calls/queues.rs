@@ -2,16 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
 use narad_produce_log::Staged;
-use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
+use narad_queue::leases::Backlog;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    leases::Queue,
-    writes::{Origin, admit},
-};
+use super::writes::{Origin, admit};
 use crate::{
     BrokerError,
     routing::{

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BrokerError,
-    cluster::View,
     link::CallCounts,
     routing::{
         At, Call, Shards, TopicRef, answered,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
-use narad_queue::internal::Sought;
+use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
 use super::offset_groups::is_offset_group;

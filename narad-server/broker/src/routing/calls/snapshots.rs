@@ -14,7 +14,7 @@ use std::{
 
 use futures_util::future::try_join_all;
 use narad_backup::{BackupDir, Part, Progress, write_part};
-use narad_core::{Error, disk::Snapshot};
+use narad_core::{Error, internal::Snapshot};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;

@@ -6,8 +6,9 @@ use std::{io, path::Path};
 
 use narad_core::{
     Error,
-    disk::{Disk, FileExt, OpenMode, if_there},
+    disk::{Disk, OpenMode},
     format::Offset,
+    internal::{FileExt, if_there},
     log::Log,
 };
 use serde::{Deserialize, Serialize};

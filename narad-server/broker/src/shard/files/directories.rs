@@ -10,7 +10,7 @@ use std::{
 };
 
 use narad_backup::TopicRecord;
-use narad_core::{Error, format::Offset, identity::Incarnation, store::TopicDirectory};
+use narad_core::{Error, format::Offset, identity::Incarnation, internal::TopicDirectory};
 use narad_meta::{Durability, Topic};
 use tokio::time::timeout;
 

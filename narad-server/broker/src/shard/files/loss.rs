@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use narad_core::{
     Error,
-    disk::Snapshot,
     format::Offset,
     identity::PartitionId,
+    internal::{OpenFailure, PartitionHistory, Snapshot, TopicHistory},
     log::Log,
-    store::{OpenFailure, PartitionHistory, TopicHistory, TopicSpec},
+    store::TopicSpec,
 };
 use narad_meta::{Durability, Learned, MetaError, MetaStore, Topic};
 use narad_produce_log::Staged;

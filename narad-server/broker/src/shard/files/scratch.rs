@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use narad_core::disk::{DirEntry, Disk, File, Metadata, OpenMode, Replica};
+use narad_core::{
+    disk::{DirEntry, Disk, File, Metadata, OpenMode},
+    internal::Replica,
+};
 
 /// A disk with a replica that does nothing. So a shard on it never changes what a real bucket keeps. It also trusts its
 /// commit notes, which is right for a backup: all its files are from one instant.

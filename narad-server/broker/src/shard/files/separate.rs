@@ -13,12 +13,13 @@ use std::{
 
 use narad_backup::TopicRecord;
 use narad_core::{
-    disk::{Disk, DiskExt, OsDisk, if_there},
+    disk::{Disk, OsDisk},
     format::Offset,
     identity::{Incarnation, PartitionId},
+    internal::{DiskExt, if_there, mark_directory},
     plugin::Registry,
     runtime::{Runtime, RuntimeOptions},
-    store::{Store, TopicSpec, mark_directory},
+    store::{Store, TopicSpec},
 };
 use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TableChange, Topic};
 use serde_json::Value;

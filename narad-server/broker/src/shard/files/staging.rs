@@ -5,14 +5,10 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-use narad_backup::{
-    BackupDir, Manifest, TopicRecord,
-    internal::{damaged_in_backup, restore_until},
-};
+use narad_backup::{BackupDir, Manifest, TopicRecord, damaged_in_backup, restore_until};
 use narad_core::{
-    disk::{DiskExt, if_there},
     identity::Incarnation,
-    store::{RESTORING, mark_directory},
+    internal::{DiskExt, RESTORING, if_there, mark_directory},
 };
 use serde_json::Value;
 use tokio::{sync::oneshot, time::timeout};

@@ -11,11 +11,10 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, if_there, parent_of},
+    disk::{Disk, FileKind, OpenMode},
     identity::{Incarnation, LogIdentity, PartitionId},
-    internal::SegmentName,
+    internal::{DiskExt, FileExt, SegmentName, if_there, mark_directory, parent_of},
     plugin::MAX_PLUGIN_FILE_BYTES,
-    store::mark_directory,
 };
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize};

@@ -13,11 +13,11 @@ use std::{
 
 use narad_core::{
     Error,
-    disk::{Disk, DiskExt, OpenMode, if_there},
+    disk::{Disk, OpenMode},
     format::Offset,
     identity::{Incarnation, PartitionId},
+    internal::{DiskExt, PartitionHistory, if_there},
     runtime::Runtime,
-    store::PartitionHistory,
 };
 use narad_meta::{Learned, Topic};
 use parking_lot::Mutex;

@@ -11,10 +11,10 @@ use std::{io, path::Path, sync::Arc};
 
 use narad_core::{
     Error,
-    disk::{Disk, if_there},
+    disk::Disk,
     format::Offset,
     identity::PartitionId,
-    store::PartitionHistory,
+    internal::{PartitionHistory, if_there},
 };
 use narad_meta::{Learned, Topic};
 use narad_produce_log::Dispatched;

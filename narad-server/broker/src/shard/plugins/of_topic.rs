@@ -11,9 +11,10 @@ use std::{
 use narad_core::{
     format::CodecNumber,
     identity::{Incarnation, LogIdentity, PartitionId},
+    internal::{PluginPlace, Visit},
     plugin::{
-        Codec, CodecSet, CompactionPolicy, PluginContext, PluginKind, PluginPlace, Registry, RegistryError,
-        RetentionPolicy, SilentWake, SyncPolicy, Visit, WakeNotifier,
+        Codec, CodecSet, CompactionPolicy, PluginContext, PluginKind, Registry, RegistryError,
+        RetentionPolicy, SilentWake, SyncPolicy, WakeNotifier,
     },
     store::{Store, TopicSpec},
 };
@@ -159,7 +160,10 @@ impl Plugins {
         // A new instance would end a running pass.
         spec.compaction = match before.filter(|(earlier, _)| earlier.compaction() == topic.compaction()) {
             Some((_, spec)) => spec.compaction.clone(),
-            None => topic.compaction().map(|own| stored_units::build(&own, |own| self.registry.build(own, &context))).transpose()?,
+            None => topic
+                .compaction()
+                .map(|own| stored_units::build(&own, |own| self.registry.build(own, &context)))
+                .transpose()?,
         };
         // Retention deletes whole segments. If one segment could fill the quota, it would have to delete everything.
         let share = topic.settings.max_bytes / u64::from(topic.settings.partitions.max(1));

@@ -7,7 +7,7 @@ use std::{collections::HashMap, time::Duration};
 
 use narad_core::{
     identity::PartitionId,
-    store::{PartitionHistory, TopicHistory},
+    internal::{PartitionHistory, TopicHistory},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

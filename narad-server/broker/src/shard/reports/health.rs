@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     Error,
     identity::PartitionId,
-    store::{Ailment, OpenFailure},
+    internal::{Ailment, OpenFailure},
 };
 use narad_queue::leases::Blocked;
 

@@ -13,11 +13,11 @@ use std::{
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    metrics::series::Labels,
-    store::{PartitionStats, Store, TopicSpec},
+    internal::{PartitionStats, metrics::series::Labels},
+    store::{Store, TopicSpec},
 };
-use narad_meta::internal::expects_default_group;
-use narad_produce_log::internal::Waiting;
+use narad_meta::expects_default_group;
+use narad_produce_log::Waiting;
 use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 

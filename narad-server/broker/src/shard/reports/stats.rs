@@ -7,12 +7,13 @@ use narad_core::{
     Error,
     format::Offset,
     identity::PartitionId,
-    store::{PartitionStats, Store, StoreCounts, TopicSpec},
+    internal::{PartitionStats, StoreCounts},
+    store::{Store, TopicSpec},
 };
-use narad_meta::internal::expects_default_group;
+use narad_meta::expects_default_group;
 use narad_queue::{
     fanout::{Lag, LinkStats},
-    internal::parent_of,
+    parent_of,
 };
 use tokio::time::timeout;
 
@@ -55,7 +56,6 @@ pub struct PartitionReport {
     pub leased: Option<u64>,
     /// True if the topic's default group has consumed from this partition's shard, or is expected to.
     #[serde(default)]
-    #[doc(hidden)]
     pub has_default_group: bool,
     /// The state of the partition.
     pub status: PartitionStatus,

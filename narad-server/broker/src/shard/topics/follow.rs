@@ -11,10 +11,7 @@ use std::{
 };
 
 use narad_core::identity::Incarnation;
-use narad_meta::{
-    Group, MetaError, Topic,
-    internal::{Changed, Key},
-};
+use narad_meta::{Changed, Group, Key, MetaError, Topic};
 use tokio::time::{sleep, timeout};
 
 use super::links;

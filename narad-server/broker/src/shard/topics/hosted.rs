@@ -10,13 +10,10 @@ use std::{
 
 use bytes::Bytes;
 use narad_core::{
-    clock::Clock,
-    format::Headers,
-    identity::PartitionId,
-    plugin::RegistryError,
-    store::{TopicHistory, TopicSpec},
+    clock::Clock, format::Headers, identity::PartitionId, internal::TopicHistory, plugin::RegistryError,
+    store::TopicSpec,
 };
-use narad_meta::{Topic, internal::keeps_latest};
+use narad_meta::{Topic, keeps_latest};
 use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;

@@ -4,8 +4,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use narad_core::identity::Incarnation;
-use narad_meta::{Link, MetaError, ParentLink, Topic, internal::Changed};
-use narad_queue::{fanout, internal::set_links_of};
+use narad_meta::{Changed, Link, MetaError, ParentLink, Topic};
+use narad_queue::{fanout, set_links_of};
 
 use crate::shard::{Seen, Shard};
 

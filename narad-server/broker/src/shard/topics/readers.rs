@@ -7,7 +7,7 @@ use std::sync::Arc;
 use narad_core::{
     format::Offset,
     identity::{Incarnation, PartitionId},
-    store::{Followed, Followers},
+    internal::{Followed, Followers},
 };
 use narad_meta::Topic;
 use narad_queue::leases::Queues;

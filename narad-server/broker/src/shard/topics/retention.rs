@@ -6,11 +6,12 @@ use narad_core::{
     Error,
     format::Offset,
     identity::{Incarnation, PartitionId},
+    internal::{Expired, Followed, Followers},
     log::Log,
-    store::{Expired, Followed, Followers, TopicSpec},
+    store::TopicSpec,
     units::duration::millis,
 };
-use narad_meta::{Topic, internal::expects_default_group};
+use narad_meta::{Topic, expects_default_group};
 use narad_queue::{fanout::Linking, leases::KEPT_AFTER_DUE};
 
 use super::{catalog::Catalog, groups::KnownGroup};

@@ -80,7 +80,7 @@ impl PartitionQueue {
 
 #[cfg(test)]
 mod tests {
-    use narad_core::store::ConsumerPosition;
+    use narad_core::internal::ConsumerPosition;
 
     use super::*;
     use crate::leases::due::Now;

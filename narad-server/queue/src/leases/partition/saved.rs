@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use narad_core::{format::Offset, store::ConsumerPosition};
+use narad_core::{format::Offset, internal::ConsumerPosition};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -3,7 +3,7 @@
 
 use std::pin::pin;
 
-use narad_core::disk::Replica;
+use narad_core::internal::Replica;
 use object_store::ObjectStoreExt;
 
 use super::*;

@@ -1,12 +1,12 @@
 //! Counts the requests in a row that a hand-over makes on both sides.
 
-use narad_core::disk::Replica;
+use narad_core::internal::Replica;
 
 use super::{
     losses::{assert_has, lose, open, path, put},
     *,
 };
-use crate::internal::{begin_hand_over, finish_hand_over};
+use crate::{begin_hand_over, finish_hand_over};
 
 const LATENCY: Duration = Duration::from_millis(100);
 const TIME: Duration = Duration::from_secs(4);

@@ -245,7 +245,7 @@ async fn a_small_file_can_be_read_after_it_was_opened_and_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_directory_that_cannot_be_read_is_not_included_and_holds_up_no_checkpoint() {
-    use narad_core::disk::Replica;
+    use narad_core::internal::Replica;
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
     owned.exclude(&path("topic")).unwrap();
@@ -280,7 +280,7 @@ async fn the_objects_of_a_checkpoint_that_has_failed_are_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn an_excluded_directory_outlasts_damage_to_its_marker_and_to_the_note() {
-    use narad_core::disk::Replica;
+    use narad_core::internal::Replica;
     for (name, is_removed) in
         [("topic/NOT-IN-BUCKET", true), ("topic/NOT-IN-BUCKET", false), ("BUCKET", false)]
     {
@@ -342,7 +342,7 @@ async fn a_copy_that_is_being_fetched_is_not_listed_and_holds_up_no_removal() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_directory_does_not_inherit_a_failed_inclusion() {
-    use narad_core::testkit::{CallKind, Failure, Fault};
+    use narad_core::internal::testkit::{CallKind, Failure, Fault};
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
     owned.shared.exclude("topic").unwrap();

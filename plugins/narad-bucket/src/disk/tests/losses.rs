@@ -1,7 +1,7 @@
 //! Tests a bucket that goes back to an earlier state, or loses objects.
 
 use bytes::Bytes;
-use narad_core::disk::Replica;
+use narad_core::internal::Replica;
 use object_store::{ObjectStoreExt, path::Path as ObjectPath};
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Tests a start after a crash, on a bucket that has lost an object which the last owner had not missed yet.
 
-use narad_core::{disk::Replica, testkit::Survival};
+use narad_core::{internal::Replica, testkit::Survival};
 
 use super::{
     losses::{assert_has, lose, objects_of, open, path, put},

@@ -1,6 +1,6 @@
 //! Tests that the content of a deleted file leaves the bucket, although other files share its objects.
 
-use narad_core::{disk::Replica, testkit::ManualClock};
+use narad_core::{internal::Replica, testkit::ManualClock};
 use object_store::ObjectStoreExt;
 
 use super::*;

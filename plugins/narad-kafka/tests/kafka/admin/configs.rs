@@ -12,7 +12,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, TableChange, TopicEdit};
-use narad_core::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use serde_json::{Value, json};
 
 use super::requests::{create, error, new_topic};

@@ -1,7 +1,7 @@
 //! A member that runs on while its partition loses its end must not skip the new records at the lost offsets.
 
 use kafka_protocol::ResponseError::UnknownMemberId;
-use narad_broker::{backup::BackupState, internal::NewRestore};
+use narad_broker::internal::{NewRestore, backup::BackupState};
 
 use super::requests::{beat, commit, commit_of, enter, error, join};
 use crate::rig::{Batch, Bed, until};

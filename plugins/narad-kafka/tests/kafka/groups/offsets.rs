@@ -14,7 +14,7 @@ use kafka_protocol::{
 use narad_broker::{Action, PartitionId, TableChange, security::Access};
 use narad_core::{
     disk::Disk,
-    testkit::{CallKind, Fault, Gate},
+    internal::testkit::{CallKind, Fault, Gate},
 };
 
 use super::requests::{commit, error, fetch, id, join};

@@ -1,9 +1,6 @@
 //! What operators see of a group, and how they move it.
 
-use narad_broker::{
-    BrokerError, Message, PartitionId,
-    internal::{Seek, SeekTo},
-};
+use narad_broker::{BrokerError, Message, PartitionId, Seek, SeekTo};
 
 use super::requests::{commit, enter, join};
 use crate::rig::Bed;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::{ResponseError::*, messages::JoinGroupRequest};
 use narad_broker::Action::Consume;
-use narad_core::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 
 use super::requests::{assigned, assigning, beat, commit_of, embedded, enter, error, holding, join, sync};
 use crate::rig::{Bed, name, skip, text, until};

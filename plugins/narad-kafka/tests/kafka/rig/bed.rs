@@ -10,10 +10,11 @@ use narad_broker::{
     settings::BrokerSettings,
 };
 use narad_core::{
+    internal::testkit::seed,
     origin,
     plugin::{BatchedSync, NoConfig, Registry, SilentWake},
     runtime::{Runtime, RuntimeOptions},
-    testkit::{ManualClock, SimDisk, seed},
+    testkit::{ManualClock, SimDisk},
 };
 use narad_kafka::Settings;
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! A share group at the nodes of a cluster.
 
 use kafka_protocol::ResponseError;
-use narad_broker::{Message, NewTopic, PartitionId, TableChange, cluster::Order, security::Caller};
+use narad_broker::{Message, NewTopic, PartitionId, TableChange, internal::cluster::Order, security::Caller};
 
 use super::reader::{Reader, join, records};
 use crate::{

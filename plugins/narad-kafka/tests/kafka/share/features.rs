@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{
-    Action, DeliverTime, Message, PartitionId, TopicEdit,
-    internal::{Seek, SeekTo},
-};
+use narad_broker::{Action, DeliverTime, Message, PartitionId, Seek, SeekTo, TopicEdit};
 use serde_json::json;
 
 use super::reader::{ACCEPT, RELEASE, Reader, append, heartbeat, records};

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_broker::{Broker, Offset, Session, Topic, front_end::Stop};
+use narad_broker::{Broker, Offset, Redrive, Session, Topic, front_end::Stop};
 use tokio::time::{Instant, sleep_until};
 
 use super::tasks::{self, STOPPED, Status, Task};
@@ -72,7 +72,12 @@ impl Run {
             .with_caller(caller.ok_or_else(|| ACCESS_DENIED.says("The key was deleted, or has expired."))?);
         let consumer = session.consumer(&self.source.name)?;
         Ok(consumer
-            .redrive_unexpired(self.destination.as_deref(), most, Some(self.ends.clone()), self.since_ms)
+            .redrive(Redrive {
+                to: self.destination.clone(),
+                before: Some(self.ends.clone()),
+                since_ms: self.since_ms,
+                ..Redrive::up_to(most)
+            })
             .await?)
     }
 

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_queue::internal::Sought;
+use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
 use super::upkeep::coordinated_name;

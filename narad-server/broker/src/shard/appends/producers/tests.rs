@@ -2,7 +2,7 @@ use std::collections::VecDeque;
 
 use narad_core::{
     format::Headers,
-    testkit::{SeedGuard, seed},
+    internal::testkit::{SeedGuard, seed},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use narad_core::store::ConsumerPosition;
+use narad_core::internal::ConsumerPosition;
 use proptest::prelude::*;
 
 use super::{

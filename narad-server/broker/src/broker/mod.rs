@@ -1,30 +1,33 @@
 //! The public face of a broker. Each call goes to the part that owns its subject.
 
+pub(crate) mod opening;
+
 use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use narad_core::{
-    internal::trace::step,
-    metrics::series::{Families, Source},
+    internal::{
+        metrics::series::{Families, Source},
+        trace::step,
+    },
     plugin::Registry,
     runtime::Runtime,
-    store::StoreOptions,
     units::secret::Secret,
 };
 use narad_produce_log::ThreadLender;
 use narad_security::{Access, AccessKey, Caller, quotas::InFlightLimit};
 use tracing::Instrument;
 
+use self::opening::Opening;
 use crate::{
     BrokerError,
     backup::BackupDir,
     cluster::{Cluster, View},
     memory::Memory,
-    node::{Node, OpenDisk, ShardHost},
     parts::Parts,
     routing::calls,
     session::Session,
     settings::BrokerSettings,
-    shard::{Common, Gauges, Readiness},
+    shard::{Gauges, Readiness},
     tasks::blocking,
     users::cleartext,
 };
@@ -54,67 +57,7 @@ impl Broker {
         registry: Registry,
         settings: impl Into<BrokerSettings>,
     ) -> Result<Self, BrokerError> {
-        Self::open_with(runtime, registry, settings, |_| ()).await
-    }
-
-    /// Like [`open`](Self::open), but lets `adjust` change the store options derived from the configuration. Use it for
-    /// options without a setting, such as how often retention checks the logs.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub async fn open_with(
-        runtime: Runtime,
-        registry: Registry,
-        settings: impl Into<BrokerSettings>,
-        adjust: impl FnOnce(&mut StoreOptions),
-    ) -> Result<Self, BrokerError> {
-        Self::open_single(runtime, Common::new(registry, settings.into(), adjust), None).await
-    }
-
-    /// Like [`open_with`](Self::open_with), for a data directory in a bucket. If it has more shards than the first,
-    /// `open_disk` gets the number and the directory of each.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    #[doc(hidden)]
-    pub async fn open_shards(
-        runtime: Runtime,
-        registry: Registry,
-        settings: impl Into<BrokerSettings>,
-        adjust: impl FnOnce(&mut StoreOptions),
-        open_disk: OpenDisk<'_>,
-    ) -> Result<Self, BrokerError> {
-        Self::open_single(runtime, Common::new(registry, settings.into(), adjust), Some(open_disk)).await
-    }
-
-    async fn open_single(
-        runtime: Runtime,
-        common: Arc<Common>,
-        open_disk: Option<OpenDisk<'_>>,
-    ) -> Result<Self, BrokerError> {
-        let settings = common.settings.clone();
-        let node = Node::open(runtime.clone(), common, open_disk).await?;
-        Ok(Self(Arc::new(Parts::on(node, runtime, settings).await?), None))
-    }
-
-    /// Opens a node of `cluster`. It has no shards until the returned host gets some.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    #[doc(hidden)]
-    pub async fn open_node(
-        runtime: Runtime,
-        registry: Registry,
-        settings: BrokerSettings,
-        adjust: impl FnOnce(&mut StoreOptions),
-        cluster: Arc<dyn Cluster>,
-    ) -> Result<(Self, ShardHost), BrokerError> {
-        let common = Common::new(registry, settings.clone(), adjust);
-        let node = Node::open_in_cluster(runtime.clone(), common, cluster).await?;
-        let host = ShardHost(Arc::clone(&node));
-        let parts = Arc::new(Parts::on(node, runtime, settings).await?);
-        parts.shards.set_sessions(Arc::<Parts>::downgrade(&parts));
-        Ok((Self(parts, None), host))
+        Opening::default().open(runtime, registry, settings).await
     }
 
     /// Returns the cluster as this node sees it. `None` for a single broker.
@@ -124,7 +67,6 @@ impl Broker {
 
     /// Lets the thread that serves a lone producer commit its message. The disk and the plugins must not wait for tokio
     /// then. While the disk hangs, dropping tokio's runtime hangs too.
-    #[doc(hidden)]
     pub fn commit_in_serving_threads(&self) {
         if let Some(lender) = ThreadLender::start() {
             _ = self.0.shards.common.thread_lender.set(lender);
@@ -132,7 +74,6 @@ impl Broker {
     }
 
     /// Tells all members where clients reach a front end of this one. The server calls it for each that listens.
-    #[doc(hidden)]
     pub fn advertise(&self, front_end: &str, addr: &str) {
         self.0.shards.advertise(front_end, addr);
     }
@@ -290,7 +231,6 @@ impl Broker {
     }
 
     /// Waits until the writes that have begun in this process have their outcome. For tests whose clock jumps.
-    #[doc(hidden)]
     pub async fn writes_ended(&self) {
         for shard in self.0.shards.here() {
             shard.writes_ended().await;

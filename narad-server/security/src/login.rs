@@ -1,9 +1,9 @@
-//! For Narad's own crates. Not promised: any release can change or remove these items.
+//! Callers on their way to another node, and those that the authenticator of a custom broker has let in.
 
 use std::{sync::Arc, time::Duration};
 
 use narad_core::units::secret::Secret;
-use narad_meta::{User, internal::Recorded};
+use narad_meta::{Recorded, User};
 use serde::{Deserialize, Serialize};
 
 use crate::{AuthError, Authenticator, Caller, token};
