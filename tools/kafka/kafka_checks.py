@@ -46,6 +46,8 @@ def main() -> None:
         parser.error(f"there is no check {', '.join(unknown)}")
 
     for name in installed()[1]:
+        if os.environ.get("CI_SKIPS"):
+            sys.exit(f"kafka: {name}: failed: it is not installed")
         print(f"kafka: {name}: skipped: it is not installed", flush=True)
     # A client can hang where no deadline reaches it. This shows where, and ends the run.
     faulthandler.dump_traceback_later(600 + 30 * options.kills, exit=True)

@@ -62,6 +62,8 @@ def main() -> None:
         try:
             tools[CHECKS[name]] = ALL[CHECKS[name]](pathlib.Path(options.home))
         except Missing as reason:
+            if os.environ.get("CI_SKIPS"):
+                sys.exit(f"kafka-tools: {name}: failed: {reason}")
             print(f"kafka-tools: {name}: skipped: {reason}", flush=True)
     # The checks that run then still end their processes.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))

@@ -170,10 +170,15 @@ def run_part(name: str, options: argparse.Namespace) -> Result:
     try:
         result = PARTS[name](options)
     except Missing as missing:
-        print(f"sqs: {name}: skipped: {missing}", flush=True)
-        return Result()
+        if not os.environ.get("CI_SKIPS"):
+            print(f"sqs: {name}: skipped: {missing}", flush=True)
+            return Result()
+        result = Result(failed=1, text=f"{missing}\n")
     except Exception as error:  # noqa: BLE001 - the other parts still run, and the last line counts this one.
         result = Result(failed=1, text=f"{type(error).__name__}: {error}\n")
+    if result.skipped and (skips := os.environ.get("CI_SKIPS")):
+        with open(skips, "a") as file:
+            file.write(f"sqs: {result.skipped} of the tests of {name}, which skip themselves\n")
     counts = f"{result.passed} passed, {result.failed} failed, {result.expected_failures} failed as expected, {result.skipped} skipped"
     print(f"{result.text}sqs: {name}: {counts}, in {time.monotonic() - begun:.0f} s", flush=True)
     return result

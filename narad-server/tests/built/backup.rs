@@ -409,6 +409,9 @@ struct Btrfs(tempfile::TempDir);
 
 impl Btrfs {
     fn mount() -> Option<Self> {
+        if !crate::clean_env::is_installed("mkfs.btrfs") {
+            return None;
+        }
         let dir = tempfile::tempdir().unwrap();
         let image = dir.path().join("image");
         fs::File::create(&image).unwrap().set_len(400 << 20).unwrap();
@@ -420,7 +423,7 @@ impl Btrfs {
         let works = run("mkfs.btrfs", &["-q", text(&image)])
             && run("mount", &["-o", "loop", text(&image), text(&dir.path().join("disk"))]);
         if !works {
-            eprintln!("notice: no btrfs can be mounted here; the test of its snapshots is skipped");
+            crate::clean_env::report_skip("snapshots of btrfs, which cannot be mounted");
         }
         works.then_some(Self(dir))
     }

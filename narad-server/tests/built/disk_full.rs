@@ -34,7 +34,7 @@ impl SmallDisk {
             .output();
         let works = mounted.is_ok_and(|output| output.status.success());
         if !works {
-            eprintln!("notice: no tmpfs can be mounted here; the full-disk test is skipped");
+            crate::clean_env::report_skip("a full disk, because no tmpfs can be mounted");
         }
         works.then_some(Self { dir })
     }

@@ -1,10 +1,10 @@
 //! Processes and HTTP clients that take no settings from the environment that the tests run in.
 //!
 //! Every test starts the broker, the command line and its HTTP clients through this module. A developer's `NARAD_*`,
-//! `OTEL_*` and proxy variables would change what they do.
+//! `OTEL_*` and proxy variables would change what they do. A test also says here what this environment lacks.
 #![allow(dead_code, unreachable_pub, reason = "each test uses its part")]
 
-use std::{env, ffi::OsStr, process::Command};
+use std::{env, ffi::OsStr, fs::File, io::Write, process::Command};
 
 /// Variables that processes need to find programs, create temporary files and report coverage.
 const KEPT: [&str; 3] = ["PATH", "TMPDIR", "LLVM_PROFILE_FILE"];
@@ -19,6 +19,34 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 /// Creates a command for the built `narad`.
 pub fn narad() -> Command {
     command(env!("CARGO_BIN_EXE_narad"))
+}
+
+/// Reports a test that does not run because `program` is not installed.
+///
+/// # Panics
+///
+/// If `CI_SKIPS` is set, as under `.ci/run`, which installs every program.
+pub fn report_missing(program: &str) {
+    assert!(env::var_os("CI_SKIPS").is_none(), "{program} is not installed");
+    eprintln!("skipped: {program} is not installed");
+}
+
+/// Reports a test that does not run, for a reason that no install can mend. Adds a line to the file that `CI_SKIPS` names.
+pub fn report_skip(what: &str) {
+    eprintln!("skipped: {what}");
+    if let Some(path) = env::var_os("CI_SKIPS") {
+        let mut skips = File::options().append(true).create(true).open(path).unwrap();
+        skips.write_all(format!("tests: {what}\n").as_bytes()).unwrap();
+    }
+}
+
+/// Returns true if `program` is installed. If not, calls [`report_missing`].
+pub fn is_installed(program: &str) -> bool {
+    let starts = command(program).arg("--version").output().is_ok();
+    if !starts {
+        report_missing(program);
+    }
+    starts
 }
 
 /// Returns the settings of an HTTP client that never uses a proxy.

@@ -68,7 +68,7 @@ async fn in_flight(observer: &mut TcpStream, expected: usize) {
 async fn every_connection_is_served_and_the_next_waits_for_a_place() {
     let hard = getrlimit(Resource::Nofile).maximum;
     if hard.is_some_and(|hard| hard < 8400) {
-        eprintln!("notice: skipped, for the hard limit of open files is {hard:?} and 8400 are needed");
+        crate::clean_env::report_skip("a full house, which needs a hard limit of 8,400 open files");
         return;
     }
     setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard }).unwrap();

@@ -107,7 +107,7 @@ fn basic(user: &str) -> String {
 async fn two_thousand_parked_consumers_of_one_user_stop_neither_that_user_nor_others() {
     const PARKED: usize = 2000;
     if crowd(PARKED) < PARKED {
-        eprintln!("notice: this process may not open {PARKED} connections; the test is skipped");
+        crate::clean_env::report_skip("2,000 parked consumers, which need more open files");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

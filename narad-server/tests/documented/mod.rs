@@ -209,7 +209,7 @@ fn same(wanted: &Value, found: &Value, at: &str, known: &mut BTreeMap<String, St
 pub fn can_run(program: &str) -> bool {
     let runs = Command::new(program).arg("--version").output().is_ok_and(|ran| ran.status.success());
     if !runs {
-        eprintln!("skipped: there is no {program} on this machine");
+        crate::clean_env::report_missing(program);
     }
     runs
 }

@@ -28,7 +28,7 @@ impl Drop for Mounted {
 async fn what_makes_room_is_written_on_a_full_disk() {
     let dir = tempfile::tempdir().unwrap();
     let Some(_mounted) = Mounted::on(dir.path()) else {
-        eprintln!("notice: no tmpfs can be mounted here; the full-disk test is skipped");
+        crate::clean_env::report_skip("a full disk, because no tmpfs can be mounted");
         return;
     };
     let ballast = dir.path().join("ballast");

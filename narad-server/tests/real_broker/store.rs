@@ -44,7 +44,7 @@ impl Store {
         let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports());
         let child = match serve(kind, dir.path(), ports) {
             Err(_) if named.is_none() => {
-                eprintln!("skipped: there is no program `weed` (SeaweedFS)");
+                crate::clean_env::report_missing("`weed` of SeaweedFS");
                 return None;
             }
             started => started.unwrap(),
@@ -63,7 +63,7 @@ impl Store {
     /// list of objects only every five seconds.
     pub fn survives_a_kill(&self) -> bool {
         if self.kind == Kind::Azurite {
-            eprintln!("skipped: Azurite loses objects when it is killed");
+            crate::clean_env::report_skip("killing Azurite, which loses objects then");
         }
         self.kind != Kind::Azurite
     }

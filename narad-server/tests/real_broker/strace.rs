@@ -19,6 +19,9 @@ use super::{Broker, add_arguments};
 pub fn can_trace() -> bool {
     static ALLOWED: OnceLock<bool> = OnceLock::new();
     *ALLOWED.get_or_init(|| {
+        if !crate::clean_env::is_installed("strace") {
+            return false;
+        }
         // Attach to a running process, which needs more rights than tracing a child.
         let Ok(mut sleeper) = Command::new("sleep").arg("10").spawn() else { return false };
         let attached = attach(sleeper.id(), &["fdatasync:error=EIO"], &[], Path::new("/dev/null"));
@@ -29,9 +32,7 @@ pub fn can_trace() -> bool {
         _ = sleeper.kill();
         _ = sleeper.wait();
         if !allowed {
-            eprintln!(
-                "notice: strace is not here or may not trace; the tests of failing system calls are skipped"
-            );
+            crate::clean_env::report_skip("failing system calls, because strace may not trace");
         }
         allowed
     })

@@ -43,8 +43,7 @@ pub(crate) fn lasting_port() -> u16 {
 impl RealEtcd {
     /// Starts an empty server. Returns `None` with a notice if etcd is not installed.
     pub(crate) async fn start(flags: &[&str]) -> Option<Self> {
-        if clean_env::command("etcd").arg("--version").output().is_err() {
-            eprintln!("notice: etcd is not installed, so this test is skipped");
+        if !clean_env::is_installed("etcd") {
             return None;
         }
         let scheme = if flags.contains(&"--client-cert-auth") { "https" } else { "http" };

@@ -1,6 +1,6 @@
 //! Tests the sources of keys, and that no error contains what was read.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+use std::{fs, io::Write, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use narad_codec_aead::{KeyError, KeyProblem, KeyRing, KeySource};
 use tempfile::TempDir;
@@ -82,6 +82,10 @@ fn a_file_is_read_that_only_its_owner_and_our_group_can_read() {
 fn another_group_may_read_only_a_file_of_root() {
     let (_dir, path) = file(ONE.as_bytes(), 0o440);
     if std::os::unix::fs::chown(&path, Some(0), Some(4242)).is_err() {
+        if let Some(skips) = std::env::var_os("CI_SKIPS") {
+            let mut skips = fs::File::options().append(true).open(skips).unwrap();
+            skips.write_all(b"tests: a key file of another group, which needs root\n").unwrap();
+        }
         return eprintln!("skipped: only root can give a file away");
     }
     assert_eq!(KeyRing::from_file(&path).unwrap().active(), 1);
