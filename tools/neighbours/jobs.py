@@ -172,9 +172,6 @@ class Site:
 
 
 def run(rig: Rig, verdicts: Verdicts) -> None:
-    env = {"NARAD_HTTP_SHUTDOWN_GRACE": f"{GRACE_SECONDS}s"}
-    # An older program refuses this setting. It should fail the checks instead.
-    if "shutdown_delay" in rig.run("config", "schema"):
-        env["NARAD_HTTP_SHUTDOWN_DELAY"] = SHUTDOWN_DELAY
+    env = {"NARAD_HTTP_SHUTDOWN_GRACE": f"{GRACE_SECONDS}s", "NARAD_HTTP_SHUTDOWN_DELAY": SHUTDOWN_DELAY}
     sites = [Site(rig, verdicts, env, is_cluster=is_cluster) for is_cluster in (False, True)]
     side_by_side(lambda site: verdicts.guard(f"the {site.name} behind proxies", site.run), sites)

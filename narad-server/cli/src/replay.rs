@@ -47,8 +47,8 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
     let mut complete = true;
     let (topic, _) = Retry::FIRST.run(|| client.topic(&args.topic, args.partition)).await;
     for stats in topic?.partition_stats {
-        // An older broker reports no messages for a closed partition whose end it does not know, so check the size too.
-        let is_empty = stats.high_watermark == stats.oldest_offset && stats.size_bytes == Some(0);
+        // A partition that cannot be read has no known end. Reading it reports the cause.
+        let is_empty = stats.high_watermark.is_some() && stats.high_watermark == stats.oldest_offset;
         if is_empty && args.partition.is_none() {
             continue;
         }

@@ -1,7 +1,7 @@
 //! The compaction policy of a topic.
 //!
-//! It lies in the topic's table, because programs name each field of `TopicSettings` and `TopicChange`. After a removal,
-//! the key stays with an empty value: the topic's files may still have gaps, which older programs cannot read.
+//! It is stored in the topic's table. After a removal, the key stays with an empty value: the topic's files may still
+//! have gaps, which a release before format 4 must refuse.
 
 use serde_json::Value;
 

@@ -21,7 +21,7 @@ use self::opening::Opening;
 use crate::{
     BrokerError,
     backup::BackupDir,
-    cluster::{Cluster, View},
+    cluster::View,
     memory::Memory,
     parts::Parts,
     routing::calls,

@@ -20,7 +20,6 @@ pub(crate) struct Header {
     pub(crate) version: u64,
     pub(crate) traceparent: Option<String>,
     /// The call must begin before this time, or not at all.
-    #[serde(default)]
     pub(crate) deadline: Option<NodeTime>,
 }
 
@@ -29,7 +28,6 @@ pub(crate) struct Reply<T> {
     /// The version of the metadata at the node that answers.
     pub(crate) version: u64,
     /// The time at that node.
-    #[serde(default)]
     pub(crate) time: NodeTime,
     /// `None` if the node does not serve the shard.
     pub(crate) outcome: Option<Result<T, Refusal>>,

@@ -30,7 +30,10 @@ use super::{
 use crate::{
     BrokerError,
     keys::Key,
-    routing::calls::{leases::Pick, reads::EndOf, settle},
+    routing::{
+        calls,
+        calls::{leases::Pick, reads::EndOf, settle},
+    },
     shard::{Hosted, LeaseChange},
     tasks::for_partitions,
     topics::TopicEntry,

@@ -61,7 +61,7 @@ impl Parcel {
             headers = Headers::new(kept.chain([(DUE, Some(due.as_bytes()))]))?;
         }
         let staged = hosted.staged(hosted.check_here(partition)?, key, payload, headers)?;
-        // A node of an earlier release does not pin each key.
+        // The sender may not know yet that the topic is ordered.
         let pinned = pinned || staged.pinned;
         Ok(Staged { pinned, created_at_ms, null_key: nulls.0, null_payload: nulls.1, ..staged })
     }

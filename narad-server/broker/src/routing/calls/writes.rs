@@ -239,8 +239,7 @@ async fn ask_stored(
     }
     let mut calls = Vec::new();
     for (shard, shares) in parts {
-        let partitions = shares.iter().map(|share| share.partition).collect();
-        let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), partitions, shares };
+        let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), shares };
         calls.push(shards.call(shard, call, HAND_OVER));
     }
     join_all(calls).await
@@ -375,7 +374,6 @@ impl Call for Store {
 pub(super) struct IsStored {
     topic: TopicRef,
     key: IdempotencyKey,
-    partitions: Vec<PartitionId>,
     shares: Vec<Share>,
 }
 
@@ -384,14 +382,9 @@ impl Call for IsStored {
     type Answer = bool;
 
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
-        let (hosted, partitions) = (at.topic(&self.topic).await?, self.partitions.iter().copied());
-        check_not_moved(at, &hosted.topic, partitions.clone())?;
-        let first_run = if self.shares.is_empty() {
-            at.shard().first_run(&hosted, &self.key.for_part(&hosted.topic, partitions)).await?
-        } else {
-            at.shard().first_run_of_shares(&hosted, self.key, self.shares).await?
-        };
-        Ok(first_run.is_none())
+        let hosted = at.topic(&self.topic).await?;
+        check_not_moved(at, &hosted.topic, self.shares.iter().map(|share| share.partition))?;
+        Ok(at.shard().first_run_of_shares(&hosted, self.key, self.shares).await?.is_none())
     }
 }
 

@@ -22,7 +22,6 @@ pub struct IdempotencyKey {
     #[serde(skip)]
     part: Vec<u8>,
     /// See [`for_topic`](Self::for_topic); 0 for a topic in one shard.
-    #[serde(default)]
     partitions: u32,
 }
 

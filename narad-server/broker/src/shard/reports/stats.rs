@@ -49,13 +49,10 @@ pub struct PartitionReport {
     /// The highest offset up to which everything is acked; `None` if nothing is acked or it is not known.
     pub frontier: Option<Offset>,
     /// How many accepted messages are still on their way to it.
-    #[serde(default)]
     pub(crate) waiting: u64,
     /// How many of its messages the group has leased; `None` if that is not known.
-    #[serde(default)]
     pub leased: Option<u64>,
     /// True if the topic's default group has consumed from this partition's shard, or is expected to.
-    #[serde(default)]
     pub has_default_group: bool,
     /// The state of the partition.
     pub status: PartitionStatus,
