@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 use narad_produce_log::partitioner;
 use narad_server::broker::{
     BrokerError, Consume, Consumer, GroupStart, IdempotencyKey, Message, NewTopic, Offset, PartitionId,
-    ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, internal, internal::backup::BackupState,
+    ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, internal::backup::BackupState,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use serde_json::json;
