@@ -243,7 +243,11 @@ impl Client {
     }
 
     /// Returns the answer if it is the broker's `success`.
-    pub(super) fn checked(&self, success: Success, answer: std::result::Result<Response, Failure>) -> Result<Response> {
+    pub(super) fn checked(
+        &self,
+        success: Success,
+        answer: std::result::Result<Response, Failure>,
+    ) -> Result<Response> {
         let response = answer.map_err(|failure| self.failed(failure))?;
         let status = response.status;
         if status.is_success() {
@@ -262,13 +266,7 @@ impl Client {
     }
 
     /// Returns an error unless an answer from 200 to 299 is the `expected` one.
-    fn check_success(
-        &self,
-        expected: Success,
-        status: StatusCode,
-        body: &[u8],
-        asked: &str,
-    ) -> Result<()> {
+    fn check_success(&self, expected: Success, status: StatusCode, body: &[u8], asked: &str) -> Result<()> {
         if expected.allows(status, body) {
             return Ok(());
         }

@@ -199,7 +199,10 @@ impl Request {
     }
 
     /// Like [`send`](Self::send), over this connection.
-    pub(super) async fn send_over(&self, connection: &mut SendRequest<Full<Bytes>>) -> Result<Response, Failure> {
+    pub(super) async fn send_over(
+        &self,
+        connection: &mut SendRequest<Full<Bytes>>,
+    ) -> Result<Response, Failure> {
         let mut request = self.to(&self.url[Position::BeforePath..Position::AfterQuery])?;
         request.headers_mut().extend(self.url.authority().parse().map(|host| (HOST, host)));
         let answer = timeout(self.time, connection.send_request(request)).await.map_err(timed_out)?;

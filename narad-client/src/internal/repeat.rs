@@ -36,7 +36,10 @@ impl Client {
 
     /// Prepares the request of [`produce_batch`](Self::produce_batch).
     pub fn prepare_batch(&self, topic: &str, messages: u64, binary: Bytes) -> Result<Prepared> {
-        Ok(Prepared { request: self.batch_request(topic, &Batch::new(messages, binary))?, messages: Some(messages) })
+        Ok(Prepared {
+            request: self.batch_request(topic, &Batch::new(messages, binary))?,
+            messages: Some(messages),
+        })
     }
 }
 
@@ -73,7 +76,8 @@ impl<'a> Repeater<'a> {
 
     /// Acks messages of the default group, as [`Client::settle`] does.
     pub async fn ack(&mut self, topic: &str, receipts: &[&str]) -> Result<Vec<Settled>> {
-        let answer = self.call(&self.client.settle_request(topic, &Group::default(), Settle::Ack, receipts)?).await?;
+        let answer =
+            self.call(&self.client.settle_request(topic, &Group::default(), Settle::Ack, receipts)?).await?;
         self.client.settled(&answer.body, receipts.len())
     }
 
@@ -100,7 +104,8 @@ async fn connect(client: &Client) -> std::result::Result<Connection, Failure> {
     let server: Uri = client.name().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
     let mut connector = client.connector.clone();
     poll_fn(|context| connector.poll_ready(context)).await.map_err(|error| failure(&*error, true))?;
-    let stream = timeout(CONNECT_TIMEOUT, connector.call(server)).await.map_err(|error| failure(&error, true))?;
+    let stream =
+        timeout(CONNECT_TIMEOUT, connector.call(server)).await.map_err(|error| failure(&error, true))?;
     let stream = stream.map_err(|error| failure(&*error, true))?;
     let (connection, driver) = handshake(stream).await.map_err(|error| failure(&error, true))?;
     tokio::spawn(driver);

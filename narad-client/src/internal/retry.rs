@@ -93,14 +93,20 @@ impl Retry {
         let mut stop = pin!(stop);
         let (mut repeated, mut refusals) = (0, 0);
         let mut away_since = None;
-        let mut backoffs = ExponentialBuilder::new().with_min_delay(FIRST_PAUSE).with_max_delay(LONGEST_BACKOFF).without_max_times().build();
+        let mut backoffs = ExponentialBuilder::new()
+            .with_min_delay(FIRST_PAUSE)
+            .with_max_delay(LONGEST_BACKOFF)
+            .without_max_times()
+            .build();
         loop {
             let error = match call().await {
                 Ok(answer) => return (Ok(answer), repeated),
                 Err(error) => error,
             };
             self.has_answered |= error.status().is_some();
-            let Some(pause) = backoffs.next().and_then(|backoff| self.pause(&error, backoff)) else { return (Err(error), repeated) };
+            let Some(pause) = backoffs.next().and_then(|backoff| self.pause(&error, backoff)) else {
+                return (Err(error), repeated);
+            };
             let fits = self.within.map(|within| begun.elapsed().saturating_add(pause) <= within);
             let has_time = if error.is_busy() {
                 refusals += 1;

@@ -6,7 +6,8 @@ use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
 const FIRST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
-const DELAYS: ExponentialBuilder = ExponentialBuilder::new().with_min_delay(FIRST).with_max_delay(LONGEST).without_max_times();
+const DELAYS: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(FIRST).with_max_delay(LONGEST).without_max_times();
 
 /// When to retry one operation, by the monotonic clock.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 //!
 //! Pure functions that accept any text.
 
-use std::{fmt, str::FromStr, time::Duration};
+use std::{fmt, panic::catch_unwind, str::FromStr, time::Duration};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -29,7 +29,9 @@ pub enum DurationError {
 /// # Errors
 /// A negative duration has its own error, so that a caller may treat it as zero.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    match humantime::parse_duration(text.strip_prefix('-').unwrap_or(text)) {
+    // humantime 2.4 panics if the parts add up to exactly 2^64 seconds.
+    let parsed = catch_unwind(|| humantime::parse_duration(text.strip_prefix('-').unwrap_or(text)));
+    match parsed.map_err(|_| DurationError::TooLong)? {
         // `M` would be months, where most people mean minutes.
         Ok(_) if text.contains('M') => Err(DurationError::Malformed),
         Ok(duration) if text.starts_with('-') && !duration.is_zero() => Err(DurationError::Negative),
@@ -172,6 +174,7 @@ mod tests {
             ("s", DurationError::Malformed),
             (".s", DurationError::Malformed),
             ("1.2.3s", DurationError::Malformed),
+            ("18446744073709551615s1000ms", DurationError::TooLong),
             ("10M", DurationError::Malformed),
             ("10x", DurationError::Malformed),
             ("NaNs", DurationError::Malformed),

@@ -29,14 +29,19 @@ pub enum SizeError {
 /// too large has its own error.
 pub fn parse(text: &str) -> Result<u64, SizeError> {
     let ByteSize(bytes) = text.parse().map_err(|_| SizeError::Malformed)?;
-    let has_point_in_bytes = text.contains('.') && !text.contains(|c: char| c.is_alphabetic() && !"bB".contains(c));
+    let has_point_in_bytes =
+        text.contains('.') && !text.contains(|c: char| c.is_alphabetic() && !"bB".contains(c));
     // 0 often means "no limit", so nothing else may be rounded to it.
     let is_rounded_away = bytes == 0 && text.contains(|c| ('1'..='9').contains(&c));
     if has_point_in_bytes || is_rounded_away {
         return Err(SizeError::Malformed);
     }
     // The parser gives the largest number for all that are larger.
-    if bytes == u64::MAX && !text.starts_with(&bytes.to_string()) { Err(SizeError::TooLarge) } else { Ok(bytes) }
+    if bytes == u64::MAX && !text.starts_with(&bytes.to_string()) {
+        Err(SizeError::TooLarge)
+    } else {
+        Ok(bytes)
+    }
 }
 
 /// A size in a configuration: bytes, or a number with a unit.

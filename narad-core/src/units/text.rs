@@ -47,7 +47,8 @@ pub fn decode(saved: &[u8]) -> io::Result<Cow<'_, str>> {
     let (text, _, is_damaged) = encoding_rs::UTF_8.decode(saved);
     if is_damaged || text.contains('\0') {
         let line = text.split(['\0', '\u{fffd}']).next().unwrap_or_default().split('\n').count();
-        let reason = format!("line {line} is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8");
+        let reason =
+            format!("line {line} is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8");
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     Ok(text)

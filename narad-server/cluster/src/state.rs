@@ -72,7 +72,7 @@ pub(crate) struct Record {
     /// Where other nodes reach it.
     pub(crate) addr: String,
     pub(crate) version: String,
-    /// The oldest and the newest protocol that it speaks.
+    /// The oldest and the newest protocol that it speaks. Nodes of every release read this pair, to refuse each other.
     pub(crate) protocols: (u32, u32),
     pub(crate) phase: Phase,
     pub(crate) standing: Standing,

@@ -8,9 +8,8 @@ use std::{
 
 use narad_broker::{Broker, metric_names, series::Labels};
 use narad_tls::{
-    Trust, Validity, certificates, client_with_key,
-    client_verifier, client_with_system_trust,
-    private_key, read_pem,
+    Trust, Validity, certificates, client_verifier, client_with_key, client_with_system_trust, private_key,
+    read_pem,
 };
 use parking_lot::Mutex;
 use rustls::{ServerConfig, crypto::ring};

@@ -40,7 +40,6 @@ impl Protocol for Routes {
     {
         Self::answer(self, request, peer, link)
     }
-
 }
 
 /// Serves `protocol` until `stop` begins, and then finishes its requests. Uses the limits of connections in `settings`.

@@ -48,7 +48,7 @@ fn dispatch(args: Args, format: Format, builder: Builder) -> Result<Outcome, Cli
             let flags = serve.more_flags();
             let topics_file = serve.apply.clone();
             let served = block_on(async {
-                run_built(serve.into(), &flags, topics_file, builder).await.map_err(not_served)
+                Box::pin(run_built(serve.into(), &flags, topics_file, builder)).await.map_err(not_served)
             });
             // A direct write could block for ever, and SIGTERM no longer kills the process.
             if let Err(error) = &served {

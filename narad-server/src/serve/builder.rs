@@ -238,7 +238,7 @@ impl Builder {
     /// # Errors
     /// The server could not start.
     pub async fn run(self, overrides: Overrides) -> Result<(), ServeError> {
-        run_built(overrides, &[], None, self).await
+        Box::pin(run_built(overrides, &[], None, self)).await
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use narad_server::broker::{BrokerError, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Record, Redrive};
+use narad_server::broker::{
+    BrokerError, GroupStart, NewTopic, Offset, PartitionId, ReadRun, Record, Redrive,
+};
 use rand::RngExt;
 use serde_json::json;
 

@@ -117,7 +117,7 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     assert_eq!((kind_of("send t"), kind_of("receive t")), (SpanKind::Producer, SpanKind::Consumer));
     let receive = received.spans.iter().find(|span| span.name == "receive t").unwrap();
     assert_eq!(of(receive, "messaging.narad.offset").as_deref(), Some("0"));
-    assert!(received.logs.iter().all(|log| log.observed_time_unix_nano > 0));
+    assert!(received.logs.iter().all(|log| log.time_unix_nano > 0));
     let send = named("send t");
     assert_eq!(send.parent_span_id, request.span_id);
     for (key, expected) in [

@@ -116,4 +116,3 @@ async fn each_produce_sees_the_current_topic_grants_and_password() {
     }
     narad.stop().await;
 }
-

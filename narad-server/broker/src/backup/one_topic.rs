@@ -22,8 +22,11 @@ use super::job::check_place;
 use crate::{
     BrokerError,
     routing::{
-        Served, Shards, calls,
-        calls::restores::{NewRestore, RestoreReport, Restorer},
+        Served, Shards,
+        calls::{
+            restores::{NewRestore, RestoreReport, Restorer},
+            {self},
+        },
     },
     shard::BackedUp,
     tasks::run_to_completion,

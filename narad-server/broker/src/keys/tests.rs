@@ -8,9 +8,7 @@ use super::{FIRST_KEYS, Found, Homes, Key, KeyHash, Placement, Spread};
 const PARTITIONS: u32 = 3;
 
 fn topic(ordered: bool) -> Topic {
-    let mut settings = TopicSettings::default();
-    settings.partitions = PARTITIONS;
-    settings.ordered = ordered;
+    let settings = TopicSettings { partitions: PARTITIONS, ordered, ..TopicSettings::default() };
     Topic::new(TopicName::new("t").unwrap(), Incarnation::new(1), settings, 0)
 }
 

@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{calls, calls::reads::EndOf},
+    routing::calls::{
+        reads::EndOf,
+        {self},
+    },
     shard::ReadRun,
     topics::{TopicEntry, name_for},
 };

@@ -15,9 +15,9 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{
-        calls,
-        calls::reads::{EndOf, FindTime},
+    routing::calls::{
+        reads::{EndOf, FindTime},
+        {self},
     },
     shard::{Hosted, ReadRun},
 };

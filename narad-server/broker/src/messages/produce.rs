@@ -21,12 +21,10 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{
-        calls,
-        calls::{
-            offset_groups::census::has_offset_group,
-            writes::{KeyState, Origin},
-        },
+    routing::calls::{
+        self,
+        offset_groups::census::has_offset_group,
+        writes::{KeyState, Origin},
     },
     shard::{FirstRun, IdempotencyKey},
     tasks::{run_to_completion, within},

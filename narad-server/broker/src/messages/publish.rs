@@ -13,7 +13,13 @@ use super::{
 };
 use crate::{
     BrokerError,
-    routing::{by_partition, calls, calls::queues::IsRepeat},
+    routing::{
+        by_partition,
+        calls::{
+            queues::IsRepeat,
+            {self},
+        },
+    },
     shard::Once,
     topics::TopicEntry,
 };

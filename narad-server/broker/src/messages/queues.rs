@@ -9,9 +9,9 @@ use narad_queue::leases::{Amend, Amended, Backlog, Proof, Receipt};
 use super::Messages;
 use crate::{
     BrokerError,
-    routing::{
-        calls,
-        calls::queues::{MoveDead, Purge},
+    routing::calls::{
+        queues::{MoveDead, Purge},
+        {self},
     },
     shard::{LeaseChange, PURGE},
     topics::TopicEntry,

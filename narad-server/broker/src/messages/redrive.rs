@@ -30,10 +30,7 @@ use super::{
 use crate::{
     BrokerError,
     keys::Key,
-    routing::{
-        calls,
-        calls::{leases::Pick, reads::EndOf, settle},
-    },
+    routing::calls::{self, leases::Pick, reads::EndOf, settle},
     shard::{Hosted, LeaseChange},
     tasks::for_partitions,
     topics::TopicEntry,

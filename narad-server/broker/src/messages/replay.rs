@@ -6,9 +6,9 @@ use super::{Messages, headers::hide_own};
 use crate::{
     BrokerError,
     error::check_time,
-    routing::{
-        calls,
-        calls::reads::{FindTime, Read},
+    routing::calls::{
+        reads::{FindTime, Read},
+        {self},
     },
     shard::{ReadRun, Replayed, SparseRun},
 };

@@ -39,7 +39,7 @@ impl Taken {
     /// Reserves the memory for up to `bytes` of a partition that has `unread` offsets.
     pub(super) fn room(&self, bytes: usize, unread: u64, reserve: impl FnOnce(usize) -> usize) -> Room {
         let unread = usize::try_from(unread).unwrap_or(usize::MAX);
-        let records = unread.min(bytes / RECORD_OVERHEAD_BYTES).min(STEP_RECORDS).max(1);
+        let records = unread.min(bytes / RECORD_OVERHEAD_BYTES).clamp(1, STEP_RECORDS);
         let needed = self.memory.saturating_add(bytes).saturating_add(records * Memory::RECORD);
         let reserved = reserve(needed);
         let memory = reserved.saturating_sub(self.memory);

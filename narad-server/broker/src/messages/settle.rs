@@ -1,6 +1,9 @@
 //! Ends and renews leases: checks the request, and traces and counts its outcomes.
 
-use std::{pin::pin, sync::{Arc, atomic::Ordering}};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+};
 
 use narad_queue::leases::{Amend, Amended, Receipt, Settle};
 use tracing::Instrument;
@@ -37,8 +40,10 @@ impl Messages {
             }
             Ok(settle::change_leases(&self.shards, &entry.hosted, group, changes).await)
         });
-        let outcomes = change.instrument(span.clone()).await.inspect_err(|error| traced::failed(&span, error))?;
-        let outcomes: LeaseOutcomes = outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect();
+        let outcomes =
+            change.instrument(span.clone()).await.inspect_err(|error| traced::failed(&span, error))?;
+        let outcomes: LeaseOutcomes =
+            outcomes.into_iter().map(|outcome| outcome.map_err(lease_error)).collect();
         traced::failed_if_any(&span, &outcomes);
         for ((_, how), outcome) in changes.iter().zip(&outcomes) {
             match (outcome, name_of(how)) {

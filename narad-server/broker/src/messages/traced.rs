@@ -49,7 +49,9 @@ pub(super) fn settling(changes: &[(Receipt, LeaseChange)], entry: &TopicEntry, g
     let mut names = changes.iter().map(|(_, how)| name_of(how));
     let name = names.next().filter(|first| names.all(|name| name == *first)).unwrap_or("settle");
     let span = spans::of_group(Operation::Settle, name, &entry.topic.name, group);
-    span.record("messaging.batch.message_count", int(changes.len()));
+    if changes.len() != 1 {
+        span.record("messaging.batch.message_count", int(changes.len()));
+    }
     span
 }
 

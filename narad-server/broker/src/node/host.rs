@@ -13,7 +13,7 @@ use narad_core::{clock::Clock, disk::Disk};
 use super::{Node, moves, open::shards_in_use, status};
 use crate::{
     BrokerError,
-    link::wire::{self},
+    link::wire,
     routing::{ANSWER_ANY, COPIES_WAIT, CallBack, HAND_OVER, answered, calls},
     shard::OtherShards,
 };

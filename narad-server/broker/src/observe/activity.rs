@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 
 use super::Observer;
 use crate::{
-    routing::{
-        calls,
-        calls::totals::{Counts, TopicTotals},
+    routing::calls::{
+        totals::{Counts, TopicTotals},
+        {self},
     },
     shard::PartitionGauges,
     tasks::periodically,

@@ -21,7 +21,10 @@ use parking_lot::RwLock;
 use super::{Observer, group_series, metric_names, offset_group_series};
 use crate::{
     node,
-    routing::{calls, calls::offset_groups::reports::offset_groups_here},
+    routing::calls::{
+        offset_groups::reports::offset_groups_here,
+        {self},
+    },
     shard::{Gauges, PartitionGauges},
     topics::{Outcome, TopicEntry},
 };

@@ -46,7 +46,11 @@ impl Shards {
     }
 
     /// Runs a call at a shard of this process.
-    pub(super) async fn run_here<C: Call>(self: &Arc<Self>, shard: u32, call: C) -> Result<C::Answer, BrokerError> {
+    pub(super) async fn run_here<C: Call>(
+        self: &Arc<Self>,
+        shard: u32,
+        call: C,
+    ) -> Result<C::Answer, BrokerError> {
         let served = self.served.borrow().get(&shard).cloned().ok_or_else(|| self.not_owner(shard))?;
         let _running = served.begin_call(call.needs_partitions()).ok_or_else(|| self.not_owner(shard))?;
         let version = self.version();

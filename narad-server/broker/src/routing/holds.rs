@@ -105,7 +105,7 @@ pub(crate) fn hold_at_leader(shards: &Arc<Shards>, lock: Lock) -> BoxFuture<'_, 
     })
 }
 
-/// Takes a lock in each of `shards`. Also returns the first failure.
+/// Takes a lock in each of the shards with `numbers`. Also returns the first failure.
 pub(crate) async fn hold_each(
     shards: &Arc<Shards>,
     numbers: &[u32],

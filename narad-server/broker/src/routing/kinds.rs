@@ -126,7 +126,11 @@ impl Shards {
 
     /// Runs `call` at each shard of `topic`. Begins again if a partition has moved meanwhile, because both of its shards
     /// may have left it out.
-    pub(crate) async fn at_topic<C: TopicCall>(self: &Arc<Self>, topic: &Topic, call: C) -> Result<Vec<C::Answer>, BrokerError>
+    pub(crate) async fn at_topic<C: TopicCall>(
+        self: &Arc<Self>,
+        topic: &Topic,
+        call: C,
+    ) -> Result<Vec<C::Answer>, BrokerError>
     where
         ForTopic<C>: Routed<Answer = C::Answer>,
     {

@@ -29,12 +29,12 @@ use super::{
 use crate::{
     BrokerError, ErrorKind,
     link::wire::Ping,
-    routing::{
-        calls,
-        calls::offset_groups::{
+    routing::calls::{
+        offset_groups::{
             census::{blocking_census, has_offset_group},
             corrections::cut_offset_groups,
         },
+        {self},
     },
     shard::{Census, Cut, OtherShards, Parcel},
 };

@@ -8,9 +8,9 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     backup::BackupReport,
-    routing::{
-        calls,
-        calls::restores::{NewRestore, RestoreReport},
+    routing::calls::{
+        restores::{NewRestore, RestoreReport},
+        {self},
     },
 };
 

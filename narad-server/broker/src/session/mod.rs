@@ -1,4 +1,4 @@
-//! A session gives one caller access to the broker. Apart from `compat.rs`, it is the only way to its operations.
+//! A session gives one caller access to the broker. It is the only way to its operations.
 //!
 //! Each call checks what the caller may do, so front ends check nothing themselves.
 

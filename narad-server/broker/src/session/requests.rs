@@ -18,8 +18,11 @@ use crate::{
     link::wire,
     node,
     routing::{
-        TopicRef, calls,
-        calls::restores::{NewRestore, RestoreReport},
+        TopicRef,
+        calls::{
+            restores::{NewRestore, RestoreReport},
+            {self},
+        },
     },
     shard::Seek,
     topics::{ChildOf, NewTopic, TopicEdit},

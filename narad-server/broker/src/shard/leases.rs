@@ -104,6 +104,7 @@ impl Shard {
         changes: &[(Receipt, LeaseChange)],
     ) -> Result<LeaseOutcomes, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
+        // A consumer that settles one message at a time sends its next request at once.
         if changes.len() == 1 {
             self.common.note_busy();
         }

@@ -62,7 +62,6 @@ pub(crate) use self::{
         transfer::{Listed, ShardFiles},
     },
     leases::{LeaseChange, LeaseOutcomes},
-    topics::hosted::check_partition,
     metadata::{Metadata, Seen},
     offset_groups::{Census, Cut, Positions, Reaches, change_of},
     open::{Common, Role},
@@ -83,5 +82,8 @@ pub(crate) use self::{
     state::Shard,
     tables::{Scope, Tables},
     tails::{News, counted_bytes},
-    topics::{group_expiry::sweep_pause, hosted::Hosted},
+    topics::{
+        group_expiry::sweep_pause,
+        hosted::{Hosted, check_partition},
+    },
 };

@@ -12,7 +12,13 @@ use tokio::sync::oneshot;
 use super::{Planned, Topics};
 use crate::{
     BrokerError,
-    routing::{HAND_OVER, Tenure, TopicRef, calls, calls::offset_groups::corrections::restore_offset_groups},
+    routing::{
+        HAND_OVER, Tenure, TopicRef,
+        calls::{
+            offset_groups::corrections::restore_offset_groups,
+            {self},
+        },
+    },
     shard::{BackedUp, Prepared, Shard},
 };
 

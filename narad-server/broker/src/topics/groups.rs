@@ -10,8 +10,10 @@ use crate::{
     BrokerError,
     error::check_time,
     routing::{
-        calls,
-        calls::offset_groups::{is_offset_group, moves::delete_offset_group},
+        calls::{
+            offset_groups::{is_offset_group, moves::delete_offset_group},
+            {self},
+        },
         holds::hold_retention,
     },
     shard::total_lag,

@@ -16,7 +16,13 @@ use tokio::time::{sleep, timeout};
 use super::{Planned, TopicEntry, Topics, old_delays::DELAYED_UNTIL, table::sets_policy};
 use crate::{
     BrokerError, node,
-    routing::{HAND_OVER, calls, calls::changes::AcceptLoss},
+    routing::{
+        HAND_OVER,
+        calls::{
+            changes::AcceptLoss,
+            {self},
+        },
+    },
     shard::PartitionReport,
 };
 

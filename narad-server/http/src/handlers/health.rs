@@ -10,7 +10,7 @@ use narad_broker::{Readiness, Session, security::Access};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::{exposition, ApiError, App};
+use crate::{ApiError, App, exposition};
 
 /// The answer of `/healthz`.
 #[derive(Serialize, JsonSchema)]

@@ -83,12 +83,7 @@ pub(crate) fn begin_produce<'a>(
 }
 
 /// Returns a message with the key, time, partition and expected offset of `query`.
-fn message(
-    query: &Query,
-    headers: Headers,
-    trace: Headers,
-    payload: Bytes,
-) -> Result<Outgoing, ApiError> {
+fn message(query: &Query, headers: Headers, trace: Headers, payload: Bytes) -> Result<Outgoing, ApiError> {
     let key = query.bytes("key")?.map(Bytes::copy_from_slice).unwrap_or_default();
     let after = query.duration("deliver_after", Duration::ZERO, Duration::MAX)?;
     let deliver = deliver(after, query.unix_ms("deliver_at")?)

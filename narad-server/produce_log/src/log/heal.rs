@@ -70,7 +70,8 @@ impl Health {
 
 /// Tries to reopen the produce log, with growing pauses, until that works, the log is closed or its owner is dropped.
 async fn heal(health: Weak<Health>, produce_log: Log, runtime: Runtime, options: ProduceLogOptions) {
-    let waits = ExponentialBuilder::new().with_min_delay(options.heal_first).with_max_delay(options.heal_longest);
+    let waits =
+        ExponentialBuilder::new().with_min_delay(options.heal_first).with_max_delay(options.heal_longest);
     for wait in waits.without_max_times().build() {
         tokio::time::sleep(wait).await;
         if produce_log.is_closed() || health.strong_count() == 0 {

@@ -48,13 +48,19 @@ impl Connection {
     }
 
     /// Sends metrics once. They are sums since the start, so the next request makes up for a lost one.
-    pub(super) async fn send(&self, target: &Target, metrics: ExportMetricsServiceRequest) -> Result<(), Failure> {
+    pub(super) async fn send(
+        &self,
+        target: &Target,
+        metrics: ExportMetricsServiceRequest,
+    ) -> Result<(), Failure> {
         let headers = HeaderMap::try_from(&target.headers)?;
         let answer = match self {
             Self::Grpc(channel) => {
                 let mut client = MetricsServiceClient::new(channel.clone());
                 if target.gzip {
-                    client = client.send_compressed(CompressionEncoding::Gzip).accept_compressed(CompressionEncoding::Gzip);
+                    client = client
+                        .send_compressed(CompressionEncoding::Gzip)
+                        .accept_compressed(CompressionEncoding::Gzip);
                 }
                 let mut request = tonic::Request::new(metrics);
                 *request.metadata_mut() = MetadataMap::from_headers(headers);
@@ -63,7 +69,9 @@ impl Connection {
             Self::Http(client) => post(&**client, target, headers, metrics.encode_to_vec()).await?,
         };
         match answer.partial_success.filter(|part| part.rejected_data_points > 0) {
-            Some(part) => Err(format!("{} were rejected: {}", part.rejected_data_points, part.error_message).into()),
+            Some(part) => {
+                Err(format!("{} were rejected: {}", part.rejected_data_points, part.error_message).into())
+            }
             None => Ok(()),
         }
     }
@@ -100,7 +108,8 @@ fn client(target: &Target) -> Result<Arc<dyn HttpClient>, String> {
         None => Trust::System,
     };
     let identity = target.identity.as_ref().filter(|_| target.is_secured());
-    let tls = narad_tls::client_with_key(trust, identity.map(|(cert, key)| (Path::new(cert), Path::new(key))))?;
+    let tls =
+        narad_tls::client_with_key(trust, identity.map(|(cert, key)| (Path::new(cert), Path::new(key))))?;
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
     Ok(Arc::new(HyperClient::new(connector, target.timeout, None)))
 }

@@ -55,6 +55,7 @@ impl Otlp {
             let exporter = exporters::logs(&target).map_err(|reason| refuse("logs", reason)).ok()?;
             Some(
                 SdkLoggerProvider::builder()
+                    .with_log_processor(logs::Timed)
                     .with_batch_exporter(exporter)
                     .with_resource(resource.clone())
                     .build(),

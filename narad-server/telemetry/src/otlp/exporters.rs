@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use http::HeaderMap;
 use opentelemetry_otlp::{Protocol, RetryPolicy, WithExportConfig, WithHttpConfig, WithTonicConfig};
 use opentelemetry_sdk::{
     Resource,
@@ -10,6 +11,7 @@ use opentelemetry_sdk::{
     trace::{SpanData, SpanExporter},
 };
 use tokio::runtime::Handle;
+use tonic::metadata::MetadataMap;
 
 use super::{connection::Connection, settings::Target};
 use crate::failures;
@@ -19,19 +21,25 @@ macro_rules! build {
     ($exporter:ty, $target:expr) => {{
         // The target's timeout ends the repeats.
         let repeats = RetryPolicy::default().with_max_retries(usize::MAX);
+        let headers =
+            HeaderMap::try_from(&$target.headers).map_err(|_| "an OTLP header is not valid in HTTP")?;
         let exporter = match Connection::new($target)? {
             Connection::Grpc(channel) => <$exporter>::builder()
                 .with_tonic()
                 .with_protocol(Protocol::Grpc)
                 .with_channel(channel)
+                .with_metadata(MetadataMap::from_headers(headers))
                 .with_retry_policy(repeats)
+                .with_timeout($target.timeout)
                 .build(),
             Connection::Http(client) => <$exporter>::builder()
                 .with_http()
                 .with_protocol(Protocol::HttpBinary)
                 .with_endpoint(&$target.endpoint)
                 .with_shared_http_client(client)
+                .with_headers($target.headers.clone())
                 .with_retry_policy(repeats)
+                .with_timeout($target.timeout)
                 .build(),
         };
         // The library's error would quote the endpoint, which may have a secret.

@@ -1,9 +1,16 @@
 //! Sends the program's log to a collector. Recurring faults are suppressed as on standard error.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use opentelemetry::{InstrumentationScope, logs::LogRecord};
 use opentelemetry_appender_tracing::layer::OpenTelemetryTracingBridge;
-use opentelemetry_sdk::logs::SdkLoggerProvider;
+use opentelemetry_sdk::{
+    error::OTelSdkResult,
+    logs::{LogProcessor, SdkLogRecord, SdkLoggerProvider},
+};
 use tracing::{Event, Level, Metadata, Subscriber, subscriber::Interest};
 use tracing_subscriber::{
     Layer,
@@ -20,6 +27,26 @@ where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
     OpenTelemetryTracingBridge::new(provider).with_filter(Ours(Arc::default())).boxed()
+}
+
+/// Gives each record its time. The bridge notes only when it was observed.
+#[derive(Debug)]
+pub(super) struct Timed;
+
+impl LogProcessor for Timed {
+    fn emit(&self, record: &mut SdkLogRecord, _: &InstrumentationScope) {
+        if let Some(time) = record.observed_timestamp() {
+            record.set_timestamp(time);
+        }
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        Ok(())
+    }
+
+    fn shutdown_with_timeout(&self, _: Duration) -> OTelSdkResult {
+        Ok(())
+    }
 }
 
 /// Selects events of this project's crates from INFO on, except those about telemetry itself.

@@ -11,8 +11,8 @@ use opentelemetry_sdk::{
     Resource,
     error::OTelSdkResult,
     trace::{
-        BatchSpanProcessor, Config, IdGenerator, RandomIdGenerator, SamplingDecision, SdkTracerProvider, Span, SpanData,
-        SpanExporter, SpanProcessor,
+        BatchSpanProcessor, Config, IdGenerator, RandomIdGenerator, SamplingDecision, SdkTracerProvider,
+        Span, SpanData, SpanExporter, SpanProcessor,
     },
 };
 use tracing::{Level, Subscriber};
@@ -53,7 +53,8 @@ where
 pub(super) fn sample_requests() {
     let sampler = Config::default().sampler;
     set_sampler(Box::new(move |parent: Option<Parent>| {
-        let id = parent.map_or_else(|| RandomIdGenerator::default().new_trace_id(), |parent| parent.trace_id.into());
+        let id = parent
+            .map_or_else(|| RandomIdGenerator::default().new_trace_id(), |parent| parent.trace_id.into());
         let context = parent.map(|parent| {
             let flags = TraceFlags::default().with_sampled(parent.is_sampled);
             // No sampler looks at the id of the parent, but it must be valid.
@@ -93,7 +94,9 @@ impl SpanProcessor for Steps {
         span.attributes.retain(|attribute| {
             match (attribute.key.as_str(), &attribute.value) {
                 ("level", level) => is_step = level.as_str() == Level::TRACE.as_str(),
-                ("waited_ns", Value::I64(nanos)) => span.start_time -= Duration::from_nanos(nanos.unsigned_abs()),
+                ("waited_ns", Value::I64(nanos)) => {
+                    span.start_time -= Duration::from_nanos(nanos.unsigned_abs())
+                }
                 _ => return true,
             }
             false

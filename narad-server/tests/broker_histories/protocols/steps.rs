@@ -8,8 +8,7 @@ use std::{
 use narad_broker::Redrive;
 use narad_server::broker::{
     Consume, DeliverTime, ErrorKind, GivenSettings, GroupStart, Headers, Message, NewTopic, Offset,
-    PartitionId, PartitionReport, ReadRun, Record, Settle, TableChange,
-    internal::backup::BackupState,
+    PartitionId, PartitionReport, ReadRun, Record, Settle, TableChange, internal::backup::BackupState,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;

@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::keys;
 use crate::{
     BrokerError,
     routing::{
-        At, Call, HAND_OVER, Shards, TAKEOVER, TopicRef, answered, calls,
+        At, Call, HAND_OVER, Shards, TAKEOVER, TopicRef, answered,
         kinds::{ForTopic, TopicCall},
     },
     shard::Hosted,
@@ -73,11 +74,11 @@ pub(crate) async fn check_keys(
     if shards.is_alone {
         return Ok(());
     }
-    calls::keys::compare_keys(shards, codec).await?;
-    let call = CheckKeys { codec: codec.cloned() };
+    keys::compare_keys(shards, codec).await?;
+    let codec = codec.cloned();
     match topic {
-        Some(topic) => shards.at_topic(topic, call).await.map(drop),
-        None => unless_away(shards.call_each(&shards.numbers(), call, Duration::ZERO).await),
+        Some(topic) => shards.at_topic(topic, CheckTopicKeys { codec }).await.map(drop),
+        None => unless_away(shards.call_each(&shards.numbers(), CheckKeys { codec }, Duration::ZERO).await),
     }
 }
 
@@ -144,7 +145,12 @@ impl Call for CheckKeys {
     }
 }
 
-impl TopicCall for CheckKeys {
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct CheckTopicKeys {
+    codec: Option<Value>,
+}
+
+impl TopicCall for CheckTopicKeys {
     const NAME: &'static str = "check_keys_of_topic";
     const NEEDS_PROOF: bool = false;
     type Answer = ();
@@ -225,7 +231,7 @@ answered!(
     CatchUp,
     CheckPlugins,
     CheckKeys,
-    ForTopic<CheckKeys>,
+    ForTopic<CheckTopicKeys>,
     Prepare,
     ForTopic<AcceptLoss>,
     ForgetDeleted,

@@ -74,7 +74,7 @@ impl Call for CheckCompaction {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Finish;
+pub(super) struct Finish;
 
 impl PartitionCall for Finish {
     const NAME: &'static str = "finish_topic";
@@ -89,7 +89,7 @@ impl PartitionCall for Finish {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Compact;
+pub(super) struct Compact;
 
 impl PartitionCall for Compact {
     const NAME: &'static str = "compact";
@@ -97,7 +97,12 @@ impl PartitionCall for Compact {
     const PATIENCE: Duration = TAKEOVER;
     type Answer = Compacted;
 
-    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Self::Answer, BrokerError> {
+    async fn run(
+        self,
+        at: &At,
+        topic: &Arc<Hosted>,
+        partition: PartitionId,
+    ) -> Result<Self::Answer, BrokerError> {
         let done = tokio::select! {
             done = at.shard().compact(topic, partition) => done?,
             // A hand-over must not wait for a pass. The close of the shard ends it.

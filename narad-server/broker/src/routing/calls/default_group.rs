@@ -6,10 +6,10 @@ use futures_util::future::{BoxFuture, join_all};
 use narad_meta::{MetaError, Topic, expects_default_group};
 use tokio::time::{sleep, timeout};
 
-use super::leases::Queue;
+use super::{leases::Queue, looks};
 use crate::{
     BrokerError,
-    routing::{Shards, TopicRef, calls, metadata::SPREAD},
+    routing::{Shards, TopicRef, metadata::SPREAD},
     shard::Hosted,
 };
 
@@ -33,9 +33,8 @@ fn note_default_group<'a>(shards: &'a Arc<Shards>, hosted: &'a Hosted) -> BoxFut
         let tell = || async move {
             tokio::spawn(tell_leader(Arc::clone(shards), Arc::clone(&hosted.topic)));
             let queue = Queue::of(hosted, None);
-            let nodes = calls::looks::by_node(shards, &hosted.topic.shards());
-            let looks =
-                join_all(nodes.into_iter().map(|node| calls::looks::look(shards, node, &queue)));
+            let nodes = looks::by_node(shards, &hosted.topic.shards());
+            let looks = join_all(nodes.into_iter().map(|node| looks::look(shards, node, &queue)));
             _ = timeout(SPREAD, looks).await;
         };
         hosted.uses().default_group.get_or_init(tell).await;

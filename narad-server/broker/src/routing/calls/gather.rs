@@ -11,12 +11,8 @@ use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
 use tracing::Span;
 
-use super::writes::Origin;
-use crate::{
-    BrokerError,
-    routing::{Shards, calls},
-    shard::Parcel,
-};
+use super::{writes, writes::Origin};
+use crate::{BrokerError, routing::Shards, shard::Parcel};
 
 /// A batch stays below the size with which it would skip the produce log, and could hang with its partition.
 const MOST_BYTES: usize = 48 << 10;
@@ -125,14 +121,8 @@ async fn store_batch(shards: Arc<Shards>, topic: Arc<Topic>, target: Target, Bat
     let mut stored = None;
     if requests.len() > 1 {
         let parcels = requests.iter().flat_map(|(parcels, _)| parcels).cloned().collect();
-        let store = pin!(calls::writes::store_parcels(
-            &shards,
-            &topic,
-            parcels,
-            None,
-            Origin::Producer,
-            target.may_move
-        ));
+        let store =
+            pin!(writes::store_parcels(&shards, &topic, parcels, None, Origin::Producer, target.may_move));
         // None of the requests is traced, so their commit must not begin a trace.
         stored = Some(Scope::of_request(Span::none()).run(store).await);
     }

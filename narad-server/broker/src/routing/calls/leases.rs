@@ -23,6 +23,7 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
+    default_group, looks,
     looks::{Found, LeaseAny, Neighbours},
     settle::ChangeLeases,
 };
@@ -31,7 +32,6 @@ use crate::{
     routing::{
         At, Call, HAND_OVER, RETRY, Shards, TopicRef, answered,
         call::End,
-        calls,
         kinds::{ForPartition, PartitionCall},
         owners::inheriting,
     },
@@ -157,7 +157,7 @@ fn consume_across<'a>(
         }
         let is_spread = hosted.topic.places.len() > 1 || !hosted.topic.moved.is_empty();
         if queue.group.is_none() && is_spread {
-            calls::default_group::expect_default_group(shards, hosted).await;
+            default_group::expect_default_group(shards, hosted).await;
         }
         let mut numbers = match request.partition {
             Some(partition) => vec![hosted.topic.shard_of(partition)],
@@ -197,10 +197,9 @@ async fn take_now(
     to_fill: Duration,
 ) -> Result<Vec<Leased>, BrokerError> {
     let mut batch = Batch::new(request);
-    let mut nodes = calls::looks::by_node(shards, numbers).into_iter();
+    let mut nodes = looks::by_node(shards, numbers).into_iter();
     let Some(first) = nodes.next() else { return Ok(Vec::new()) };
-    let mut looks: FuturesUnordered<_> =
-        nodes.map(|node| calls::looks::look(shards, node, queue)).collect();
+    let mut looks: FuturesUnordered<_> = nodes.map(|node| looks::look(shards, node, queue)).collect();
     let mut to_ask: VecDeque<u32> = VecDeque::new();
 
     // With a backlog, the first shard will do, and the looks would be wasted.
@@ -247,8 +246,7 @@ async fn wait_in_lines(
     until: Instant,
 ) -> Option<Leased> {
     let line = |node| wait_at_node(shards, node, queue, request, until);
-    let mut lines: FuturesUnordered<_> =
-        calls::looks::by_node(shards, &numbers).into_iter().map(line).collect();
+    let mut lines: FuturesUnordered<_> = looks::by_node(shards, &numbers).into_iter().map(line).collect();
     let mut version = shards.meta_version.clone();
     version.mark_changed();
     loop {
@@ -279,10 +277,7 @@ async fn wait_at_node(
 ) -> Option<Leased> {
     if !node.others.is_empty() {
         let wait = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-        match timeout_at(until, lease(shards, node.clone(), queue, Consume { wait, ..request }))
-            .await
-            .ok()?
-        {
+        match timeout_at(until, lease(shards, node.clone(), queue, Consume { wait, ..request })).await.ok()? {
             Ok(leased) if !leased.deliveries.is_empty() => return Some(leased),
             Ok(_) if Instant::now() + RETRY >= until => return timeout_at(until, pending()).await.ok(),
             _ => {}
@@ -411,7 +406,12 @@ impl PartitionCall for Pick {
     const CAN_REPEAT: bool = false;
     type Answer = Vec<Delivery>;
 
-    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Self::Answer, BrokerError> {
+    async fn run(
+        self,
+        at: &At,
+        topic: &Arc<Hosted>,
+        partition: PartitionId,
+    ) -> Result<Self::Answer, BrokerError> {
         at.shard().pick(topic, partition, self.from, self.most).await
     }
 }

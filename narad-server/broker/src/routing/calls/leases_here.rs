@@ -6,14 +6,11 @@ use futures_util::future::BoxFuture;
 use narad_queue::leases::{Consume, Delivery};
 
 use super::{
+    default_group,
     leases::{Lease, Queue},
     looks::IsEmpty,
 };
-use crate::{
-    BrokerError,
-    routing::{Shards, calls},
-    shard::Hosted,
-};
+use crate::{BrokerError, routing::Shards, shard::Hosted};
 
 /// Like [`consume`](crate::routing::calls::leases::consume), from the partitions of `shard`.
 pub(crate) fn consume_here<'a>(
@@ -28,7 +25,7 @@ pub(crate) fn consume_here<'a>(
             return shards.home.consume(hosted, group, request).await;
         }
         if group.is_none() && hosted.topic.shards().len() > 1 {
-            calls::default_group::expect_default_group(shards, hosted).await;
+            default_group::expect_default_group(shards, hosted).await;
         }
         shards.run_here(shard, Lease { queue: Queue::of(hosted, group), request, id: rand::random() }).await
     })

@@ -52,9 +52,9 @@ pub(crate) async fn prepare_receive(shards: &Arc<Shards>, hosted: &Hosted, group
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StoreOnce {
-    pub(crate) parcels: Vec<Parcel>,
-    pub(crate) names: Vec<Option<Once>>,
+pub(super) struct StoreOnce {
+    parcels: Vec<Parcel>,
+    names: Vec<Option<Once>>,
 }
 
 impl PartitionCall for StoreOnce {
@@ -101,8 +101,8 @@ impl TopicCall for Purge {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Count {
-    pub(crate) since_ms: Option<i64>,
+pub(super) struct Count {
+    since_ms: Option<i64>,
 }
 
 impl TopicCall for Count {
@@ -137,8 +137,8 @@ impl TopicCall for MoveDead {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct PrepareReceive {
-    pub(crate) group: Option<String>,
+pub(super) struct PrepareReceive {
+    group: Option<String>,
 }
 
 impl TopicCall for PrepareReceive {

@@ -88,14 +88,19 @@ impl PartitionCall for Read {
     const NAME: &'static str = "read";
     type Answer = Replayed;
 
-    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Self::Answer, BrokerError> {
+    async fn run(
+        self,
+        at: &At,
+        topic: &Arc<Hosted>,
+        partition: PartitionId,
+    ) -> Result<Self::Answer, BrokerError> {
         at.shard().read(topic, partition, self.offset).await
     }
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ReadMany {
-    pub(crate) request: ReadRun,
+pub(super) struct ReadMany {
+    request: ReadRun,
 }
 
 impl PartitionCall for ReadMany {
@@ -122,7 +127,12 @@ impl PartitionCall for FindTime {
     const NAME: &'static str = "offset_at";
     type Answer = OffsetAt;
 
-    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Self::Answer, BrokerError> {
+    async fn run(
+        self,
+        at: &At,
+        topic: &Arc<Hosted>,
+        partition: PartitionId,
+    ) -> Result<Self::Answer, BrokerError> {
         let begun = Instant::now();
         let found = at.shard().offset_at(topic, partition, self.unix_ms).await?;
         if found.committed_at_ms.is_none() {
@@ -139,7 +149,12 @@ impl PartitionCall for EndOf {
     const NAME: &'static str = "end_of_partition";
     type Answer = Offset;
 
-    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Self::Answer, BrokerError> {
+    async fn run(
+        self,
+        at: &At,
+        topic: &Arc<Hosted>,
+        partition: PartitionId,
+    ) -> Result<Self::Answer, BrokerError> {
         at.shard().end(topic, partition).await
     }
 }
@@ -159,10 +174,10 @@ impl TopicCall for Arrive {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Starts {
-    pub(crate) start: Option<GroupStart>,
+pub(super) struct Starts {
+    start: Option<GroupStart>,
     /// The moves that the caller knows. It takes the answer for the partitions that it believes to be here.
-    pub(crate) moved: Vec<(PartitionId, u32)>,
+    moved: Vec<(PartitionId, u32)>,
 }
 
 impl TopicCall for Starts {

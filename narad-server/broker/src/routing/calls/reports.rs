@@ -216,10 +216,10 @@ pub(crate) fn why_clients_should_leave(shards: &Shards) -> Option<String> {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Stats {
-    pub(crate) only: Option<PartitionId>,
-    pub(crate) group: Option<String>,
-    pub(crate) is_for_client: bool,
+pub(super) struct Stats {
+    only: Option<PartitionId>,
+    group: Option<String>,
+    is_for_client: bool,
 }
 
 impl TopicCall for Stats {
@@ -240,8 +240,8 @@ impl TopicCall for Stats {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct LastUse {
-    pub(crate) group: Arc<str>,
+pub(super) struct LastUse {
+    group: Arc<str>,
 }
 
 impl TopicCall for LastUse {

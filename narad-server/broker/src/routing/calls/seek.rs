@@ -9,11 +9,11 @@ use narad_meta::Topic;
 use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
-use super::offset_groups::is_offset_group;
+use super::{default_group, offset_groups::is_offset_group};
 use crate::{
     BrokerError, ErrorKind,
     routing::{
-        At, HAND_OVER, Routed, Shards, TopicRef, answered, calls,
+        At, HAND_OVER, Routed, Shards, TopicRef, answered,
         calls::offset_groups::moves::seek_offset_group,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
@@ -37,7 +37,7 @@ pub(crate) async fn seek(
         return Ok(counted);
     }
     if seek.group.is_none() && hosted.topic.shards().len() > 1 {
-        calls::default_group::expect_default_group(shards, hosted).await;
+        default_group::expect_default_group(shards, hosted).await;
     }
     seek_once(shards, hosted, seek).await
 }
@@ -114,8 +114,8 @@ fn in_doubt(error: BrokerError) -> BrokerError {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct SeekGroup {
-    pub(crate) seek: Seek,
+pub(super) struct SeekGroup {
+    seek: Seek,
 }
 
 impl TopicCall for SeekGroup {
@@ -134,8 +134,8 @@ impl TopicCall for SeekGroup {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct PurgeTopic {
-    pub(crate) is_dry_run: bool,
+pub(super) struct PurgeTopic {
+    is_dry_run: bool,
 }
 
 impl TopicCall for PurgeTopic {

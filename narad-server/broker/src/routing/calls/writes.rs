@@ -9,12 +9,15 @@ use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::gather::{Outcome, Target};
+use super::{
+    gather,
+    gather::{Outcome, Target},
+};
 use crate::{
     BrokerError,
     link::wire::Ping,
     routing::{
-        At, Call, HAND_OVER, RETRY, Shards, TAKEOVER, TopicRef, answered, calls,
+        At, Call, HAND_OVER, RETRY, Shards, TAKEOVER, TopicRef, answered,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
     shard::{FirstRun, Hosted, IdempotencyKey, Parcel, Share},
@@ -91,7 +94,7 @@ pub(crate) fn store<'a>(
         let target = may_share.then(|| Target::of(&hosted.topic, &staged, may_move)).flatten();
         let mut parcels = shards.home.pack(staged);
         if let Some(target) = target {
-            match calls::gather::gather(shards, &hosted.topic, target, parcels).await {
+            match gather::gather(shards, &hosted.topic, target, parcels).await {
                 Outcome::Shared(stored) => return stored.map(|()| true),
                 Outcome::Alone(returned) => parcels = returned,
             }
@@ -389,10 +392,10 @@ impl Call for IsStored {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Append {
-    pub(crate) parcels: Vec<Parcel>,
-    pub(crate) origin: Origin,
-    pub(crate) expected: Option<Offset>,
+pub(super) struct Append {
+    parcels: Vec<Parcel>,
+    origin: Origin,
+    expected: Option<Offset>,
 }
 
 impl Append {
@@ -418,8 +421,8 @@ impl PartitionCall for Append {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct WantRoom {
-    pub(crate) bytes: Option<u64>,
+pub(super) struct WantRoom {
+    bytes: Option<u64>,
 }
 
 impl TopicCall for WantRoom {

@@ -70,7 +70,9 @@ mod tests {
 
     #[test]
     fn a_stored_size_keeps_the_value_that_it_had() {
-        for (stored, bytes) in [("500.000", 500), ("1024.5 B", 1024), ("1024.0", 1024), ("1.5KiB", 1536), ("2KB", 2000)] {
+        for (stored, bytes) in
+            [("500.000", 500), ("1024.5 B", 1024), ("1024.0", 1024), ("1.5KiB", 1536), ("2KB", 2000)]
+        {
             assert_eq!(read(stored, size::parse), Some(bytes), "{stored}");
         }
         assert_eq!(read("much", size::parse), None);

@@ -123,7 +123,10 @@ async fn silence_ends_a_connection_after_the_timeout_of_its_phase() {
     let http = Http::default();
 
     assert_eq!(talk(&[POST], Then::Silence).await, (vec![200], 1, http.idle_timeout.0.as_secs()));
-    assert_eq!(talk(&[POST, "GET /"], Then::Silence).await, (vec![200], 1, http.read_header_timeout.0.as_secs()));
+    assert_eq!(
+        talk(&[POST, "GET /"], Then::Silence).await,
+        (vec![200], 1, http.read_header_timeout.0.as_secs())
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,10 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::upkeep::coordinated_name;
 use crate::{
     BrokerError,
-    routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls},
+    routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls, calls::reads::FindTime},
     shard::{Hosted, PartitionReport, Position, Positions, Scope, Seek, SeekTo, change_of, no_such_offset},
 };
-use crate::routing::calls::reads::FindTime;
 
 type Offsets = BTreeMap<PartitionId, Offset>;
 
@@ -66,7 +65,9 @@ async fn offset_for(
     match to {
         SeekTo::Earliest => Ok(oldest),
         SeekTo::Latest => Ok(end),
-        SeekTo::Time(unix_ms) => Ok(shards.at_partition(&hosted.topic, partition, FindTime { unix_ms }).await?.offset),
+        SeekTo::Time(unix_ms) => {
+            Ok(shards.at_partition(&hosted.topic, partition, FindTime { unix_ms }).await?.offset)
+        }
         SeekTo::Offset(offset) if (oldest..=end).contains(&offset) => Ok(offset),
         SeekTo::Offset(offset) => Err(no_such_offset(partition, oldest..end, offset)),
     }

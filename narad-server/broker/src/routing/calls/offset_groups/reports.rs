@@ -16,7 +16,11 @@ use super::upkeep::shown_name;
 use crate::{
     BrokerError,
     routing::{
-        At, Call, Shards, TopicRef, answered, calls, calls::offset_groups::upkeep::used_tables_here,
+        At, Call, Shards, TopicRef, answered,
+        calls::{
+            offset_groups::upkeep::used_tables_here,
+            {self},
+        },
         metadata::SPREAD,
     },
     shard::{GroupMember, Hosted, Scope, Tables},
