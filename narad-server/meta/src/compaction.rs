@@ -1,7 +1,7 @@
 //! The compaction policy of a topic.
 //!
 //! It is stored in the topic's table. After a removal, the key stays with an empty value: the topic's files may still
-//! have gaps, which a release before format 4 must refuse.
+//! have gaps.
 
 use serde_json::Value;
 

@@ -10,24 +10,9 @@ use serde_json::Value;
 
 use crate::{ChildLink, LocalPlace, MetaError, Move, ParentLink, Table, Topic, TopicSettings, reads};
 
-/// The newest layout that this program reads: a topic that has or had a compaction policy. Programs that do not know
-/// compaction would overlook its rewritten segments.
+/// The layout that this program writes, and the newest one it reads. Earlier layouts only lack fields. Raise it with a
+/// field that an earlier release must not overlook.
 const LAYOUT: u32 = 7;
-/// The layout of a topic with local shards. Programs that do not know them would look for them in the bucket.
-const WITHOUT_COMPACTION: u32 = 6;
-/// The layout of a topic with partitions that move or have moved. Programs that do not know moves would look for them in
-/// their old shards.
-const WITHOUT_NODES: u32 = 5;
-/// The layout of a topic with partitions in other shards than the first. Programs that do not know shards would take
-/// these partitions for empty.
-const WITHOUT_MOVES: u32 = 4;
-/// The layout of a topic with its own plugins. Programs that do not know plugins must not write to such a topic or
-/// delete from it.
-const WITHOUT_PLACES: u32 = 3;
-/// The layout of a topic with a schema and without plugins.
-const WITHOUT_PLUGINS: u32 = 2;
-/// The layout of a topic without a schema. Programs that do not know schemas can read it.
-const WITHOUT_SCHEMA: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -117,7 +102,7 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8], newest: u32) -> Result<T, 
 /// Encodes `topic`. Its name is the key and is not included.
 pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
     let stored = Stored {
-        layout: layout_of(topic),
+        layout: LAYOUT,
         id: topic.id.to_string(),
         settings: topic.settings.clone(),
         former_codecs: topic.former_codecs.clone(),
@@ -140,24 +125,6 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         version: topic.version,
     };
     serde_json::to_vec(&stored).map_err(|error| unreadable(&topic.name, error.to_string()))
-}
-
-fn layout_of(topic: &Topic) -> u32 {
-    if topic.table.contains_key(crate::compaction::COMPACTION) {
-        LAYOUT
-    } else if !topic.nodes.is_empty() {
-        WITHOUT_COMPACTION
-    } else if !topic.moved.is_empty() || !topic.moves.is_empty() {
-        WITHOUT_NODES
-    } else if !topic.places.is_empty() {
-        WITHOUT_MOVES
-    } else if topic.settings.retention.is_some() || topic.settings.codec.is_some() {
-        WITHOUT_PLACES
-    } else if topic.schema_version > 0 {
-        WITHOUT_PLUGINS
-    } else {
-        WITHOUT_SCHEMA
-    }
 }
 
 /// Decodes the topic `name`.
@@ -244,22 +211,17 @@ mod tests {
     use super::{super::TopicName, *};
 
     #[test]
-    fn cp_47_a_topic_has_the_newest_layout_once_it_has_had_a_policy() {
-        let name = crate::TopicName::new("t").unwrap();
-        let mut topic = Topic::new(name, Incarnation::new(7), TopicSettings::default(), 0);
-        let mut after = |policy: Option<Value>| {
-            topic.table = crate::TableChange::default()
-                .set_compaction(policy.as_ref())
-                .applied_to(&topic.table)
-                .unwrap();
-            let bytes = encode(&topic).unwrap();
-            assert_eq!(decode("t", &bytes).unwrap().compaction(), policy);
-            read::<Layout>(&bytes, WITHOUT_COMPACTION).is_ok()
-        };
+    fn cp_47_a_release_without_compaction_refuses_a_topic_with_a_policy() {
+        let mut topic =
+            Topic::new(TopicName::new("t").unwrap(), Incarnation::new(7), TopicSettings::default(), 0);
+        let policy = Value::from("latest");
+        topic.table =
+            crate::TableChange::default().set_compaction(Some(&policy)).applied_to(&topic.table).unwrap();
 
-        assert!(after(None));
-        assert!(!after(Some("latest".into())));
-        assert!(!after(None));
+        let bytes = encode(&topic).unwrap();
+
+        assert_eq!(decode("t", &bytes).unwrap().compaction(), Some(policy));
+        assert!(read::<Layout>(&bytes, 6).is_err());
     }
 
     #[test]
@@ -279,35 +241,27 @@ mod tests {
         topic.history = Some([PartitionHistory::default(), lost].into());
         let bytes = encode(&topic).unwrap();
         assert_eq!(decode("t", &bytes).unwrap(), topic);
-        let text = String::from_utf8(bytes.clone()).unwrap();
-        assert!(
-            text.contains("\"layout\":1") && !text.contains("schema"),
-            "what older programs read: {text}"
-        );
         let mut with_schema = topic.clone();
         with_schema.schema_version = 3;
         let stored = encode(&with_schema).unwrap();
-        assert!(String::from_utf8_lossy(&stored).contains("\"layout\":2"));
         assert_eq!(decode("t", &stored).unwrap(), with_schema);
         let mut with_plugins = topic.clone();
         with_plugins.settings.retention = Some("size".into());
         with_plugins.settings.codec = Some(serde_json::json!({ "name": "zstd", "level": 3 }));
         with_plugins.former_codecs = vec!["none".into()];
         let stored = encode(&with_plugins).unwrap();
-        assert!(String::from_utf8_lossy(&stored).contains("\"layout\":3"));
         assert_eq!(decode("t", &stored).unwrap(), with_plugins);
         let spread = Topic { places: [2, 0].into(), has_default_group: true, ..topic };
         let stored = encode(&spread).unwrap();
-        assert!(String::from_utf8_lossy(&stored).contains("\"layout\":4"));
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":1", "\"layout\":8");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":7", "\"layout\":8");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 
     #[test]
-    fn the_settings_are_stored_as_earlier_programs_expect_them() {
+    fn the_settings_are_stored_beside_the_other_fields() {
         let stored = serde_json::json!({
-            "layout": 3, "id": "0000000000000007", "partitions": 2000, "retention_ms": 0, "retention": "consumed",
+            "layout": 7, "id": "0000000000000007", "partitions": 2000, "retention_ms": 0, "retention": "consumed",
             "codec": { "name": "zstd" }, "visibility_timeout_ms": 1, "max_in_flight_per_partition": 2,
             "max_acked_ahead_per_partition": 3, "created_at_ms": 5, "version": 9
         });

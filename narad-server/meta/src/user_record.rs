@@ -16,7 +16,7 @@ struct Stored {
     /// Missing in old records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tokens: Vec<Token>,
-    /// Missing if the user has no limits or the record predates them. Older programs ignore the field.
+    /// Missing if the user has no limits or the record predates them.
     #[serde(default, skip_serializing_if = "UserLimits::is_empty")]
     limits: UserLimits,
     created_at_ms: i64,
@@ -86,7 +86,6 @@ mod tests {
         user.limits.max_topics = 7;
         let bytes = encode(&user).unwrap();
 
-        assert!(String::from_utf8_lossy(&bytes).contains("\"layout\":1"), "older programs read it");
         assert_eq!(decode("u", &bytes).unwrap(), user);
     }
 }
