@@ -262,7 +262,7 @@ impl Shards {
         // After a failure, an answer at once shows that the leader is back.
         let waits = following.is_loaded() && following.trouble().is_none();
         let known = following.is_loaded().then(|| self.version());
-        let call = Fetch { known, waits, position: Some(position_of(&following.copy)) };
+        let call = Fetch { known, waits, position: position_of(&following.copy) };
         let fetched = match timeout(LONG_POLL + HAND_OVER, self.route(0, call, SPREAD)).await {
             Ok((_, Ok(Some(image)))) => following.copy.load(&image).map_err(BrokerError::from),
             Ok((_, outcome)) => outcome.map(drop),
@@ -287,8 +287,7 @@ fn metastore(at: &At) -> Result<&RedbMetaStore, BrokerError> {
 pub(super) struct Fetch {
     known: Option<u64>,
     waits: bool,
-    /// Without it, the caller gets all metadata.
-    position: Option<Position>,
+    position: Position,
 }
 
 impl Call for Fetch {
@@ -312,11 +311,7 @@ impl Call for Fetch {
             () = at.served.leaves() => false,
             () = sleep(wait) => false,
         };
-        Ok(match self.position {
-            _ if !is_newer => None,
-            Some(position) => Some(image_after(store, position).await?.into()),
-            None => Some(store.image().await?.into()),
-        })
+        Ok(if is_newer { Some(image_after(store, self.position).await?.into()) } else { None })
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     group, id,
     journal::{Changed, Key},
     record, schemas,
-    tables::{DELETED, TOPICS, open_if_there},
+    tables::TOPICS,
     users,
 };
 
@@ -35,19 +35,15 @@ pub struct Position {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Image {
     pub(super) version: u64,
-    /// `None` in the result of [`RedbMetaStore::image`]. Only that has the ids of all deleted topics.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// See [`Position::opening`].
     pub(super) opening: Option<u64>,
     /// The id of the metadata. Each image has it once it is picked, so the journal needs no key for it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<u64>,
     /// `None` if the image is whole.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) only: Option<Parts>,
     pub(super) topics: BTreeMap<Arc<str>, Recorded<Topic>>,
     pub(super) users: BTreeMap<Arc<str>, Recorded<User>>,
     pub(super) groups: Vec<Group>,
-    #[serde(default)]
     pub(super) coordinators: BTreeMap<u32, u32>,
     /// The topic, the version and the text of each schema, in that order.
     pub(super) schemas: Vec<(Incarnation, u32, Arc<str>)>,
@@ -115,27 +111,8 @@ impl Image {
     }
 }
 
-impl RedbMetaStore {
-    /// Returns all metadata, for [`MetaCopy::load`](super::MetaCopy::load). They include the hashes of passwords.
-    ///
-    /// # Errors
-    /// As each read.
-    pub async fn image(&self) -> Result<Vec<u8>, MetaError> {
-        self.reading(|transaction| {
-            let mut image = Image::whole(transaction)?;
-            if let Some(deleted) = open_if_there(transaction, DELETED)? {
-                for entry in deleted.iter()? {
-                    image.deleted.insert(entry?.0.value().to_owned());
-                }
-            }
-            Ok(encode(&image)?)
-        })
-        .await
-    }
-}
-
 /// Returns what a copy at `position` must [`load`](super::MetaCopy::load) to equal `store`: the changed records if the
-/// journal knows them, and otherwise all.
+/// journal knows them, and otherwise all. They include the hashes of passwords.
 ///
 /// # Errors
 /// As each read.

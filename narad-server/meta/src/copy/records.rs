@@ -80,7 +80,7 @@ impl Records {
     /// Returns true if the topic was deleted, and `None` if only the leader knows.
     pub(super) fn is_deleted(&self, id: Incarnation) -> Option<bool> {
         let is_named = self.deleted.contains(&id.to_string());
-        let are_all_named = self.opening.is_none();
-        (is_named || are_all_named || self.living.contains(&id)).then_some(is_named)
+        let is_empty = self.opening.is_none();
+        (is_named || is_empty || self.living.contains(&id)).then_some(is_named)
     }
 }

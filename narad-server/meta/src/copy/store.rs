@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     fmt::Debug,
-    io,
     ops::Bound::{Excluded, Unbounded},
     sync::Arc,
 };
@@ -33,12 +32,8 @@ pub trait Leader: Debug + Send + Sync + 'static {
     /// the copy has the change.
     async fn change(&self, change: Vec<u8>) -> Result<Vec<u8>, MetaError>;
 
-    /// Returns the leader's answer to [`MetaStore::is_deleted`]. A copy that has loaded
-    /// [`image`](crate::RedbMetaStore::image) never asks.
-    async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
-        _ = id;
-        Err(MetaError::Unavailable { source: Arc::new(io::Error::from(io::ErrorKind::Unsupported)) })
-    }
+    /// Returns the leader's answer to [`MetaStore::is_deleted`].
+    async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError>;
 }
 
 /// A copy of the metadata in memory. It is empty until it has loaded an image.
@@ -64,7 +59,7 @@ impl MetaCopy {
         }
     }
 
-    /// Replaces the content with an [image](crate::RedbMetaStore::image), unless that is older.
+    /// Replaces the content with an [image](crate::image_after), unless that is older.
     ///
     /// # Errors
     /// This version of the program cannot read the image.

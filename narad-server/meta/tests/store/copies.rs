@@ -216,7 +216,7 @@ async fn a_copy_always_equals_the_leader_at_its_version() {
 
         // This copy gets its answers late, in any order, and some have all metadata.
         match rng.random_range(0..40) {
-            0 => under_way.push(store.image().await.unwrap()),
+            0 => under_way.push(office.image_for(&MetaCopy::new(office.clone())).await),
             1..12 => under_way.push(office.image_for(&slow).await),
             12..26 if !under_way.is_empty() => {
                 slow.load(&under_way.swap_remove(rng.random_range(0..under_way.len()))).unwrap();
@@ -253,7 +253,7 @@ async fn a_copy_gets_all_records_only_if_it_is_far_behind_or_the_leader_is_new()
 async fn cl_21_the_id_of_a_deleted_topic_travels_once_and_later_copies_ask_the_leader() {
     let office = Office::new(&disk(1));
     let store = office.store();
-    let [early, late, of_release] = [(); 3].map(|()| MetaCopy::new(office.clone()));
+    let [early, late] = [(); 2].map(|()| MetaCopy::new(office.clone()));
     let load = async |copy: &MetaCopy| {
         let image = office.image_for(copy).await;
         copy.load(&image).unwrap();
@@ -265,12 +265,11 @@ async fn cl_21_the_id_of_a_deleted_topic_travels_once_and_later_copies_ask_the_l
     store.delete_topic("t", ID).await.unwrap();
     let with_the_delete = load(&early).await;
     store.pick_coordinator(0, 0).await.unwrap();
-    of_release.load(&store.image().await.unwrap()).unwrap();
 
     assert_eq!([with_the_delete, load(&early).await, load(&late).await], [true, false, false]);
     assert!(late.is_deleted(ID).await.unwrap());
     assert!(!late.is_deleted(Incarnation::new(8)).await.unwrap());
     store.close().await;
     assert!(late.is_deleted(ID).await.is_err());
-    assert!(early.is_deleted(ID).await.unwrap() && of_release.is_deleted(ID).await.unwrap());
+    assert!(early.is_deleted(ID).await.unwrap());
 }
