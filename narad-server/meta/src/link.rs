@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use narad_core::{format::Offset, identity::Incarnation, units::duration::shown};
 
-use crate::Topic;
+use crate::{
+    Topic,
+    record::{self, is_zero},
+};
 
 /// The maximum number of children per topic.
 pub const MAX_CHILDREN: usize = 108;
@@ -16,11 +19,12 @@ pub const MAX_DELAY_MS: u64 = 365 * 24 * 3_600_000;
 pub const RETENTION_MARGIN_MS: u64 = 3_600_000;
 
 /// A child, as stored in its parent's record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ChildLink {
     /// The child.
     pub name: Arc<str>,
     /// The child's incarnation.
+    #[serde(with = "record::hex")]
     pub id: Incarnation,
     /// Distinguishes this attachment from every earlier and later one.
     pub epoch: u64,
@@ -29,11 +33,12 @@ pub struct ChildLink {
 }
 
 /// A parent, as stored in its child's record.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ParentLink {
     /// The parent.
     pub name: Arc<str>,
     /// The parent's incarnation.
+    #[serde(with = "record::hex")]
     pub id: Incarnation,
     /// As in [`ChildLink::epoch`].
     pub epoch: u64,
@@ -41,6 +46,7 @@ pub struct ParentLink {
     pub delay_ms: u64,
     /// The first offset to copy, by partition of the parent. Partitions beyond the list were added later and are copied
     /// from their start.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub offsets: Arc<[Offset]>,
 }
 
@@ -71,7 +77,7 @@ pub struct Link {
 }
 
 /// Both topics of a link, after a change.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Linked {
     /// The parent.
     pub parent: Topic,

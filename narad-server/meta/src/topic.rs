@@ -13,56 +13,78 @@ use narad_core::{
 use serde_json::Value;
 
 use crate::{
-    ChildLink, Durability, GivenSettings, LocalPlace, Move, ParentLink, Table, TopicSettings, names::is_name,
+    ChildLink, Durability, GivenSettings, LocalPlace, Move, ParentLink, Table, TopicSettings,
+    names::is_name,
+    record::{self, is_zero},
 };
 
 /// A topic's metadata.
-#[derive(Debug, Clone, PartialEq, Eq)]
+// This is also its stored form. Earlier releases left out each field that has a default.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Topic {
     /// Its name.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub name: Arc<str>,
     /// Distinguishes this topic from earlier and later ones with the same name.
+    #[serde(with = "record::hex")]
     pub id: Incarnation,
     /// Its settings.
+    #[serde(flatten)]
     pub settings: TopicSettings,
     /// The codecs that older frames may be written with, each once.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub former_codecs: Vec<Value>,
     /// The current version of the topic's schema, counted from 1; 0 if it has none.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub schema_version: u32,
     /// The newest version of its records, if older programs cannot read it; otherwise 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub record_version: u32,
     /// The creation time in Unix milliseconds.
     pub created_at_ms: i64,
     /// A random number if the topic was adopted from a directory, otherwise 0. A restored topic has the id that it had
     /// before, but not all of the messages. This number tells its lives apart.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub adoption: u32,
     /// The user that created the topic and may change, delete and link it. `None` if security was off or the user was
     /// deleted.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub owner: Option<Arc<str>>,
     /// The topics that receive copies of this topic's messages, by name.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub children: Vec<ChildLink>,
     /// The topic whose messages are copied to this one.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub parent: Option<ParentLink>,
     /// The history of the partitions, used to notice missing files. `None` in old records, and in records restored from
     /// a directory, until the next start has checked the files.
+    #[serde(default, skip_serializing_if = "is_zero", with = "record::history")]
     pub history: Option<Arc<[PartitionHistory]>>,
     /// True if the topic was made from an existing directory, so it may have messages that no producer sent.
+    #[serde(default, skip_serializing_if = "is_zero", rename = "adopted")]
     pub is_adopted: bool,
     /// The shards that keep its partitions, in turn: see [`shard_of`](Self::shard_of). Empty if shard 0 keeps all.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub places: Arc<[u32]>,
     /// The shards of the partitions that have moved. They count instead of `places`.
+    #[serde(default, skip_serializing_if = "is_zero", with = "record::pairs")]
     pub moved: Arc<BTreeMap<PartitionId, u32>>,
     /// How often each of these partitions has moved.
+    #[serde(default, skip_serializing_if = "is_zero", with = "record::pairs")]
     pub times_moved: Arc<BTreeMap<PartitionId, u32>>,
     /// The moves that are not finished. They change without a new `version`.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub moves: Vec<Move>,
     /// The local shards among its places and the targets of its moves. They change without a new `version`.
+    #[serde(default, skip_serializing_if = "is_zero", with = "record::pairs")]
     pub nodes: BTreeMap<u32, LocalPlace>,
     /// True if its default group is known to be in use: it has consumed from one of several shards, or the topic has got
     /// messages as a queue.
+    #[serde(default, skip_serializing_if = "is_zero", rename = "default_group")]
     pub has_default_group: bool,
     /// What front ends keep of their own about this topic.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub table: Table,
     /// The metastore's version at the topic's last change. The store sets it.
     pub version: u64,

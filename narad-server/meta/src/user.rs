@@ -4,13 +4,15 @@ use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{GivenUserLimits, Token, TokenChange, UserLimits, names::is_name};
+use crate::{GivenUserLimits, Token, TokenChange, UserLimits, names::is_name, record::is_zero};
 
 /// A user's metadata.
-#[derive(Debug, Clone, PartialEq, Eq)]
+// This is also its stored form. Earlier releases left out each field that has a default.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct User {
     /// Its name.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub name: Arc<str>,
     /// True for the user that the first start created. It may do everything and cannot be deleted.
     pub root: bool,
@@ -19,8 +21,10 @@ pub struct User {
     /// What the user may do.
     pub grants: Vec<Grant>,
     /// The user's API tokens, oldest first.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub tokens: Vec<Token>,
     /// How much the user may produce, consume and store.
+    #[serde(default, skip_serializing_if = "UserLimits::is_empty")]
     pub limits: UserLimits,
     /// The creation time in Unix milliseconds.
     pub created_at_ms: i64,

@@ -1,59 +1,22 @@
 //! Encodes a user as JSON with a layout number, like a topic.
 
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
-use crate::{Grant, MetaError, PasswordHash, Token, User, UserLimits, record};
+use crate::{MetaError, User, record};
 
 /// The layout that this program writes, and the newest one it reads.
 const LAYOUT: u32 = 1;
 
-#[derive(Serialize, Deserialize)]
-struct Stored {
-    layout: u32,
-    root: bool,
-    password: String,
-    grants: Vec<Grant>,
-    /// Missing in old records.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    tokens: Vec<Token>,
-    /// Missing if the user has no limits or the record predates them.
-    #[serde(default, skip_serializing_if = "UserLimits::is_empty")]
-    limits: UserLimits,
-    created_at_ms: i64,
-    updated_at_ms: i64,
-    version: u64,
-}
-
 /// Encodes `user`. Its name is the key and is not included.
 pub(super) fn encode(user: &User) -> Result<Vec<u8>, MetaError> {
-    let stored = Stored {
-        layout: LAYOUT,
-        root: user.root,
-        password: user.password.as_str().to_owned(),
-        grants: user.grants.clone(),
-        tokens: user.tokens.clone(),
-        limits: user.limits,
-        created_at_ms: user.created_at_ms,
-        updated_at_ms: user.updated_at_ms,
-        version: user.version,
-    };
-    serde_json::to_vec(&stored).map_err(|error| unreadable(&user.name, error.to_string()))
+    record::write(User { name: Arc::default(), ..user.clone() }, LAYOUT)
+        .map_err(|reason| unreadable(&user.name, reason))
 }
 
 /// Decodes the user `name`.
 pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<User, MetaError> {
-    let stored: Stored = record::read(bytes, LAYOUT).map_err(|reason| unreadable(name, reason))?;
-    Ok(User {
-        name: name.into(),
-        root: stored.root,
-        password: PasswordHash::new(stored.password),
-        grants: stored.grants,
-        tokens: stored.tokens,
-        limits: stored.limits,
-        created_at_ms: stored.created_at_ms,
-        updated_at_ms: stored.updated_at_ms,
-        version: stored.version,
-    })
+    let user: User = record::read(bytes, LAYOUT).map_err(|reason| unreadable(name, reason))?;
+    Ok(User { name: name.into(), ..user })
 }
 
 fn unreadable(name: &str, reason: String) -> MetaError {
@@ -63,7 +26,7 @@ fn unreadable(name: &str, reason: String) -> MetaError {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{Action, UserName},
+        super::{Action, Grant, PasswordHash, UserName},
         *,
     };
 
