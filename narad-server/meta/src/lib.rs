@@ -9,7 +9,6 @@
 //!
 //! This crate is a part of narad-server. Any release can change its items.
 
-pub mod as_record;
 mod backend;
 mod compaction;
 mod coordinators;
@@ -50,7 +49,6 @@ mod writing;
 pub use self::{
     compaction::{COMPACTION, compaction_in, keeps_latest},
     copy::{
-        change::Recorded,
         image::{Position, image_after},
         store::position_of,
     },

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_core::units::secret::Secret;
-use narad_meta::{Recorded, User};
+use narad_meta::User;
 use serde::{Deserialize, Serialize};
 
 use crate::{AuthError, Authenticator, Caller, token};
@@ -11,14 +11,14 @@ use crate::{AuthError, Authenticator, Caller, token};
 /// A caller on its way to another node. It has no password and no token, only their hashes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Login {
-    user: Option<Recorded<User>>,
+    user: Option<Arc<User>>,
     token: Option<Arc<str>>,
 }
 
 impl Login {
     /// Returns the login of `caller`.
     pub fn of(caller: &Caller) -> Self {
-        Self { user: caller.user.as_deref().cloned().map(Recorded), token: caller.token.clone() }
+        Self { user: caller.user.clone(), token: caller.token.clone() }
     }
 
     /// Returns the caller with the rights that it has by the users of `authenticator`: see [`Authenticator::renew`].
@@ -26,8 +26,7 @@ impl Login {
     /// # Errors
     /// A failure of the metastore.
     pub async fn renew(self, authenticator: &Authenticator) -> Result<Option<Caller>, AuthError> {
-        let caller =
-            Caller { user: self.user.map(|Recorded(user)| Arc::new(user)), token: self.token, shown: None };
+        let caller = Caller { user: self.user, token: self.token, shown: None };
         let version = |caller: &Caller| caller.user.as_ref().map_or(0, |user| user.version);
         // An authenticator, or a front end with its own logins, makes users that were never stored.
         if version(&caller) == 0 {

@@ -6,7 +6,6 @@ use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
 use narad_meta::{
     Action, GivenSettings, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User,
-    as_record,
 };
 use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
@@ -68,7 +67,7 @@ pub(super) enum Request {
         topic: String,
         group: Option<String>,
     },
-    CreateUser(#[serde(with = "as_record")] User),
+    CreateUser(User),
     SetLimits {
         user: String,
         limits: GivenUserLimits,
@@ -277,12 +276,12 @@ impl Session {
 
 /// Defines [`Answer`], and converts each kind of result to it and back.
 macro_rules! answers {
-    ($($(#[$attribute:meta])? $variant:ident($type:ty)),*) => {
+    ($($variant:ident($type:ty)),*) => {
         /// The result of a [`Request`].
         #[derive(Serialize, Deserialize)]
         #[allow(clippy::large_enum_variant, reason = "changes are rare")]
         pub(super) enum Answer {
-            $($(#[$attribute])? $variant($type),)*
+            $($variant($type),)*
         }
 
         $(impl From<$type> for Answer {
@@ -309,9 +308,7 @@ pub(super) trait FromAnswer: Sized + Send + 'static {
 
 answers! {
     Done(()),
-    #[serde(with = "as_record")]
     Topic(Topic),
-    #[serde(with = "as_record")]
     User(User),
     Group((Group, bool)),
     Move(PartitionMove),

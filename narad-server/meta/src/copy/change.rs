@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use narad_core::identity::Incarnation;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::DeserializeOwned, ser};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    Group, Learned, LinkRefusal, Linked, MetaError, MetaStore, MoveStep, NewLink, RedbMetaStore, TableChange,
-    Topic, TopicChange, User, UserChange, record, user_record,
+    Group, Learned, LinkRefusal, MetaError, MetaStore, MoveStep, NewLink, RedbMetaStore, TableChange, Topic,
+    TopicChange, User, UserChange,
 };
 
 /// A call of [`MetaStore`] that changes something, with its arguments.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Change {
-    CreateTopic(Recorded<Topic>, Option<Arc<str>>),
-    CreateChild(Recorded<Topic>, Option<Arc<str>>, NewLink),
+    CreateTopic(Topic, Option<Arc<str>>),
+    CreateChild(Topic, Option<Arc<str>>, NewLink),
     Attach(String, Incarnation, NewLink),
     Detach(String, u64),
     UpdateTopic(String, Incarnation, TopicChange),
@@ -28,7 +28,7 @@ pub(super) enum Change {
     DeleteGroup(Group),
     PickCoordinator(u32, u32),
     PickId(u64),
-    CreateUser(Recorded<User>),
+    CreateUser(User),
     UpdateUser(String, UserChange),
     DeleteUser(String),
 }
@@ -39,21 +39,14 @@ impl RedbMetaStore {
     /// # Errors
     /// The bytes are no change.
     pub async fn answer(&self, change: &[u8]) -> Result<Vec<u8>, MetaError> {
-        let both = |Linked { parent, child }| (Recorded(parent), Recorded(child));
         match decode(change)? {
-            Change::CreateTopic(topic, schema) => {
-                answer(self.create_topic_with_schema(topic.0, schema).await.map(Recorded))
-            }
-            Change::CreateChild(child, schema, link) => {
-                answer(self.create_child(child.0, schema, link).await.map(both))
-            }
-            Change::Attach(child, id, link) => answer(self.attach(&child, id, link).await.map(both)),
+            Change::CreateTopic(topic, schema) => answer(self.create_topic_with_schema(topic, schema).await),
+            Change::CreateChild(child, schema, link) => answer(self.create_child(child, schema, link).await),
+            Change::Attach(child, id, link) => answer(self.attach(&child, id, link).await),
             Change::Detach(child, epoch) => answer(self.detach(&child, epoch).await),
-            Change::UpdateTopic(name, id, change) => {
-                answer(self.update_topic(&name, id, change).await.map(Recorded))
-            }
+            Change::UpdateTopic(name, id, change) => answer(self.update_topic(&name, id, change).await),
             Change::UpdateTable(name, id, table, change) => {
-                answer(self.update_table(&name, id, table, change).await.map(|changed| changed.map(Recorded)))
+                answer(self.update_table(&name, id, table, change).await)
             }
             Change::Remember(learned) => answer(self.remember(learned).await),
             Change::NoteDefaultGroup(name, id) => answer(self.note_default_group(&name, id).await),
@@ -64,8 +57,8 @@ impl RedbMetaStore {
             Change::DeleteGroup(group) => answer(self.delete_group(group).await),
             Change::PickCoordinator(slot, shard) => answer(self.pick_coordinator(slot, shard).await),
             Change::PickId(id) => answer(self.pick_id(id).await),
-            Change::CreateUser(user) => answer(self.create_user(user.0).await.map(Recorded)),
-            Change::UpdateUser(name, change) => answer(self.update_user(&name, change).await.map(Recorded)),
+            Change::CreateUser(user) => answer(self.create_user(user).await),
+            Change::UpdateUser(name, change) => answer(self.update_user(&name, change).await),
             Change::DeleteUser(name) => answer(self.delete_user(&name).await),
         }
     }
@@ -145,57 +138,5 @@ impl From<Refusal> for MetaError {
             Refusal::Unavailable(text) => Self::Unavailable { source: source(text) },
             Refusal::Failed(text) => Self::Failed { source: source(text) },
         }
-    }
-}
-
-/// A topic or a user that travels as its name and its stored record, so that the layout is checked.
-#[derive(Debug)]
-pub struct Recorded<T>(pub T);
-
-pub trait HasRecord: Sized {
-    fn name(&self) -> &str;
-    fn encode(&self) -> Result<Vec<u8>, MetaError>;
-    fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError>;
-}
-
-impl HasRecord for Topic {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn encode(&self) -> Result<Vec<u8>, MetaError> {
-        record::encode(self)
-    }
-
-    fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError> {
-        record::decode(name, record)
-    }
-}
-
-impl HasRecord for User {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn encode(&self) -> Result<Vec<u8>, MetaError> {
-        user_record::encode(self)
-    }
-
-    fn decode(name: &str, record: &[u8]) -> Result<Self, MetaError> {
-        user_record::decode(name, record)
-    }
-}
-
-impl<T: HasRecord> Serialize for Recorded<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let record = self.0.encode().map_err(ser::Error::custom)?;
-        (self.0.name(), String::from_utf8_lossy(&record)).serialize(serializer)
-    }
-}
-
-impl<'de, T: HasRecord> Deserialize<'de> for Recorded<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (name, record) = <(String, String)>::deserialize(deserializer)?;
-        T::decode(&name, record.as_bytes()).map(Self).map_err(de::Error::custom)
     }
 }

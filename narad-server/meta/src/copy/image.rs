@@ -9,7 +9,7 @@ use narad_core::identity::Incarnation;
 use redb::{ReadTransaction, ReadableTable};
 use serde::{Deserialize, Serialize};
 
-use super::change::{Recorded, encode};
+use super::change::encode;
 use crate::{
     Group, MetaError, RedbMetaStore, Topic, User, coordinators,
     database::stored_version,
@@ -41,8 +41,8 @@ pub(super) struct Image {
     pub(super) id: Option<u64>,
     /// `None` if the image is whole.
     pub(super) only: Option<Parts>,
-    pub(super) topics: BTreeMap<Arc<str>, Recorded<Topic>>,
-    pub(super) users: BTreeMap<Arc<str>, Recorded<User>>,
+    pub(super) topics: Vec<Topic>,
+    pub(super) users: Vec<User>,
     pub(super) groups: Vec<Group>,
     pub(super) coordinators: BTreeMap<u32, u32>,
     /// The topic, the version and the text of each schema, in that order.
@@ -64,6 +64,7 @@ impl Image {
         let mut image = Self {
             version: stored_version(transaction)?,
             id: id::find(transaction)?,
+            users: users::all(transaction)?,
             groups: group::all(transaction)?,
             coordinators: coordinators::all(transaction)?,
             ..Self::default()
@@ -72,10 +73,7 @@ impl Image {
             let (name, bytes) = entry?;
             let topic = record::decode(name.value(), bytes.value())?;
             image.add_schemas(transaction, topic.id)?;
-            image.topics.insert(Arc::clone(&topic.name), Recorded(topic));
-        }
-        for user in users::all(transaction)? {
-            image.users.insert(Arc::clone(&user.name), Recorded(user));
+            image.topics.push(topic);
         }
         Ok(image)
     }
@@ -85,14 +83,8 @@ impl Image {
             Self { version: stored_version(transaction)?, id: id::find(transaction)?, ..Self::default() };
         for key in parts.changed.keys() {
             match key {
-                Key::Topic(name) => {
-                    let topic = find_topic(transaction, name)?;
-                    image.topics.extend(topic.map(|topic| (Arc::clone(name), Recorded(topic))));
-                }
-                Key::User(name) => {
-                    let user = users::find(transaction, name)?;
-                    image.users.extend(user.map(|user| (Arc::clone(name), Recorded(user))));
-                }
+                Key::Topic(name) => image.topics.extend(find_topic(transaction, name)?),
+                Key::User(name) => image.users.extend(users::find(transaction, name)?),
                 Key::Groups(id) => image.groups.extend(group::of_topic(transaction, *id)?),
                 Key::Schemas(id) => image.add_schemas(transaction, *id)?,
                 Key::Deleted(id) => {

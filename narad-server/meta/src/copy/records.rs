@@ -7,10 +7,7 @@ use std::{
 
 use narad_core::identity::Incarnation;
 
-use super::{
-    change::Recorded,
-    image::{Image, Position},
-};
+use super::image::{Image, Position};
 use crate::{Group, SchemaVersion, Topic, User, journal::Key};
 
 #[derive(Debug, Default)]
@@ -51,11 +48,11 @@ impl Records {
         self.version = image.version;
         self.opening = image.opening;
         self.id = image.id;
-        for (name, Recorded(topic)) in image.topics {
+        for topic in image.topics {
             self.living.insert(topic.id);
-            self.topics.insert(name, topic);
+            self.topics.insert(Arc::clone(&topic.name), topic);
         }
-        self.users.extend(image.users.into_iter().map(|(name, Recorded(user))| (name, user)));
+        self.users.extend(image.users.into_iter().map(|user| (Arc::clone(&user.name), user)));
         for group in image.groups {
             self.groups.entry(group.topic).or_default().push(group);
         }

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::{
-    change::{Change, Recorded, decode, encode, read_answer},
+    change::{Change, decode, encode, read_answer},
     image::{Image, Position},
     records::Records,
 };
@@ -91,11 +91,6 @@ impl MetaCopy {
         drop(self.records()?);
         read_answer(&self.leader.change(encode(&change)?).await?)
     }
-
-    async fn link(&self, change: Change) -> Result<Linked, MetaError> {
-        let (Recorded(parent), Recorded(child)) = self.change(change).await?;
-        Ok(Linked { parent, child })
-    }
 }
 
 /// Returns what `copy` has loaded, for [`image_after`](super::image::image_after).
@@ -124,7 +119,7 @@ impl MetaStore for MetaCopy {
         topic: Topic,
         schema: Option<Arc<str>>,
     ) -> Result<Topic, MetaError> {
-        self.change(Change::CreateTopic(Recorded(topic), schema)).await.map(|Recorded(topic)| topic)
+        self.change(Change::CreateTopic(topic, schema)).await
     }
 
     async fn create_child(
@@ -133,11 +128,11 @@ impl MetaStore for MetaCopy {
         schema: Option<Arc<str>>,
         link: NewLink,
     ) -> Result<Linked, MetaError> {
-        self.link(Change::CreateChild(Recorded(child), schema, link)).await
+        self.change(Change::CreateChild(child, schema, link)).await
     }
 
     async fn attach(&self, child: &str, child_id: Incarnation, link: NewLink) -> Result<Linked, MetaError> {
-        self.link(Change::Attach(child.to_owned(), child_id, link)).await
+        self.change(Change::Attach(child.to_owned(), child_id, link)).await
     }
 
     async fn detach(&self, child: &str, epoch: u64) -> Result<(), MetaError> {
@@ -173,7 +168,7 @@ impl MetaStore for MetaCopy {
         id: Incarnation,
         change: TopicChange,
     ) -> Result<Topic, MetaError> {
-        self.change(Change::UpdateTopic(name.to_owned(), id, change)).await.map(|Recorded(topic)| topic)
+        self.change(Change::UpdateTopic(name.to_owned(), id, change)).await
     }
 
     async fn update_table(
@@ -183,9 +178,7 @@ impl MetaStore for MetaCopy {
         table: TableChange,
         change: TopicChange,
     ) -> Result<Result<Topic, TableRefusal>, MetaError> {
-        let changed: Result<_, _> =
-            self.change(Change::UpdateTable(name.to_owned(), id, table, change)).await?;
-        Ok(changed.map(|Recorded(topic)| topic))
+        self.change(Change::UpdateTable(name.to_owned(), id, table, change)).await
     }
 
     async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {
@@ -262,7 +255,7 @@ impl MetaStore for MetaCopy {
     }
 
     async fn create_user(&self, user: User) -> Result<User, MetaError> {
-        self.change(Change::CreateUser(Recorded(user))).await.map(|Recorded(user)| user)
+        self.change(Change::CreateUser(user)).await
     }
 
     async fn user(&self, name: &str) -> Result<Option<User>, MetaError> {
@@ -275,7 +268,7 @@ impl MetaStore for MetaCopy {
     }
 
     async fn update_user(&self, name: &str, change: UserChange) -> Result<User, MetaError> {
-        self.change(Change::UpdateUser(name.to_owned(), change)).await.map(|Recorded(user)| user)
+        self.change(Change::UpdateUser(name.to_owned(), change)).await
     }
 
     async fn delete_user(&self, name: &str) -> Result<(), MetaError> {
