@@ -104,15 +104,7 @@ impl MetaStore for RedbMetaStore {
         self.journal().since(version)
     }
 
-    async fn create_topic_with_schema(
-        &self,
-        topic: Topic,
-        schema: Option<Arc<str>>,
-    ) -> Result<Topic, MetaError> {
-        self.create_topic_with_groups(topic, schema, Vec::new()).await
-    }
-
-    async fn create_topic_with_groups(
+    async fn create_topic_with(
         &self,
         topic: Topic,
         schema: Option<Arc<str>>,

@@ -34,35 +34,19 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     /// # Errors
     /// `Exists` if a topic has this name, ignoring ASCII case. `NoUser` if its owner no longer exists.
     async fn create_topic(&self, topic: Topic) -> Result<Topic, MetaError> {
-        self.create_topic_with_schema(topic, None).await
+        self.create_topic_with(topic, None, Vec::new()).await
     }
 
-    /// Adds a topic together with the first version of its schema.
-    ///
-    /// # Errors
-    /// See [`create_topic`](Self::create_topic).
-    async fn create_topic_with_schema(
-        &self,
-        topic: Topic,
-        schema: Option<Arc<str>>,
-    ) -> Result<Topic, MetaError>;
-
-    /// Adds a topic with its schema and its groups. By default, each group is a change of its own.
+    /// Adds a topic with the first version of its schema, and with its groups. Makes all of the changes or none.
     ///
     /// # Errors
     /// See [`create_topic`](Self::create_topic) and [`create_group`](Self::create_group).
-    async fn create_topic_with_groups(
+    async fn create_topic_with(
         &self,
         topic: Topic,
         schema: Option<Arc<str>>,
         groups: Vec<Group>,
-    ) -> Result<Topic, MetaError> {
-        let topic = self.create_topic_with_schema(topic, schema).await?;
-        for group in groups {
-            self.create_group(&topic.name, group).await?;
-        }
-        Ok(topic)
-    }
+    ) -> Result<Topic, MetaError>;
 
     /// Adds a topic that is a child from the start, with or without its own schema. Makes all of the changes or none.
     ///

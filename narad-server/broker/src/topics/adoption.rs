@@ -218,7 +218,7 @@ impl Topics {
             .map(|group| Group { last_active_ms, ..group })
             .collect();
         // Only this shard's own metastore is sure to be stored after the files.
-        let topic = shard.metadata().create_topic_with_groups(topic, schema, groups).await?;
+        let topic = shard.metadata().create_topic_with(topic, schema, groups).await?;
         self.shards.reach(topic.version, HAND_OVER).await?;
         // Until now the topic may have counted as deleted, and a coordinator may have dropped its offsets.
         if let Some(record) = &record

@@ -112,7 +112,7 @@ impl Topics {
             self.change(|topics| async move {
             let _route = route;
             topics.prepare(&topic).await?;
-            let topic = topics.meta.create_topic_with_schema(topic, schema).await?;
+            let topic = topics.meta.create_topic_with(topic, schema, Vec::new()).await?;
             calls::changes::introduce(&topics.shards, &topic).await?;
             tracing::info!(topic = %topic.name, id = %topic.id, partitions = topic.settings.partitions, "topic created");
             Ok(topic)

@@ -13,7 +13,7 @@ use crate::{
 /// A call of [`MetaStore`] that changes something, with its arguments.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Change {
-    CreateTopic(Topic, Option<Arc<str>>),
+    CreateTopic(Topic, Option<Arc<str>>, Vec<Group>),
     CreateChild(Topic, Option<Arc<str>>, NewLink),
     Attach(String, Incarnation, NewLink),
     Detach(String, u64),
@@ -40,7 +40,9 @@ impl RedbMetaStore {
     /// The bytes are no change.
     pub async fn answer(&self, change: &[u8]) -> Result<Vec<u8>, MetaError> {
         match decode(change)? {
-            Change::CreateTopic(topic, schema) => answer(self.create_topic_with_schema(topic, schema).await),
+            Change::CreateTopic(topic, schema, groups) => {
+                answer(self.create_topic_with(topic, schema, groups).await)
+            }
             Change::CreateChild(child, schema, link) => answer(self.create_child(child, schema, link).await),
             Change::Attach(child, id, link) => answer(self.attach(&child, id, link).await),
             Change::Detach(child, epoch) => answer(self.detach(&child, epoch).await),

@@ -114,12 +114,13 @@ impl MetaStore for MetaCopy {
         self.journal.since(version)
     }
 
-    async fn create_topic_with_schema(
+    async fn create_topic_with(
         &self,
         topic: Topic,
         schema: Option<Arc<str>>,
+        groups: Vec<Group>,
     ) -> Result<Topic, MetaError> {
-        self.change(Change::CreateTopic(topic, schema)).await
+        self.change(Change::CreateTopic(topic, schema, groups)).await
     }
 
     async fn create_child(

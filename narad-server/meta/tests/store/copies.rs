@@ -117,8 +117,8 @@ async fn change(
     let known = groups.choose(rng).cloned().unwrap_or_else(|| group(id, "none"));
     let with_schema = |schema| TopicChange { schema: Some(schema), ..TopicChange::default() };
     match rng.random_range(0..20) {
-        0 => store.create_topic_with_schema(new, schema).await.map(drop),
-        1 => store.create_topic_with_groups(new.clone(), schema, vec![group(new.id, "g")]).await.map(drop),
+        0 => store.create_topic_with(new, schema, Vec::new()).await.map(drop),
+        1 => store.create_topic_with(new.clone(), schema, vec![group(new.id, "g")]).await.map(drop),
         2 => store.create_child(new, schema, link).await.map(drop),
         3 => store.attach(name, id, link).await.map(drop),
         4 => store.detach(name, one.parent.as_ref().map_or(0, |link| link.epoch)).await,

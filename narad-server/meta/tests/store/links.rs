@@ -142,11 +142,11 @@ async fn the_rules_of_links() {
 async fn a_child_without_a_schema_takes_its_parents() {
     let store = open(&disk(seed())).unwrap();
     let (theirs, own): (std::sync::Arc<str>, std::sync::Arc<str>) = ("{\"minimum\":1}".into(), "{}".into());
-    store.create_topic_with_schema(topic("p"), Some(theirs.clone())).await.unwrap();
+    store.create_topic_with(topic("p"), Some(theirs.clone()), Vec::new()).await.unwrap();
     let with = async |name: &str, id: u64, schema| {
         let mut topic = topic(name);
         topic.id = narad_core::identity::Incarnation::new(id);
-        store.create_topic_with_schema(topic, schema).await.unwrap()
+        store.create_topic_with(topic, schema, Vec::new()).await.unwrap()
     };
     let link = || NewLink { delay_ms: 0, ..to("p", 0) };
     store.update_topic("p", ID, kept_for(0)).await.unwrap();

@@ -23,7 +23,7 @@ async fn versions(store: &RedbMetaStore) -> u32 {
 async fn a_version_follows_the_one_it_was_made_from_and_goes_with_its_topic() {
     let disk = disk(1);
     let store = open(&disk).unwrap();
-    let created = store.create_topic_with_schema(topic("t"), Some("true".into())).await.unwrap();
+    let created = store.create_topic_with(topic("t"), Some("true".into()), Vec::new()).await.unwrap();
     assert_eq!(created.schema_version, 1);
     assert_eq!(add(&store, 1).await.unwrap().schema_version, 2);
     for after in [0, 1, 3] {
@@ -60,7 +60,7 @@ async fn wherever_the_power_goes_a_version_is_whole_or_absent() {
     for call in 1..200 {
         let disk = disk(call);
         let store = open(&disk).unwrap();
-        store.create_topic_with_schema(topic("t"), Some("true".into())).await.unwrap();
+        store.create_topic_with(topic("t"), Some("true".into()), Vec::new()).await.unwrap();
         disk.inject(Fault::fail_all(Failure::Io).at(call).onwards());
         let outcome = add(&store, 1).await;
         store.close().await;
