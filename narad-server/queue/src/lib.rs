@@ -11,10 +11,8 @@ pub mod leases;
 pub use crate::{
     fanout::engine::{parent_of, set_links_of},
     leases::{
-        amend::settle_below,
-        backlog::backlog_since,
         look::is_empty,
-        seek::{Sought, has_default_group, seek, sync_positions, try_seek},
+        seek::{Sought, has_default_group, seek, sync_positions},
     },
 };
 

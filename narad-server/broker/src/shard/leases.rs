@@ -4,7 +4,7 @@ use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
-    backlog_since, is_empty,
+    is_empty,
     leases::{
         Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
     },
@@ -153,7 +153,11 @@ impl Shard {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
         let arrived = tokio::time::timeout(ARRIVAL, self.produce_logs.clear_of(hosted.topic.id)).await;
         arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
-        match for_partitions(hosted.partitions_here(), |one| self.queues.purge(&queue, one)).await {
+        match for_partitions(hosted.partitions_here(), |one| {
+            self.queues.settle_below(&queue, one, Offset::MAX)
+        })
+        .await
+        {
             Ok(_) => Ok(()),
             Err(error) => Err(failed(self, hosted, error).await),
         }
@@ -172,7 +176,7 @@ impl Shard {
                 Some(since_ms) => self.offset_at(hosted, partition, since_ms).await?.offset,
                 None => Offset::ZERO,
             };
-            match backlog_since(&self.queues, hosted.queue()?, partition, from, since_ms).await {
+            match self.queues.backlog(hosted.queue()?, partition, from, since_ms).await {
                 Ok(mut count) => {
                     let more = on_their_way.of(hosted.topic.id, partition);
                     let delayed =

@@ -4,7 +4,7 @@ use std::{borrow::Cow, ops::Range};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::expects_default_group;
-use narad_queue::{Sought, has_default_group, seek, sync_positions, try_seek};
+use narad_queue::{Sought, has_default_group, seek, sync_positions};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -74,12 +74,7 @@ impl Shard {
         let queue = &*queue;
         let seek_one = |partition| async move {
             let to = self.offset_of(hosted, partition, request.to).await?;
-            let sought = if request.is_dry_run {
-                try_seek(&self.queues, queue, partition, to).await
-            } else {
-                seek(&self.queues, queue, partition, to).await
-            };
-            match sought {
+            match seek(&self.queues, queue, partition, to, request.is_dry_run).await {
                 Ok(sought) => Ok(sought),
                 Err(error) => Err(failed(self, hosted, error).await),
             }

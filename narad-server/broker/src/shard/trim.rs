@@ -5,7 +5,7 @@ use std::ops::Range;
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use narad_meta::expects_default_group;
 use narad_produce_log::partitions::with_open_log;
-use narad_queue::{has_default_group, leases::QueueError, settle_below};
+use narad_queue::{has_default_group, leases::QueueError};
 
 use super::{Hosted, Shard, demand::reading, leases, reads::failed, topics::waiting};
 use crate::{
@@ -98,7 +98,7 @@ impl Shard {
             self.groups.of(hosted.topic.id).iter().map(|group| group.queue_of(default)).collect();
         groups.extend(is_used.then(|| default.clone()));
         for group in &groups {
-            match settle_below(&self.queues, group, partition, end).await {
+            match self.queues.settle_below(group, partition, end).await {
                 // The group was deleted meanwhile.
                 Ok(()) | Err(QueueError::Gone) => {}
                 Err(error) => return Err(leases::failed(self, hosted, error).await),

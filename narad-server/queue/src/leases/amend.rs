@@ -103,12 +103,24 @@ impl Queues {
         amended.ok_or(QueueError::Gone)
     }
 
-    /// Settles all messages that a partition has now. That reaches the disk as an ack does.
+    /// Settles the messages below `end` that a partition has now. That reaches the disk as an ack does.
     ///
     /// # Errors
     /// As [`amend`](Self::amend).
-    pub async fn purge(&self, topic: &QueueTopic, partition: PartitionId) -> Result<(), QueueError> {
-        settle_below(self, topic, partition, Offset::MAX).await
+    pub async fn settle_below(
+        &self,
+        topic: &QueueTopic,
+        partition: PartitionId,
+        end: Offset,
+    ) -> Result<(), QueueError> {
+        let (queue, log) = self.opened(topic, partition).await?;
+        let end = end.min(log.high_watermark());
+        queue.with(|state| {
+            state.change(partition, &self.shared.store, |queue| queue.ack_below(end));
+            state.record(partition, &self.shared.store);
+        });
+        self.shared.assign(&queue);
+        Ok(())
     }
 
     /// Returns the queue of `topic`, and the log of a partition that is open in it.
@@ -128,26 +140,6 @@ impl Queues {
         let log = queue.with(|state| state.cell(partition)?.log.clone()).ok_or(QueueError::Gone)?;
         Ok((queue, log))
     }
-}
-
-/// Like [`Queues::purge`], for the messages below `end`.
-///
-/// # Errors
-/// As that call.
-pub async fn settle_below(
-    queues: &Queues,
-    topic: &QueueTopic,
-    partition: PartitionId,
-    end: Offset,
-) -> Result<(), QueueError> {
-    let (queue, log) = queues.opened(topic, partition).await?;
-    let end = end.min(log.high_watermark());
-    queue.with(|state| {
-        state.change(partition, &queues.shared.store, |queue| queue.ack_below(end));
-        state.record(partition, &queues.shared.store);
-    });
-    queues.shared.assign(&queue);
-    Ok(())
 }
 
 fn amend(

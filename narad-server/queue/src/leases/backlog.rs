@@ -101,7 +101,8 @@ impl Delays {
 
 impl Queues {
     /// Counts the unsettled messages of a partition from the offset `from` on, and all delayed ones. To find these, it reads the
-    /// unsettled messages that no earlier call has read.
+    /// unsettled messages that no earlier call has read. Also counts the messages below `from` that have become due
+    /// since `since_ms`.
     ///
     /// # Errors
     /// As [`amend`](Self::amend).
@@ -110,8 +111,50 @@ impl Queues {
         topic: &QueueTopic,
         partition: PartitionId,
         from: Offset,
+        since_ms: Option<i64>,
     ) -> Result<Backlog, QueueError> {
-        backlog_since(self, topic, partition, from, None).await
+        let (shared, spec) = (&self.shared, Arc::clone(&topic.spec));
+        let log = shared.store.log_async(&spec, partition).await?;
+        // Once the default group is opened, retention waits for it. A count must not cause that.
+        let queue = if topic.group.is_default() && !has_default_group(self, &spec).await {
+            shared.topic(topic).ok_or(QueueError::Gone)?
+        } else {
+            self.opened(topic, partition).await?.0
+        };
+        let counted = queue.with(|state| {
+            let (oldest, end) = (log.oldest_offset(), log.high_watermark());
+            state.jump(partition, oldest, &shared.store);
+            state.end_waits(shared, shared.now());
+            let delays = Arc::clone(&state.cell(partition)?.delays);
+            let Some(queue) = state.queue(partition) else {
+                let all = end.get().saturating_sub(from.max(oldest).get());
+                return Some((Open { all, hidden: 0 }, oldest, end, delays));
+            };
+            Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))
+        });
+        shared.assign(&queue);
+        let (mut open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
+        let mut delays = delays.lock().await;
+        let next_unsettled = |from: Offset| {
+            queue.with(|state| {
+                state.queue(partition).map_or(from.max(first), |queue| queue.next_unsettled(from))
+            })
+        };
+        delays.find(shared, &log, next_unsettled, end).await?;
+        let now = shared.clocks();
+        queue.with(|state| {
+            let queue = state.queue(partition);
+            let is_settled = |offset| offset < first || queue.is_some_and(|queue| queue.is_settled(offset));
+            delays.found.retain(|&(offset, _)| !is_settled(offset));
+            for offset in delays.due_since(since_ms.unwrap_or(i64::MAX), from, now) {
+                if !queue.is_some_and(|queue| queue.is_dead(offset)) {
+                    open.all += 1;
+                    open.hidden += u64::from(queue.is_some_and(|queue| queue.is_hidden(offset)));
+                }
+            }
+        });
+        let (delayed, inside) = (delays.count(first..end, now), delays.count(first.max(from)..end, now));
+        Ok(Backlog { visible: open.all.saturating_sub(open.hidden + inside), leased: open.hidden, delayed })
     }
 
     /// Returns true if a partition has as many leases as it may have.
@@ -119,54 +162,4 @@ impl Queues {
         let stats = self.group_stats(topic.spec.incarnation, &topic.group);
         stats.iter().any(|partition| partition.in_flight >= topic.max_in_flight as usize)
     }
-}
-
-/// Like [`Queues::backlog`]. Also counts the messages below `from` that have become due since `since_ms`.
-pub async fn backlog_since(
-    queues: &Queues,
-    topic: &QueueTopic,
-    partition: PartitionId,
-    from: Offset,
-    since_ms: Option<i64>,
-) -> Result<Backlog, QueueError> {
-    let (shared, spec) = (&queues.shared, Arc::clone(&topic.spec));
-    let log = shared.store.log_async(&spec, partition).await?;
-    // Once the default group is opened, retention waits for it. A count must not cause that.
-    let queue = if topic.group.is_default() && !has_default_group(queues, &spec).await {
-        shared.topic(topic).ok_or(QueueError::Gone)?
-    } else {
-        queues.opened(topic, partition).await?.0
-    };
-    let counted = queue.with(|state| {
-        let (oldest, end) = (log.oldest_offset(), log.high_watermark());
-        state.jump(partition, oldest, &shared.store);
-        state.end_waits(shared, shared.now());
-        let delays = Arc::clone(&state.cell(partition)?.delays);
-        let Some(queue) = state.queue(partition) else {
-            let all = end.get().saturating_sub(from.max(oldest).get());
-            return Some((Open { all, hidden: 0 }, oldest, end, delays));
-        };
-        Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))
-    });
-    shared.assign(&queue);
-    let (mut open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
-    let mut delays = delays.lock().await;
-    let next_unsettled = |from: Offset| {
-        queue.with(|state| state.queue(partition).map_or(from.max(first), |queue| queue.next_unsettled(from)))
-    };
-    delays.find(shared, &log, next_unsettled, end).await?;
-    let now = shared.clocks();
-    queue.with(|state| {
-        let queue = state.queue(partition);
-        let is_settled = |offset| offset < first || queue.is_some_and(|queue| queue.is_settled(offset));
-        delays.found.retain(|&(offset, _)| !is_settled(offset));
-        for offset in delays.due_since(since_ms.unwrap_or(i64::MAX), from, now) {
-            if !queue.is_some_and(|queue| queue.is_dead(offset)) {
-                open.all += 1;
-                open.hidden += u64::from(queue.is_some_and(|queue| queue.is_hidden(offset)));
-            }
-        }
-    });
-    let (delayed, inside) = (delays.count(first..end, now), delays.count(first.max(from)..end, now));
-    Ok(Backlog { visible: open.all.saturating_sub(open.hidden + inside), leased: open.hidden, delayed })
 }

@@ -9,7 +9,7 @@
 //! survive a restart only through [`Queues::hand_over`].
 
 mod active;
-pub(crate) mod amend;
+mod amend;
 mod assign;
 pub(crate) mod backlog;
 mod consume;

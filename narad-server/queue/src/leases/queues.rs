@@ -222,7 +222,7 @@ impl Queues {
     }
 
     /// Forgets a deleted topic. Its leases end, waiting consumers get an empty answer, and late requests find nothing.
-    pub fn forget(&self, _topic: &str, id: Incarnation) {
+    pub fn forget(&self, id: Incarnation) {
         self.remove(QueueId { topic: id, group: 0 }, u64::MAX);
         self.shared.topics.write().changed.remove(&id);
         self.shared.details.lock().retain(|(topic, _), _| *topic != id);

@@ -24,28 +24,8 @@ pub struct Sought {
     pub leases: u64,
 }
 
-/// Returns what [`seek`] would do now.
-///
-/// # Errors
-/// As [`Queues::amend`].
-pub async fn try_seek(
-    queues: &Queues,
-    topic: &QueueTopic,
-    partition: PartitionId,
-    to: Offset,
-) -> Result<Sought, QueueError> {
-    // Once the default group is opened, retention waits for it. A dry run must not cause that.
-    if !topic.group.is_default() || has_default_group(queues, &topic.spec).await {
-        return seek_open(queues, topic, partition, to, false).await;
-    }
-    let log = queues.shared.store.log_async(&topic.spec, partition).await?;
-    let from = log.oldest_offset();
-    let to = to.min(log.high_watermark()).max(from);
-    Ok(Sought { partition, from, to, skipped: to.since(from), repeated: 0, leases: 0 })
-}
-
 /// Makes `to` the next offset of a group, or the nearest one that the log has. All leases of the partition end, and each
-/// message from there on counts as never delivered.
+/// message from there on counts as never delivered. A dry run only returns what would happen now.
 ///
 /// # Errors
 /// As [`Queues::amend`].
@@ -54,18 +34,16 @@ pub async fn seek(
     topic: &QueueTopic,
     partition: PartitionId,
     to: Offset,
-) -> Result<Sought, QueueError> {
-    seek_open(queues, topic, partition, to, true).await
-}
-
-async fn seek_open(
-    queues: &Queues,
-    topic: &QueueTopic,
-    partition: PartitionId,
-    to: Offset,
-    is_real: bool,
+    is_dry_run: bool,
 ) -> Result<Sought, QueueError> {
     let shared = &queues.shared;
+    // Once the default group is opened, retention waits for it. A dry run must not cause that.
+    if is_dry_run && topic.group.is_default() && !has_default_group(queues, &topic.spec).await {
+        let log = shared.store.log_async(&topic.spec, partition).await?;
+        let from = log.oldest_offset();
+        let to = to.min(log.high_watermark()).max(from);
+        return Ok(Sought { partition, from, to, skipped: to.since(from), repeated: 0, leases: 0 });
+    }
     let (queue, _) = queues.opened(topic, partition).await?;
     let sought = queue.with(|state| {
         // Under the lock, so that no consumer has a message beyond this end.
@@ -83,7 +61,7 @@ async fn seek_open(
             repeated: end.since(to).saturating_sub(kept),
             leases: before.in_flight(shared.now()) as u64,
         };
-        if is_real {
+        if !is_dry_run {
             // What retention has deleted before still counts as lost.
             state.jump(partition, oldest, &shared.store);
             state.change(partition, &shared.store, |queue| queue.seek(to));
@@ -94,7 +72,7 @@ async fn seek_open(
         }
         Some(sought)
     });
-    if is_real {
+    if !is_dry_run {
         // Retention has not looked for delayed messages among those that were settled.
         shared.searched.lock().remove(&(topic.spec.incarnation, partition));
         shared.assign(&queue);

@@ -160,7 +160,7 @@ async fn a_recreated_topic_knows_nothing_of_the_leases_before() {
     let mut bed = Bed::open(&SimDisk::new(seed()));
     bed.put(0, &["old"]);
     let old = bed.next().await;
-    bed.queues.forget("orders", ID);
+    bed.queues.forget(ID);
     bed.store.delete_topic("orders", ID).unwrap();
     let mut spec = (*bed.topic.spec).clone();
     spec.incarnation = Incarnation::new(0xB2);

@@ -145,7 +145,7 @@ async fn a_record_without_a_notification_is_found_by_a_wake_or_when_its_log_is_o
     let parked = bed.park(wait(BOUND)).await;
     bed.put(2, &["b"]);
     bed.log(2).close().unwrap();
-    bed.queues.backlog(&bed.topic, PartitionId(2), Offset::ZERO).await.unwrap();
+    bed.queues.backlog(&bed.topic, PartitionId(2), Offset::ZERO, None).await.unwrap();
     assert_eq!(texts(&parked.await.unwrap().unwrap()), ["b"]);
 }
 

@@ -45,7 +45,7 @@ async fn a_commit_wakes_a_consumer_after_another_group_was_deleted_and_after_a_r
     bed.put(1, &["a"]);
     bed.ack(waiting.await.unwrap().unwrap().first().expect("a wake")).await;
 
-    bed.queues.forget("orders", ID);
+    bed.queues.forget(ID);
     bed.queues.restore(ID);
     let waiting = bed.park(wait(BOUND)).await;
     bed.put(1, &["b"]);
@@ -201,7 +201,7 @@ async fn a_wait_that_ends_leaves_no_place_in_line() {
 async fn close_and_delete_answer_who_waits_at_once() {
     let bed = Bed::open(&SimDisk::new(seed()));
     let parked = bed.park(wait(HOUR)).await;
-    bed.queues.forget("orders", bed.topic.spec.incarnation);
+    bed.queues.forget(bed.topic.spec.incarnation);
     assert!(parked.await.unwrap().unwrap().is_empty());
     assert!(bed.consume(wait(HOUR)).await.unwrap().is_empty(), "a late request does not bring it back");
 

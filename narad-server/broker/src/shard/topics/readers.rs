@@ -45,7 +45,7 @@ impl Readers {
 
     /// Ends the leases of a deleted topic, and forgets its groups.
     pub(super) fn forget(&self, topic: &Topic) {
-        self.queues.forget(&topic.name, topic.id);
+        self.queues.forget(topic.id);
         self.groups.forget_topic(topic.id);
     }
 }
