@@ -1,7 +1,6 @@
 //! The compaction policy of a topic.
 //!
-//! It is stored in the topic's table. After a removal, the key stays with an empty value: the topic's files may still
-//! have gaps.
+//! It is stored in the topic's table. Earlier releases left an empty value after a removal, which means no policy.
 
 use serde_json::Value;
 

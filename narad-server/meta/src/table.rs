@@ -4,8 +4,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::compaction::COMPACTION;
-
 /// The most bytes of keys and values in the table of a topic.
 const MAX_TABLE_BYTES: usize = 64 << 10;
 
@@ -66,7 +64,6 @@ impl TableChange {
         for (key, value) in &self.new {
             match value {
                 Some(value) => table.insert(key.clone(), value.clone()),
-                None if key == COMPACTION => table.get_mut(key).map(std::mem::take),
                 None => table.remove(key),
             };
         }
