@@ -84,7 +84,7 @@ impl Parts {
             Ok(Self {
                 node_id: settings.node.id,
                 backups: Arc::new(Backups::new(&runtime, Arc::clone(&shards), settings.storage.data_dir)),
-                restores: Restores::start(Arc::clone(&shards), Arc::clone(&topics)),
+                restores: Arc::new(Restores::new(Arc::clone(&shards), Arc::clone(&topics))),
                 observer: Observer::start(&runtime, Arc::clone(&topics), Arc::clone(&shards)),
                 audit_log: AuditLog::new(&runtime, Arc::clone(&messages), settings.audit_topic),
                 memory,

@@ -12,7 +12,6 @@ use std::{
     },
 };
 
-use futures_util::future::BoxFuture;
 use narad_core::internal::check_topic_name;
 use narad_meta::TopicName;
 use narad_security::Caller;
@@ -24,8 +23,8 @@ use crate::{
     routing::{
         Served, Shards,
         calls::{
-            restores::{NewRestore, RestoreReport, Restorer},
-            {self},
+            self,
+            restores::{NewRestore, RestoreReport},
         },
     },
     shard::BackedUp,
@@ -49,36 +48,29 @@ fn id_of(adoption: u32) -> String {
     format!("{adoption:08x}")
 }
 
-impl Restorer for Restores {
-    fn report<'a>(
-        &'a self,
-        first: &'a Served,
-        id: &'a str,
-    ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>> {
-        Box::pin(async move {
-            let is_it =
-                |(tenure, report): &&(u64, RestoreReport)| *tenure == first.tenure.id && report.id == id;
-            let known = self.reports.lock().iter().find(is_it).map(|(_, report)| report.clone());
-            if let Some(report) = known.as_ref().filter(|report| !matches!(report.outcome, Some(Err(_)))) {
-                return Ok(report.clone());
-            }
-            // A restore can also fail after it has created the topic.
-            let topics = first.shard.metadata().all_topics().await?;
-            let Some(topic) = topics.iter().find(|topic| topic.adoption != 0 && id_of(topic.adoption) == id)
-            else {
-                return known.ok_or_else(|| BrokerError::NoRestore(id.to_owned()));
-            };
-            first.shard.seal().await?;
-            Ok(RestoreReport { id: id.to_owned(), topic: topic.name.to_string(), outcome: Some(Ok(None)) })
-        })
-    }
-}
-
 impl Restores {
-    pub(crate) fn start(shards: Arc<Shards>, topics: Arc<Topics>) -> Arc<Self> {
-        let restores = Arc::new(Self { shards, topics, reports: Mutex::default(), is_closed: false.into() });
-        calls::restores::set_restorer(&restores.shards, Arc::<Self>::downgrade(&restores));
-        restores
+    pub(crate) fn new(shards: Arc<Shards>, topics: Arc<Topics>) -> Self {
+        Self { shards, topics, reports: Mutex::default(), is_closed: false.into() }
+    }
+
+    /// Returns the status of the restore `id`, also of one that an earlier leader has finished.
+    ///
+    /// # Errors
+    /// `NoRestore`: it will never finish.
+    pub(crate) async fn report(&self, first: &Served, id: &str) -> Result<RestoreReport, BrokerError> {
+        let is_it = |(tenure, report): &&(u64, RestoreReport)| *tenure == first.tenure.id && report.id == id;
+        let known = self.reports.lock().iter().find(is_it).map(|(_, report)| report.clone());
+        if let Some(report) = known.as_ref().filter(|report| !matches!(report.outcome, Some(Err(_)))) {
+            return Ok(report.clone());
+        }
+        // A restore can also fail after it has created the topic.
+        let topics = first.shard.metadata().all_topics().await?;
+        let Some(topic) = topics.iter().find(|topic| topic.adoption != 0 && id_of(topic.adoption) == id)
+        else {
+            return known.ok_or_else(|| BrokerError::NoRestore(id.to_owned()));
+        };
+        first.shard.seal().await?;
+        Ok(RestoreReport { id: id.to_owned(), topic: topic.name.to_string(), outcome: Some(Ok(None)) })
     }
 
     /// Starts a restore.

@@ -49,7 +49,7 @@ impl<'a> Opening<'a> {
         let common = common(registry, settings.into(), self.adjust);
         let settings = common.settings.clone();
         let node = Node::open(runtime.clone(), common, self.open_disk).await?;
-        Ok(Broker(Arc::new(Parts::on(node, runtime, settings).await?), None))
+        Parts::on(node, runtime, settings).await.map(broker)
     }
 
     /// Opens a node of `cluster`. It has no shards until the returned host gets some.
@@ -66,10 +66,14 @@ impl<'a> Opening<'a> {
         let common = common(registry, settings.clone(), self.adjust);
         let node = Node::open_in_cluster(runtime.clone(), common, cluster).await?;
         let host = ShardHost(Arc::clone(&node));
-        let parts = Arc::new(Parts::on(node, runtime, settings).await?);
-        parts.shards.set_sessions(Arc::<Parts>::downgrade(&parts));
-        Ok((Broker(parts, None), host))
+        Ok((broker(Parts::on(node, runtime, settings).await?), host))
     }
+}
+
+fn broker(parts: Parts) -> Broker {
+    let parts = Arc::new(parts);
+    parts.shards.set_upper(Arc::<Parts>::downgrade(&parts));
+    Broker(parts, None)
 }
 
 fn common(registry: Registry, settings: BrokerSettings, adjust: Option<Adjust<'_>>) -> Arc<Common> {

@@ -16,10 +16,7 @@ use parking_lot::Mutex;
 
 use super::Observer;
 use crate::{
-    routing::calls::{
-        totals::{Counts, TopicTotals},
-        {self},
-    },
+    routing::calls::{self, totals::TopicTotals},
     shard::PartitionGauges,
     tasks::periodically,
     topics::TopicEntry,
@@ -213,22 +210,19 @@ impl Observer {
         let gauges = calls::reports::partition_gauges(&self.shards, Duration::ZERO).await;
         Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
     }
-}
 
-impl Counts for Observer {
-    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>> {
-        Box::pin(async {
-            let lags = self.lags().await;
-            let of = |entry: Arc<TopicEntry>| {
-                let (mut produced, mut consumed) = (0u64, 0u64);
-                for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
-                    (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
-                }
-                let (lag, partitions) = lags.get(&*entry.topic.name).copied().unwrap_or_default();
-                TopicTotals { id: entry.topic.id, produced, consumed, lag, partitions }
-            };
-            self.topics.all().into_iter().map(of).collect()
-        })
+    /// Returns what this node has counted of each topic.
+    pub(crate) async fn totals(&self) -> Vec<TopicTotals> {
+        let lags = self.lags().await;
+        let of = |entry: Arc<TopicEntry>| {
+            let (mut produced, mut consumed) = (0u64, 0u64);
+            for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
+                (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
+            }
+            let (lag, partitions) = lags.get(&*entry.topic.name).copied().unwrap_or_default();
+            TopicTotals { id: entry.topic.id, produced, consumed, lag, partitions }
+        };
+        self.topics.all().into_iter().map(of).collect()
     }
 }
 

@@ -5,10 +5,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 use narad_core::runtime::Runtime;
 
 use super::{activity::ActivityLog, metrics::ExtraSeries};
-use crate::{
-    routing::{Shards, calls},
-    topics::Topics,
-};
+use crate::{routing::Shards, topics::Topics};
 
 /// Reports on the topics and the shard of a broker. Changes nothing.
 pub(crate) struct Observer {
@@ -32,7 +29,6 @@ impl Observer {
             extra_series,
             is_stopping: AtomicBool::new(false),
         });
-        calls::totals::set_counts(&observer.shards, Arc::<Self>::downgrade(&observer));
         observer.sample_periodically();
         observer
     }

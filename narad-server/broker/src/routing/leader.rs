@@ -3,10 +3,7 @@
 //! A change is bound to the tenure in which it was checked. It never writes to the metastore of a later leader, which
 //! may have made other changes meanwhile.
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -27,11 +24,6 @@ use crate::{BrokerError, link::wire::Ping, routing::holds::hold_at_leader, tasks
 
 /// How long a leader that gives shard 0 away waits for its running changes. The shard is served meanwhile.
 const CHANGES_WAIT: Duration = Duration::from_secs(5);
-
-/// Checks and runs the changes that nodes ask of the leader. The sessions implement it, and know what the bytes mean.
-pub(crate) trait Sessions: Send + Sync {
-    fn run(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, BrokerError>>;
-}
 
 tokio::task_local! {
     static LEADING: Option<Arc<Leading>>;
@@ -62,12 +54,8 @@ fn replaced() -> BrokerError {
 }
 
 impl Shards {
-    pub(crate) fn set_sessions(&self, sessions: Weak<dyn Sessions>) {
-        _ = self.sessions.set(sessions);
-    }
-
-    /// Passes `request` to the [`Sessions`] of the leader. Returns their answer, and a version of the metadata that has
-    /// the change.
+    /// Passes `request` to [`run_change`](super::Upper::run_change) at the leader. Returns its answer, and a version of
+    /// the metadata that has the change.
     ///
     /// # Errors
     /// `Away` if nothing was changed; `InDoubt`.
@@ -170,14 +158,14 @@ impl Call for RunChange {
         if at.check_proof().is_err() {
             return Ok(None);
         }
-        let sessions = at.shards.sessions.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)?;
+        let upper = at.shards.upper()?;
         let leading = Arc::new(Leading { at: at.clone() });
         let (shards, version) = (Arc::clone(&at.shards), at.served.version());
         let change = async move {
             let _running = running;
             // The checks read this node's copy, which follows its metastore.
             shards.reach(version, TAKEOVER).await?;
-            sessions.run(self.request).await
+            upper.run_change(self.request).await
         };
         tokio::select! {
             biased;

@@ -21,17 +21,18 @@ mod served;
 mod shards;
 mod split;
 mod summary;
+mod upper;
 
 pub(crate) use self::{
     answer::{ANSWER_ANY, Answerer, answered},
     call::{At, Call, CallBack, HAND_OVER, RETRY, Routed, TAKEOVER, TopicRef},
     here::Here,
     holds::Lock,
-    leader::Sessions,
     metadata::Following,
     places::planned_places,
     served::{COPIES_WAIT, Served, Tenure},
     shards::Shards,
     split::by_partition,
     summary::Summary,
+    upper::Upper,
 };

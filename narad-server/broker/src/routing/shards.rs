@@ -12,11 +12,8 @@ use narad_queue::leases::DeadLetters;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    Sessions, Summary,
-    calls::{
-        gather::Gathering, offset_groups::census::Asked, restores::Restorer, snapshots::Parts,
-        totals::Tallies,
-    },
+    Summary, Upper,
+    calls::{gather::Gathering, offset_groups::census::Asked, snapshots::Parts, totals::Tallies},
     local::LocalShards,
     metadata::Following,
     owners::view_alone,
@@ -50,9 +47,8 @@ pub(crate) struct Shards {
     pub(super) summary: tokio::sync::RwLock<Summary>,
     pub(super) gathering: Gathering,
     pub(super) tallies: Tallies,
-    pub(super) sessions: OnceLock<Weak<dyn Sessions>>,
+    pub(super) upper: OnceLock<Weak<dyn Upper>>,
     pub(super) backup_parts: Parts,
-    pub(super) restorer: OnceLock<Weak<dyn Restorer>>,
     /// The running calls that can be ended from elsewhere, by an id that their caller has drawn.
     pub(super) endings: DashMap<u64, Arc<Notify>>,
     /// The ids of the locks that this process holds or waits for.
@@ -106,9 +102,8 @@ impl Shards {
             summary: tokio::sync::RwLock::default(),
             gathering: Gathering::default(),
             tallies: Tallies::default(),
-            sessions: OnceLock::new(),
+            upper: OnceLock::new(),
             backup_parts: Parts::default(),
-            restorer: OnceLock::new(),
             endings: DashMap::new(),
             holds: DashSet::new(),
             id: OnceLock::new(),

@@ -17,7 +17,10 @@ use crate::{
     BrokerError,
     link::{change_refusal::ChangeRefusal, wire},
     parts::Parts,
-    routing::{Sessions, TAKEOVER, TopicRef},
+    routing::{
+        Served, TAKEOVER, TopicRef, Upper,
+        calls::{restores::RestoreReport, totals::TopicTotals},
+    },
     topics::TopicEntry,
 };
 
@@ -93,12 +96,24 @@ impl Session {
     }
 }
 
-impl Sessions for Parts {
-    fn run(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, BrokerError>> {
+impl Upper for Parts {
+    fn run_change(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, BrokerError>> {
         Box::pin(async move {
             let (login, request) = wire::read(&request)?;
             wire::write(&run_as(&self, login, request).await.map_err(ChangeRefusal::from))
         })
+    }
+
+    fn restore_report<'a>(
+        &'a self,
+        first: &'a Served,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>> {
+        Box::pin(self.restores.report(first, id))
+    }
+
+    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>> {
+        Box::pin(self.observer.totals())
     }
 }
 

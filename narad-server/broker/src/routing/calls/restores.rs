@@ -1,8 +1,7 @@
 //! Asks the process that has shard 0 about the restore of a topic.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -34,31 +33,13 @@ pub struct RestoreReport {
     pub outcome: Option<Result<Option<Vec<String>>, String>>,
 }
 
-/// Knows the restores. That needs the layers above this one.
-pub(crate) trait Restorer: Send + Sync {
-    /// Returns the status of the restore `id`, also of one that an earlier leader has finished.
-    ///
-    /// # Errors
-    /// `NoRestore`: it will never finish.
-    fn report<'a>(
-        &'a self,
-        first: &'a Served,
-        id: &'a str,
-    ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>>;
-}
-
-/// A second call has no effect.
-pub(crate) fn set_restorer(shards: &Shards, restorer: Weak<dyn Restorer>) {
-    _ = shards.restorer.set(restorer);
-}
-
 /// Like [`first`](Shards::first), but waits while a move has paused the shard.
 pub(crate) async fn first_when_open(shards: &Arc<Shards>) -> Result<Arc<Served>, BrokerError> {
     shards.call(0, Ping {}, TAKEOVER).await?;
     shards.first()
 }
 
-/// Asks the [`Restorer`] of shard 0. Once a restore is done, this process knows its topic.
+/// Asks the process that has shard 0. Once a restore is done, this process knows its topic.
 pub(crate) async fn restore_report(shards: &Arc<Shards>, id: String) -> Result<RestoreReport, BrokerError> {
     shards.call(0, AskRestore { id }, TAKEOVER).await
 }
@@ -73,9 +54,8 @@ impl Call for AskRestore {
     type Answer = RestoreReport;
 
     async fn run(self, at: &At) -> Result<RestoreReport, BrokerError> {
-        let starting = || BrokerError::Away("the leader is starting".to_owned());
-        let restorer = at.shards.restorer.get().and_then(Weak::upgrade).ok_or_else(starting)?;
-        restorer.report(&at.served, &self.id).await
+        let upper = at.shards.upper()?;
+        upper.restore_report(&at.served, &self.id).await
     }
 }
 

@@ -3,10 +3,10 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, OnceLock, Weak},
+    sync::Arc,
 };
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use narad_core::identity::Incarnation;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -40,15 +40,9 @@ impl TopicTotals {
     }
 }
 
-/// Counts for the other nodes.
-pub(crate) trait Counts: Send + Sync {
-    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>>;
-}
-
 /// What this node has told the others, and has heard from them.
 #[derive(Default)]
 pub(crate) struct Tallies {
-    counts: OnceLock<Weak<dyn Counts>>,
     own: Mutex<Ledger>,
     heard: Mutex<HashMap<Arc<str>, Heard>>,
 }
@@ -120,10 +114,6 @@ impl Heard {
     }
 }
 
-pub(crate) fn set_counts(shards: &Shards, counts: Weak<dyn Counts>) {
-    shards.tallies.counts.get_or_init(|| counts);
-}
-
 /// Returns what the other nodes have counted. A node that does not answer is left out.
 pub(crate) async fn totals_of_others(shards: &Shards) -> Vec<TopicTotals> {
     let Some(link) = &shards.link else { return Vec::new() };
@@ -153,8 +143,7 @@ impl Call for ChangedTotals {
     type Answer = Changes;
 
     async fn run(self, at: &At) -> Result<Changes, BrokerError> {
-        let counts = at.shards.tallies.counts.get().and_then(Weak::upgrade);
-        let totals = counts.ok_or(BrokerError::ShuttingDown)?.totals().await;
+        let totals = at.shards.upper()?.totals().await;
         Ok(at.shards.tallies.own.lock().update(totals, self.known))
     }
 }

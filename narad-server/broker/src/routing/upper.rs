@@ -1,0 +1,38 @@
+//! Lets a call reach the layers above `routing`.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use super::{
+    Served, Shards,
+    calls::{restores::RestoreReport, totals::TopicTotals},
+};
+use crate::BrokerError;
+
+/// What calls need of the upper layers.
+pub(crate) trait Upper: Send + Sync {
+    /// Checks and runs a change that a node asks of the leader. Only the upper layers know what the bytes mean.
+    fn run_change(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, BrokerError>>;
+
+    /// Returns the status of the restore `id`. `first` is shard 0.
+    fn restore_report<'a>(
+        &'a self,
+        first: &'a Served,
+        id: &'a str,
+    ) -> BoxFuture<'a, Result<RestoreReport, BrokerError>>;
+
+    /// Returns what this node has counted of each topic.
+    fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>>;
+}
+
+impl Shards {
+    pub(crate) fn set_upper(&self, upper: Weak<dyn Upper>) {
+        _ = self.upper.set(upper);
+    }
+
+    pub(super) fn upper(&self) -> Result<Arc<dyn Upper>, BrokerError> {
+        self.upper.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)
+    }
+}
