@@ -154,36 +154,36 @@ impl Shard {
         Ok(Arc::new(shard))
     }
 
+    /// Builds the parts from the bottom up: plugins, files, queues, catalog, produce logs, fan-out.
     pub(super) async fn open_parts(
         runtime: Runtime,
         common: &Arc<Common>,
         role: Role,
         metadata: Option<Arc<dyn MetaStore>>,
     ) -> Result<Self, BrokerError> {
-        let (startup, settings) = (Startup::begin(&runtime), &common.settings);
-        let dir = role.dir(&settings.storage.data_dir);
+        let startup = Startup::begin(&runtime);
+        let settings = &common.settings;
         // Check the plugins first, so that an invalid configuration leaves the directory untouched.
         let plugins = Plugins::new(Arc::clone(&common.registry), settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
         let sync = plugins.produce_log_sync()?;
-        let (last_run, unreported, Files { store, metadata, metastore }) = {
-            let (runtime, dir, options) = (runtime.clone(), dir.clone(), common.options.clone());
-            let open = move || {
-                let last_run = LastRun::read(&**runtime.disk(), &dir)?;
-                let unreported = Unreported::open(&runtime, &dir, role)?;
-                open_files(&runtime, &dir, options, metadata).map(|files| (last_run, unreported, files))
-            };
-            blocking(open).await??
+
+        let Files { store, metadata, metastore, last_run, unreported } = {
+            let runtime = runtime.clone();
+            let common = Arc::clone(common);
+            blocking(move || open_files(&runtime, &common, role, metadata)).await??
         };
         let bucket = Bucket::of(&runtime);
         let meta = Metadata::new(metadata, bucket.clone());
 
+        // Each commit wakes the queues, the fan-out, and the notifier of the configuration.
         let queues = Arc::new(Queues::new(&runtime, store.clone()));
         let signals = Arc::<fanout::Signals>::default();
         let own_wakes = [queues.notifier(), Arc::<fanout::Signals>::clone(&signals)];
         let wake = WakeRelay::new(own_wakes, &runtime, configured_wake);
         let has_notifier = wake.has_configured();
         let plugins = plugins.with_store(store.clone(), role.number(), Arc::new(wake));
+
         let groups = Arc::<Groups>::default();
         let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups), has_notifier };
         let place = (role, Arc::clone(common));
@@ -199,19 +199,20 @@ impl Shard {
         let rolls_by_age = metastore.is_none() || catalog.recognize_unused_topics(last_run).await;
 
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
-        let produce_logs = async {
+        let open_produce_logs = async {
             // A produce log commits as soon as it is open, and a first commit needs the groups.
             groups.load(meta.groups().await?, &**runtime.clock());
             Ok(ProduceLogs::open(&runtime, &store, &partitions, &settings.storage, sync, rolls_by_age)
                 .await?)
         };
-        let produce_logs = match produce_logs.await {
+        let produce_logs = match open_produce_logs.await {
             Ok(produce_logs) => produce_logs,
             Err(error) => {
                 warn_if_unclean(close_files(metastore.as_deref(), store).await);
                 return Err(error);
             }
         };
+
         let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, (&settings.fanout).into());
         let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
         store.set_followers(Arc::new(needs));
@@ -236,7 +237,7 @@ impl Shard {
             links: tokio::sync::Mutex::default(),
             tidying: tokio::sync::Mutex::default(),
             startup,
-            data_dir: DataDir::new(dir),
+            data_dir: DataDir::new(role.dir(&settings.storage.data_dir)),
             partition_gauges: PartitionGaugeCache::default(),
         })
     }
@@ -331,27 +332,37 @@ fn store_options(settings: &Storage) -> StoreOptions {
     options
 }
 
+/// What a shard finds in its directory.
 struct Files {
     store: Store,
     metadata: Arc<dyn MetaStore>,
     metastore: Option<Arc<RedbMetaStore>>,
+    last_run: LastRun,
+    unreported: Unreported,
 }
 
+/// Opens the store. Without `metadata` from elsewhere, also opens the metastore. Blocks.
 fn open_files(
     runtime: &Runtime,
-    dir: &Path,
-    options: StoreOptions,
+    common: &Common,
+    role: Role,
     metadata: Option<Arc<dyn MetaStore>>,
 ) -> Result<Files, BrokerError> {
-    let store = Store::open(runtime, dir, options)?;
+    let dir = &role.dir(&common.settings.storage.data_dir);
+    let last_run = LastRun::read(&**runtime.disk(), dir)?;
+    let unreported = Unreported::open(runtime, dir, role)?;
+    let store = Store::open(runtime, dir, common.options.clone())?;
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
-    start_store(runtime, store.clone(), metadata).inspect_err(|_| warn_if_unclean(store.close()))
+    start_store(runtime, store.clone(), metadata, last_run, unreported)
+        .inspect_err(|_| warn_if_unclean(store.close()))
 }
 
 fn start_store(
     runtime: &Runtime,
     store: Store,
     metadata: Option<Arc<dyn MetaStore>>,
+    last_run: LastRun,
+    unreported: Unreported,
 ) -> Result<Files, BrokerError> {
     if metadata.is_none() {
         refuse_unfinished_restore(&**runtime.disk(), &store)?;
@@ -361,10 +372,16 @@ fn start_store(
     store.set_followers(Arc::new(fanout::NotKnownYet));
     store.start()?;
     if let Some(metadata) = metadata {
-        return Ok(Files { store, metadata, metastore: None });
+        return Ok(Files { store, metadata, metastore: None, last_run, unreported });
     }
     let metastore = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
-    Ok(Files { store, metadata: Arc::<RedbMetaStore>::clone(&metastore), metastore: Some(metastore) })
+    Ok(Files {
+        store,
+        metadata: Arc::<RedbMetaStore>::clone(&metastore),
+        metastore: Some(metastore),
+        last_run,
+        unreported,
+    })
 }
 
 /// Logs that the store of a failed start did not close cleanly. The caller returns the error of the start itself.
