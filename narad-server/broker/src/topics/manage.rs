@@ -226,39 +226,21 @@ impl Topics {
         edit: TopicEdit,
     ) -> BoxFuture<'a, Result<Topic, BrokerError>> {
         Box::pin(async move {
-            let must_fit_the_last = edit.schema.is_some() || edit.settings.codec.is_some();
             let life = Arc::clone(&self.same(topic).await?.life);
-            let _turn = if must_fit_the_last { Some(self.in_line(life.changes.lock()).await?) } else { None };
-            let sets_policy = sets_policy(table);
+            // A schema or a codec must fit the one before it, so such changes take turns.
+            let takes_turn = edit.schema.is_some() || edit.settings.codec.is_some();
+            let _turn = if takes_turn { Some(self.in_line(life.changes.lock()).await?) } else { None };
             let affects_routes =
-                sets_policy || edit.settings.dead_letter.is_some() || edit.settings.codec.is_some();
+                sets_policy(table) || edit.settings.dead_letter.is_some() || edit.settings.codec.is_some();
             let _route = if affects_routes { Some(self.lock_routes().await?) } else { None };
             loop {
                 let entry = self.same(topic).await?;
-                if sets_policy {
-                    let mut changed = entry.record();
-                    changed.table = table.applied_to(&changed.table)?;
-                    self.check_compaction_routes(caller, &changed, &Planned::default()).await?;
-                }
-                let change = if sets_policy && edit == TopicEdit::default() {
-                    TopicChange::default()
-                } else {
-                    self.change_of(caller, &entry.topic, &edit, &Planned::default()).await?
-                };
+                let change = self.checked_update(caller, &entry, table, &edit).await?;
                 if change.is_empty() && *table == TableChange::default() {
                     // The new schema is the same as the current one.
                     return Ok(entry.record());
                 }
-                let mut table = table.clone();
-                if sets_policy && !entry.topic.is_compacted() {
-                    // It has taken delays since it was searched.
-                    table.set(DELAYED_UNTIL, None);
-                }
-                if let Some(former) = &entry.topic.settings.dead_letter
-                    && change.settings.dead_letter.as_deref().is_some_and(|new| *new != **former)
-                {
-                    self.add_former_target(&entry.topic, former, &mut table).await?;
-                }
+                let table = self.with_own_keys(&entry.topic, table.clone(), &change).await?;
                 match self.apply(entry, table, change).await {
                     // Another version was added meanwhile, but the client gave no base version. Try again.
                     Err(BrokerError::Meta(MetaError::SchemaMoved { .. }))
@@ -267,6 +249,44 @@ impl Topics {
                 }
             }
         })
+    }
+
+    /// Checks an update against `entry`, and returns the change of its settings and its schema. Stores nothing.
+    async fn checked_update(
+        &self,
+        caller: &Caller,
+        entry: &TopicEntry,
+        table: &TableChange,
+        edit: &TopicEdit,
+    ) -> Result<TopicChange, BrokerError> {
+        if sets_policy(table) {
+            let mut changed = entry.record();
+            changed.table = table.applied_to(&changed.table)?;
+            self.check_compaction_routes(caller, &changed, &Planned::default()).await?;
+            if *edit == TopicEdit::default() {
+                return Ok(TopicChange::default());
+            }
+        }
+        self.change_of(caller, &entry.topic, edit, &Planned::default()).await
+    }
+
+    /// Adds to `table` what an update of `topic` means for the broker's own keys.
+    async fn with_own_keys(
+        &self,
+        topic: &Topic,
+        mut table: TableChange,
+        change: &TopicChange,
+    ) -> Result<TableChange, BrokerError> {
+        if sets_policy(&table) && !topic.is_compacted() {
+            // The topic may have taken delayed messages since it was last searched for them.
+            table.set(DELAYED_UNTIL, None);
+        }
+        if let Some(former) = &topic.settings.dead_letter
+            && change.settings.dead_letter.as_deref().is_some_and(|new| *new != **former)
+        {
+            self.add_former_target(topic, former, &mut table).await?;
+        }
+        Ok(table)
     }
 
     /// Removes the schema of `topic` with all its versions, also from the children that have the same one. Does nothing
