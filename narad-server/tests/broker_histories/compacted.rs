@@ -377,10 +377,10 @@ impl Compacted {
             let mut request =
                 ReadRun { partition, from: Offset::ZERO, max: 50, max_bytes: 1 << 20, wait: Duration::ZERO };
             loop {
-                let (run, is_compacted) =
-                    retried(async || session.consumer(topic)?.read_compacted_run(request).await).await;
+                let run = retried(async || session.consumer(topic)?.read_run(request).await).await;
                 assert!(
-                    is_compacted || run.next.since(request.from) == run.records.len() as u64,
+                    run.is_compacted(request.from)
+                        || run.next.since(request.from) == run.records.len() as u64,
                     "{run:?} has a loss"
                 );
                 if run.records.is_empty() {

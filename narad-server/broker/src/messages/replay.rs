@@ -10,7 +10,7 @@ use crate::{
         reads::{FindTime, Read},
         {self},
     },
-    shard::{ReadRun, Replayed, SparseRun},
+    shard::{ReadRun, Replayed, Run},
 };
 
 impl Messages {
@@ -30,7 +30,7 @@ impl Messages {
     }
 
     /// Reads consecutive messages.
-    pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<SparseRun, BrokerError> {
+    pub(crate) async fn read_run(&self, topic: &str, request: ReadRun) -> Result<Run, BrokerError> {
         let entry = self.topics.get(topic).await?;
         let mut run = calls::reads::read_run(&self.shards, &entry.hosted, request).await?;
         run.records.iter_mut().for_each(hide_own);

@@ -8,11 +8,10 @@ use narad_core::log::Compacted;
 use narad_meta::{COMPACTION, TableChange, Topic, compaction_in, plugin_name};
 use narad_security::audit::Change;
 
-use super::{Consumer, Session};
+use super::Session;
 use crate::{
     BrokerError,
     routing::{TopicRef, calls},
-    shard::{ReadRun, Run},
 };
 
 impl Session {
@@ -62,16 +61,4 @@ pub(super) fn policy_name(table: &TableChange) -> Option<String> {
     table.keys().find(|key| *key == COMPACTION)?;
     let policy = compaction_in(&table.applied_to(&Arc::default()).ok()?);
     Some(policy.as_ref().and_then(plugin_name).unwrap_or("none").to_owned())
-}
-
-impl Consumer<'_> {
-    /// Like [`Consumer::read_run`]. Also returns true if offsets are missing, and compaction has removed all of them.
-    ///
-    /// # Errors
-    /// As that call.
-    pub async fn read_compacted_run(&self, request: ReadRun) -> Result<(Run, bool), BrokerError> {
-        let read = self.read_sparse_run(request).await?;
-        let is_compacted = read.has_no_loss && read.next.since(request.from) > read.records.len() as u64;
-        Ok((Run { records: read.records, next: read.next }, is_compacted))
-    }
 }

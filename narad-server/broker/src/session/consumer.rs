@@ -20,7 +20,7 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     messages::Way,
-    shard::{LeaseChange, ReadRun, Replayed, Run, SparseRun},
+    shard::{LeaseChange, ReadRun, Replayed, Run},
     topics::ConsumerGroup,
 };
 
@@ -261,10 +261,6 @@ impl<'a> Consumer<'a> {
     /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
     /// the topic was deleted during the wait; `Unserved`.
     pub async fn read_run(&self, request: ReadRun) -> Result<Run, BrokerError> {
-        self.read_sparse_run(request).await.map(|SparseRun { records, next, .. }| Run { records, next })
-    }
-
-    pub(super) async fn read_sparse_run(&self, request: ReadRun) -> Result<SparseRun, BrokerError> {
         self.take_slot()?;
         let read = self.session.parts.messages.read_run(self.topic, request);
         self.metered(read, |run| Amount::of(run.records.iter().map(Record::size))).await

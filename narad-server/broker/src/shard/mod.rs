@@ -67,7 +67,6 @@ pub(crate) use self::{
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,
-    reads::SparseRun,
     repeats::{
         idempotency::FirstRun,
         once::PURGE,

@@ -57,15 +57,15 @@ pub struct Run {
     pub records: Vec<Record>,
     /// Where the next read begins.
     pub next: Offset,
-}
-
-/// A [`Run`] that also says why offsets are missing.
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) struct SparseRun {
-    pub(crate) records: Vec<Record>,
-    pub(crate) next: Offset,
     /// True if compaction has removed each offset that is missing.
     pub(crate) has_no_loss: bool,
+}
+
+impl Run {
+    /// Returns true if a read that began at `from` lacks offsets, and compaction has removed all of them.
+    pub fn is_compacted(&self, from: Offset) -> bool {
+        self.has_no_loss && self.next.since(from) > self.records.len() as u64
+    }
 }
 
 impl Shard {
@@ -90,7 +90,7 @@ impl Shard {
     }
 
     /// Reads consecutive records. Waits for the first one as long as `request` says, but not once consumes are stopped.
-    pub(crate) async fn read_run(&self, hosted: &Hosted, request: ReadRun) -> Result<SparseRun, BrokerError> {
+    pub(crate) async fn read_run(&self, hosted: &Hosted, request: ReadRun) -> Result<Run, BrokerError> {
         let ReadRun { partition, mut from, max, max_bytes, wait } = request;
         hosted.check_partition(partition)?;
         let now = Instant::now();
@@ -119,7 +119,7 @@ impl Shard {
                 Err(error) => return Err(failed(self, hosted, error).await),
             };
             has_no_loss &= batch.unreadable.is_empty();
-            let run = SparseRun { records: batch.records, next: batch.next, has_no_loss };
+            let run = Run { records: batch.records, next: batch.next, has_no_loss };
             let is_at_end = run.next == from;
             if !run.records.is_empty() {
                 return Ok(run);

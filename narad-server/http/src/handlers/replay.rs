@@ -66,17 +66,17 @@ async fn read_run(
     request: ReadRun,
     form: Form,
 ) -> Result<Response, ApiError> {
-    let (run, is_compacted) = tokio::select! {
-        run = consumer.read_compacted_run(request) => run?,
+    let run = tokio::select! {
+        run = consumer.read_run(request) => run?,
         // The client has closed its side, but may still wait for the response. Return what is available now.
-        () = link.left() => consumer.read_compacted_run(ReadRun { wait: Duration::ZERO, ..request }).await?,
+        () = link.left() => consumer.read_run(ReadRun { wait: Duration::ZERO, ..request }).await?,
     };
     let objects =
         run.records.iter().map(|record| Object { topic, partition: request.partition, record, lease: None });
     let list = List::new(session, form, objects)?;
     // The next read begins with the first message that did not fit.
     let next = run.records.get(list.taken).map_or(run.next, |record| record.offset);
-    Ok(list.into_response(session, Some(RunEnd { next, is_compacted })))
+    Ok(list.into_response(session, Some(RunEnd { next, is_compacted: run.is_compacted(request.from) })))
 }
 
 /// The place of the first message since a time, or the end of the partition.

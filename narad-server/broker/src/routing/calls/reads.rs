@@ -15,7 +15,7 @@ use crate::{
         At, HAND_OVER, RETRY, Shards, answered,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
-    shard::{Hosted, ReadRun, Replayed, SparseRun},
+    shard::{Hosted, ReadRun, Replayed, Run},
 };
 
 /// See [`crate::shard::Shard::read_run`].
@@ -23,7 +23,7 @@ pub(crate) async fn read_run(
     shards: &Arc<Shards>,
     hosted: &Hosted,
     mut request: ReadRun,
-) -> Result<SparseRun, BrokerError> {
+) -> Result<Run, BrokerError> {
     if shards.is_direct(hosted) {
         return shards.home.read_run(hosted, request).await;
     }
@@ -43,7 +43,7 @@ pub(crate) async fn read_run(
         has_no_loss &= run.has_no_loss;
         request = ReadRun { from: run.next, wait: wait.saturating_sub(begun.elapsed() + RETRY), ..request };
         if !run.records.is_empty() || request.wait.is_zero() {
-            return Ok(SparseRun { has_no_loss, ..run });
+            return Ok(Run { has_no_loss, ..run });
         }
         // The shard has ended the wait, because it goes to another node.
         sleep(RETRY).await;
@@ -105,7 +105,7 @@ pub(super) struct ReadMany {
 
 impl PartitionCall for ReadMany {
     const NAME: &'static str = "read_run";
-    type Answer = SparseRun;
+    type Answer = Run;
 
     fn is_waiting(&self) -> bool {
         !self.request.wait.is_zero()
