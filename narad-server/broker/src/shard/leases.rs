@@ -44,34 +44,25 @@ pub(crate) type LeaseOutcomes = Vec<Result<Amended, BrokerError>>;
 /// Without a group, these calls use the default group. They never create a group, but fail with `NoGroup`.
 impl Shard {
     /// Leases the next messages. Waits for the first one as long as `request` allows. Dropping the future gives all
-    /// leases back.
+    /// leases back. With `runs`, an ordered topic gives several messages of a key at once.
     pub(crate) async fn consume(
         &self,
         hosted: &Hosted,
         group: Option<&str>,
         request: Consume,
+        runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
         let mut reading = consuming(self, hosted, request).await;
-        match reading.watch(pin!(self.queues.consume(&queue, request))).await {
+        let consumed = match runs {
+            None => reading.watch(pin!(self.queues.consume(&queue, request))).await,
+            Some(runs) => {
+                reading.watch(Box::pin(self.queues.consume_runs(&queue, request, *runs)).as_mut()).await
+            }
+        };
+        match consumed {
             Ok(deliveries) => Ok(deliveries),
             Err(error) => Err(Box::pin(failed(self, hosted, error)).await),
-        }
-    }
-
-    /// Like [`consume`](Self::consume), but an ordered topic gives several messages of a key at once.
-    pub(crate) async fn consume_runs(
-        &self,
-        hosted: &Hosted,
-        group: Option<&str>,
-        request: Consume,
-        runs: Runs,
-    ) -> Result<Vec<Delivery>, BrokerError> {
-        let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let mut reading = consuming(self, hosted, request).await;
-        match reading.watch(pin!(self.queues.consume_runs(&queue, request, runs))).await {
-            Ok(deliveries) => Ok(deliveries),
-            Err(error) => Err(failed(self, hosted, error).await),
         }
     }
 

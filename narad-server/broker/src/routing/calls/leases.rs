@@ -135,13 +135,11 @@ pub(crate) async fn consume(
     request: Consume,
     runs: Option<&Runs>,
 ) -> Result<Vec<Delivery>, BrokerError> {
-    match (shards.is_direct(hosted), runs.copied().filter(|_| hosted.topic.settings.ordered)) {
-        (true, None) => shards.home.consume(hosted, group, request).await,
-        (true, Some(runs)) => Box::pin(shards.home.consume_runs(hosted, group, request, runs)).await,
-        (false, runs) => {
-            consume_across(shards, hosted, Queue { runs, ..Queue::of(hosted, group) }, request).await
-        }
+    let runs = runs.filter(|_| hosted.topic.settings.ordered);
+    if shards.is_direct(hosted) {
+        return shards.home.consume(hosted, group, request, runs).await;
     }
+    consume_across(shards, hosted, Queue { runs: runs.copied(), ..Queue::of(hosted, group) }, request).await
 }
 
 fn consume_across<'a>(
@@ -373,12 +371,7 @@ impl Call for Lease {
         let (ending, group) = (at.ending(self.id), self.queue.group.as_deref());
         at.check_proof()?;
         let hosted = at.topic(&self.queue.topic).await?;
-        let consume = async {
-            match self.queue.runs {
-                Some(runs) => at.shard().consume_runs(&hosted, group, self.request, runs).await,
-                None => at.shard().consume(&hosted, group, self.request).await,
-            }
-        };
+        let consume = at.shard().consume(&hosted, group, self.request, self.queue.runs.as_ref());
         let deliveries = tokio::select! {
             biased;
             consumed = consume => consumed?,
