@@ -10,8 +10,8 @@ use super::Messages;
 use crate::{
     BrokerError,
     routing::calls::{
-        queues::{MoveDead, Purge},
-        {self},
+        self,
+        queues::{Count, MoveDead, Purge},
     },
     shard::{LeaseChange, PURGE},
     topics::TopicEntry,
@@ -51,7 +51,8 @@ impl Messages {
     ) -> Result<Backlog, BrokerError> {
         entry.hosted.check_served()?;
         self.dead_letters_moved(entry).await?;
-        calls::queues::backlog(&self.shards, &entry.hosted, since_ms).await
+        let counts = self.shards.at_topic(&entry.hosted.topic, Count { since_ms }).await?;
+        Ok(counts.into_iter().fold(Backlog::default(), |sum, count| sum + count))
     }
 
     pub(crate) async fn amend(

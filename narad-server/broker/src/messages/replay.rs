@@ -1,15 +1,11 @@
-//! Reads messages by offset and by time, without leases.
+//! Reads messages by offset, without leases.
 
-use narad_core::{format::Offset, identity::PartitionId, log::OffsetAt};
+use narad_core::{format::Offset, identity::PartitionId};
 
 use super::{Messages, headers::hide_own};
 use crate::{
     BrokerError,
-    error::check_time,
-    routing::calls::{
-        reads::{FindTime, Read},
-        {self},
-    },
+    routing::calls::{self, reads::Read},
     shard::{ReadRun, Replayed, Run},
 };
 
@@ -35,17 +31,5 @@ impl Messages {
         let mut run = calls::reads::read_run(&self.shards, &entry.hosted, request).await?;
         run.records.iter_mut().for_each(hide_own);
         Ok(run)
-    }
-
-    /// Finds the first message of a partition that was committed at or after `unix_ms`.
-    pub(crate) async fn offset_at(
-        &self,
-        topic: &str,
-        partition: PartitionId,
-        unix_ms: i64,
-    ) -> Result<OffsetAt, BrokerError> {
-        let unix_ms = check_time("time", unix_ms)?;
-        let entry = self.topics.get(topic).await?;
-        self.shards.at_partition(&entry.topic, partition, FindTime { unix_ms }).await
     }
 }

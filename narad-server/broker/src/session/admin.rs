@@ -8,9 +8,9 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     backup::BackupReport,
-    routing::calls::{
-        restores::{NewRestore, RestoreReport},
-        {self},
+    routing::{
+        TAKEOVER,
+        calls::restores::{AskRestore, NewRestore, RestoreReport},
     },
 };
 
@@ -95,6 +95,6 @@ impl Session {
     /// `Forbidden` unless the caller is an admin; `NoRestore`.
     pub async fn restore_report(&self, id: String) -> Result<RestoreReport, BrokerError> {
         self.check_admin()?;
-        calls::restores::restore_report(&self.parts.shards, id).await
+        self.parts.shards.call(0, AskRestore { id }, TAKEOVER).await
     }
 }

@@ -19,7 +19,9 @@ use narad_security::{
 use super::{Session, requests::Request};
 use crate::{
     BrokerError,
+    error::check_time,
     messages::Way,
+    routing::calls::reads::FindTime,
     shard::{LeaseChange, ReadRun, Replayed, Run},
     topics::ConsumerGroup,
 };
@@ -272,7 +274,9 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `Invalid` for a partition that the topic does not have; `NoTopic`; `Unserved`.
     pub async fn offset_at(&self, partition: PartitionId, unix_ms: i64) -> Result<OffsetAt, BrokerError> {
-        self.session.parts.messages.offset_at(self.topic, partition, unix_ms).await
+        let unix_ms = check_time("time", unix_ms)?;
+        let entry = self.session.parts.topics.get(self.topic).await?;
+        self.session.parts.shards.at_partition(&entry.topic, partition, FindTime { unix_ms }).await
     }
 
     /// Returns the topic.

@@ -30,16 +30,6 @@ pub(crate) async fn store_once(
         .await
 }
 
-/// See [`crate::shard::Shard::backlog`].
-pub(crate) async fn backlog(
-    shards: &Arc<Shards>,
-    hosted: &Hosted,
-    since_ms: Option<i64>,
-) -> Result<Backlog, BrokerError> {
-    let counts = shards.at_topic(&hosted.topic, Count { since_ms }).await?;
-    Ok(counts.into_iter().fold(Backlog::default(), |sum, count| sum + count))
-}
-
 /// Like [`arrived`](super::reads::arrived). Returns true if a partition has as many leases as it may have.
 pub(crate) async fn prepare_receive(shards: &Arc<Shards>, hosted: &Hosted, group: Option<&str>) -> bool {
     if shards.is_direct(hosted) {
@@ -101,8 +91,8 @@ impl TopicCall for Purge {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Count {
-    since_ms: Option<i64>,
+pub(crate) struct Count {
+    pub(crate) since_ms: Option<i64>,
 }
 
 impl TopicCall for Count {

@@ -39,14 +39,10 @@ pub(crate) async fn first_when_open(shards: &Arc<Shards>) -> Result<Arc<Served>,
     shards.first()
 }
 
-/// Asks the process that has shard 0. Once a restore is done, this process knows its topic.
-pub(crate) async fn restore_report(shards: &Arc<Shards>, id: String) -> Result<RestoreReport, BrokerError> {
-    shards.call(0, AskRestore { id }, TAKEOVER).await
-}
-
+/// For shard 0. Once a restore is done, the caller knows its topic.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskRestore {
-    id: String,
+pub(crate) struct AskRestore {
+    pub(crate) id: String,
 }
 
 impl Call for AskRestore {
