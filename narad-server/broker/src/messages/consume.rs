@@ -135,7 +135,7 @@ impl Messages {
         for delivery in &mut deliveries {
             hide_own(&mut delivery.record);
             if let Some(counters) = entry.counters(delivery.partition) {
-                counters.consumed(delivery.record.payload.len() as u64);
+                counters.consumed(1, delivery.record.payload.len() as u64);
             }
         }
         Ok(deliveries)

@@ -44,13 +44,8 @@ impl PartitionCounters {
         self.produced.count(messages, bytes);
     }
 
-    /// Counts a message with a payload of `bytes` that was given to a consumer.
-    pub(crate) fn consumed(&self, bytes: u64) {
-        self.consumed.count(1, bytes);
-    }
-
-    /// Like [`consumed`](Self::consumed), for several messages with `bytes` in all.
-    pub(crate) fn consumed_many(&self, messages: u64, bytes: u64) {
+    /// Counts messages that were given to a consumer, and the bytes of their payloads.
+    pub(crate) fn consumed(&self, messages: u64, bytes: u64) {
         self.consumed.count(messages, bytes);
     }
 
