@@ -1,16 +1,12 @@
-"""A message is the same in the binary form of a list and in JSON."""
+"""A message keeps its fields in the binary forms of a batch and of a list."""
 
-import dataclasses
 import datetime
-
-from relay import Relay
 
 import narad
 
 
-def test_a_message_keeps_each_field(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
+def test_a_message_keeps_each_field(client: narad.Client, name: str) -> None:
     client.create_topic(name, partitions=1, compaction="tombstones")
-    relay.answer = lambda request: relay.forward(dataclasses.replace(request, headers=request.headers | {"accept": "*/*"}))
     later = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1)
     headers = narad.Message(payload=b"", headers={"z": ["é", b"\xff", None], "a": ',"payload":', "payload": ""}).headers
     # Python's own parser refuses the last two.
@@ -23,7 +19,6 @@ def test_a_message_keeps_each_field(relay: Relay, relayed: narad.Client, client:
     producer.send("delayed", key="k", delay=60).result()
 
     messages = list(client.replay(name))
-    assert messages == list(relayed.replay(name))
     assert [message.payload for message in messages[:5]] == payloads
     assert messages[0].headers == headers | {"narad-deliver-at": str(int(later.timestamp() * 1000))}
     assert messages[5].is_tombstone

@@ -1,7 +1,6 @@
 """Topics are created, read, changed, deleted and replayed."""
 
 import contextlib
-import dataclasses
 import datetime
 import json
 import time
@@ -112,10 +111,12 @@ def test_a_replay_names_deleted_messages(client: narad.Client, broker: brokers.B
 
 def test_a_replay_names_damage_and_can_go_on(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
     def leave_out_offset_1(request: Request) -> Answer | None:
-        answer = relay.forward(dataclasses.replace(request, headers=request.headers | {"accept": "application/json"}))
+        answer = relay.forward(request)
         if answer and "/consume" in request.path:
-            start = f'{{"topic":"{topic}","partition":0,"offset":'.encode()
-            answer.body = answer.body[: answer.body.index(start + b"1")] + answer.body[answer.body.index(start + b"2") :]
+            # The list has a head of 17 bytes with the count in it, and three messages of one size.
+            head, listed = answer.body[:17], answer.body[17:]
+            size = len(listed) // 3
+            answer.body = head[:4] + (2).to_bytes(4, "big") + head[8:] + listed[:size] + listed[-size:]
         return answer
 
     fill(client, topic, range(3))

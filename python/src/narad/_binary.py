@@ -57,7 +57,7 @@ def read_list(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], dict[
         message = Message(
             payload=payload or b"",
             key=key,
-            # JSON sorts the names too.
+            # The broker's JSON form sorts the names too.
             headers=dict(sorted(_grouped([(name, _text(value)) for name, value in headers]).items())) if headers else {},
             topic=topic,
             partition=partition,

@@ -64,8 +64,8 @@ class Replay:
         """Adds one run of messages to `fetched`, and returns the next offset."""
         query: Query = {"partition": partition, "offset": at, "max": min(RUN, end - at), "wait": "1s"}
         answer = await self._http.request("GET", topic_path(self._topic, "consume"), query)
-        messages, rest = read_messages(self._topic, answer, "next_offset")
-        is_compacted = rest.get("compacted")
+        messages, rest = read_messages(self._topic, answer)
+        is_compacted = rest["compacted"]
         for message, _ in messages:
             if message.offset > at and not is_compacted:
                 self.fetched.append(MessagesMissing(self._topic, partition, at, message.offset))
