@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, fmt, ops::Range};
 
-use super::{Client, ClientError, Message, Replayed, Run, retry::Retry};
+use super::{Client, ClientError, Message, Run, retry::Retry};
 
 /// The most messages that a broker returns at once.
 pub const MAX_RUN: u64 = 1000;
@@ -102,17 +102,11 @@ impl Cursor {
             .0
     }
 
-    async fn replay(&self, offset: u64) -> Result<Replayed, ClientError> {
-        self.retry.run(|| self.client.replay(&self.topic, self.partition, offset)).await.0
-    }
-
     /// Passes over the offsets before `resume`, which the broker left out. Asks the broker for the reason.
     async fn skip_to(&mut self, resume: u64) -> Result<Gap, ClientError> {
         let (first, last) = (self.left.start, resume - 1);
-        let why = match self.replay(first).await? {
-            Replayed::Gone(why) => why,
-            Replayed::Record(_) | Replayed::End => "left out by the broker".to_owned(),
-        };
+        let why = self.retry.run(|| self.client.why_gone(&self.topic, self.partition, first)).await.0?;
+        let why = why.unwrap_or_else(|| "left out by the broker".to_owned());
         self.left.start = resume;
         Ok(Gap { first, last, why })
     }

@@ -1,16 +1,15 @@
-//! A consumed message. Converts both forms of `/v1` back to exactly the bytes that were produced, and writes messages as
-//! JSON.
+//! A consumed message. Reads the binary lists of `/v1`, and writes messages as JSON.
 //!
 //! A JSON payload is never parsed and written again, because that would change white space and number formats.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde::{Serialize, de::IgnoredAny};
 use serde_json::{Map, Number, Value, json, value::RawValue};
 
-use super::batch::{Content, LIST_MAGIC, head_of_list};
+use super::batch::{Content, head_of_list};
 
 /// The type of a payload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum PayloadType {
     /// Valid JSON.
@@ -48,34 +47,6 @@ pub struct Message {
     pub deliveries: Option<u32>,
 }
 
-/// The message object of `/v1`.
-#[derive(Deserialize)]
-struct Wire<'a> {
-    topic: String,
-    partition: u32,
-    offset: u64,
-    #[serde(default)]
-    key: String,
-    key_encoding: Option<String>,
-    #[serde(borrow)]
-    payload: &'a RawValue,
-    payload_encoding: Option<String>,
-    payload_type: Option<PayloadType>,
-    timestamp: Number,
-    headers: Option<Map<String, Value>>,
-    receipt_handle: Option<String>,
-    deliveries: Option<u32>,
-}
-
-#[derive(Deserialize)]
-struct WireBatch<'a> {
-    #[serde(borrow)]
-    messages: Vec<Wire<'a>>,
-    next_offset: Option<u64>,
-    #[serde(default)]
-    compacted: bool,
-}
-
 /// Consecutive messages of a partition, without those that were deleted or cannot be read.
 #[derive(Debug)]
 pub struct Run {
@@ -87,19 +58,13 @@ pub struct Run {
     pub is_compacted: bool,
 }
 
-/// Parses the answer to a replay request. The error says what is wrong with the answer.
-pub(super) fn parse_single(body: &str) -> Result<Message, String> {
-    let wire: Wire<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
-    decode(body, wire)
-}
-
 /// Parses the answer to a batch consume request. The error says what is wrong with the answer.
-pub(super) fn parse_batch(topic: &str, body: &[u8]) -> Result<Vec<Message>, String> {
+pub(super) fn parse_batch(topic: &str, body: &[u8]) -> Result<Vec<Message>, &'static str> {
     parse_list(topic, body).map(|list| list.messages)
 }
 
 /// Parses the answer to a request for consecutive messages. The error says what is wrong with the answer.
-pub(super) fn parse_run(topic: &str, body: &[u8]) -> Result<Run, String> {
+pub(super) fn parse_run(topic: &str, body: &[u8]) -> Result<Run, &'static str> {
     let List { messages, next_offset, is_compacted } = parse_list(topic, body)?;
     Ok(Run { messages, next_offset: next_offset.ok_or("it has no next_offset")?, is_compacted })
 }
@@ -111,17 +76,7 @@ struct List {
     is_compacted: bool,
 }
 
-fn parse_list(topic: &str, body: &[u8]) -> Result<List, String> {
-    if body.starts_with(LIST_MAGIC) {
-        return Ok(parse_binary(topic, body)?);
-    }
-    let body = str::from_utf8(body).map_err(|_| "it is not UTF-8")?;
-    let batch: WireBatch<'_> = serde_json::from_str(body).map_err(|error| error.to_string())?;
-    let messages = batch.messages.into_iter().map(|wire| decode(body, wire)).collect::<Result<_, _>>()?;
-    Ok(List { messages, next_offset: batch.next_offset, is_compacted: batch.compacted })
-}
-
-fn parse_binary(topic: &str, body: &[u8]) -> Result<List, &'static str> {
+fn parse_list(topic: &str, body: &[u8]) -> Result<List, &'static str> {
     let (head, mut unread) = head_of_list(body)?;
     let mut messages = Vec::new();
     for _ in 0..head.count {
@@ -162,58 +117,6 @@ fn json_headers(headers: &[(&str, Option<&[u8]>)]) -> Map<String, Value> {
         [(name, _), ..] => Some(((*name).to_owned(), of_name.iter().map(|(_, one)| value(*one)).collect())),
     };
     sorted.chunk_by(|(one, _), (next, _)| one == next).filter_map(field).collect()
-}
-
-fn decode(body: &str, wire: Wire<'_>) -> Result<Message, String> {
-    let binary = |encoding: &Option<String>| match encoding.as_deref() {
-        None => Ok(false),
-        Some("base64") => Ok(true),
-        Some(other) => Err(format!("unknown encoding {other:?}")),
-    };
-    let from_base64 = |text: &str| BASE64_STANDARD.decode(text).map_err(|error| error.to_string());
-    let string = || serde_json::from_str::<String>(wire.payload.get()).map_err(|error| error.to_string());
-
-    let payload_type = match wire.payload_type {
-        Some(stated) => stated,
-        None if binary(&wire.payload_encoding)? => PayloadType::Binary,
-        None if wire.payload.get().starts_with('"') => PayloadType::Text,
-        None => PayloadType::Json,
-    };
-    let payload = match payload_type {
-        PayloadType::Json => with_white_space(body, wire.payload.get()).as_bytes().to_vec(),
-        PayloadType::Text => string()?.into_bytes(),
-        PayloadType::Binary => from_base64(&string()?)?,
-        PayloadType::Null => Vec::new(),
-    };
-    let key = if binary(&wire.key_encoding)? { from_base64(&wire.key)? } else { wire.key.into_bytes() };
-    Ok(Message {
-        topic: wire.topic,
-        partition: wire.partition,
-        offset: wire.offset,
-        key,
-        payload,
-        is_tombstone: payload_type == PayloadType::Null,
-        timestamp: wire.timestamp,
-        headers: wire.headers,
-        receipt: wire.receipt_handle,
-        deliveries: wire.deliveries,
-    })
-}
-
-/// Returns `value`, a slice of `body`, with the white space around it.
-///
-/// The server copies a JSON payload unchanged into its answer and adds no white space there. So the surrounding white
-/// space belongs to the payload.
-fn with_white_space<'a>(body: &'a str, value: &'a str) -> &'a str {
-    let blank = |character: char| matches!(character, ' ' | '\t' | '\n' | '\r');
-    let around = || {
-        let start = (value.as_ptr() as usize).checked_sub(body.as_ptr() as usize)?;
-        let (before, after) = (body.get(..start)?, body.get(start.checked_add(value.len())?..)?);
-        let lead = before.len() - before.trim_end_matches(blank).len();
-        let trail = after.len() - after.trim_start_matches(blank).len();
-        body.get(start - lead..start + value.len() + trail)
-    };
-    around().unwrap_or(value)
 }
 
 /// Writes the message as a JSON object on one line. A line break inside a JSON payload becomes a space, which does not
@@ -287,51 +190,6 @@ impl Serialize for Message {
 mod tests {
     use super::*;
 
-    fn answer(rest: &str) -> String {
-        format!(r#"{{"topic":"t","partition":1,"offset":7,{rest},"timestamp":1700000000}}"#)
-    }
-
-    fn payload(rest: &str) -> Vec<u8> {
-        parse_single(&answer(rest)).unwrap().payload
-    }
-
-    #[test]
-    fn a_json_payload_comes_back_byte_for_byte() {
-        for json in
-            ["{\"b\": 1.0,\n \"a\":1e3}", " [1 , 2]\t", "\"hello\"", "null", "1.000", "{\"a\":1,\"a\":2}"]
-        {
-            let rest = format!(r#""payload":{json},"payload_type":"json""#);
-            assert_eq!(String::from_utf8(payload(&rest)).unwrap(), json);
-            let last = format!(
-                r#"{{"topic":"t","partition":1,"offset":7,"timestamp":1,"payload_type":"json","payload":{json}}}"#
-            );
-            let batch = parse_batch("t", format!(r#"{{"messages":[{last},{last}]}}"#).as_bytes()).unwrap();
-            assert!(
-                batch.iter().all(|message| message.payload == json.as_bytes()),
-                "{json:?} at an object's end"
-            );
-        }
-    }
-
-    #[test]
-    fn text_and_binary_are_unwrapped() {
-        assert_eq!(payload(r#""payload":"a\n\u00fc\"","payload_type":"text""#), "a\nü\"".as_bytes());
-        assert_eq!(
-            payload(r#""payload":"/wA=","payload_encoding":"base64","payload_type":"binary""#),
-            [0xFF, 0]
-        );
-        assert_eq!(payload(r#""payload":"/wA=","payload_encoding":"base64""#), [0xFF, 0]);
-        assert_eq!(payload(r#""payload":"hello""#), b"hello");
-    }
-
-    #[test]
-    fn what_cannot_be_decoded_is_an_error() {
-        assert!(parse_single(&answer(r#""payload":"x","payload_encoding":"rot13""#)).is_err());
-        assert!(parse_single(&answer(r#""payload":"!","payload_type":"binary""#)).is_err());
-        assert!(parse_single(&answer(r#""payload":"x","key":"!","key_encoding":"base64""#)).is_err());
-        assert!(parse_batch("t", b"{}").is_err());
-    }
-
     /// A leased message with a key and the headers `b`, `a` and `b`, and then a tombstone.
     const BINARY: &[u8] = b"NRM1\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff\0\
         \0\0\0\x01\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\x07\xcf\0\0\0\x02\0\0\0\x051:7:9\
@@ -340,13 +198,21 @@ mod tests {
         \0\0\0\x01\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff";
 
     #[test]
-    fn a_message_reads_the_same_in_either_form() {
-        let json = r#"{"messages":[
-            {"topic":"t","partition":1,"offset":7,"timestamp":1,"deliveries":2,"receipt_handle":"1:7:9","key":"/w==",
-             "key_encoding":"base64","headers":{"a":"x","b":[{"base64":"/w=="},null]},"payload_type":"json","payload": {}},
-            {"topic":"t","partition":1,"offset":8,"timestamp":0,"payload_type":"null","payload":null}]}"#;
+    fn a_message_is_written_with_the_fields_of_the_json_form() {
+        let messages = parse_batch("t", BINARY).unwrap();
 
-        assert_eq!(parse_batch("t", BINARY).unwrap(), parse_batch("t", json.as_bytes()).unwrap());
+        let written: Value = serde_json::from_str(&serde_json::to_string(&messages).unwrap()).unwrap();
+
+        assert_eq!(messages[0].payload, b" {}");
+        assert_eq!(
+            written,
+            json!([
+                {"topic": "t", "partition": 1, "offset": 7, "timestamp": 1, "deliveries": 2,
+                 "receipt_handle": "1:7:9", "key": "/w==", "key_encoding": "base64",
+                 "headers": {"a": "x", "b": [{"base64": "/w=="}, null]}, "payload_type": "json", "payload": {}},
+                {"topic": "t", "partition": 1, "offset": 8, "timestamp": 0, "payload_type": "null", "payload": null},
+            ])
+        );
     }
 
     #[test]
@@ -358,18 +224,18 @@ mod tests {
     }
 
     #[test]
-    fn a_program_gets_one_line_that_parses_back() {
-        for rest in [
-            r#""payload":{"a":1},"payload_type":"json","key":"k","receipt_handle":"1:7:9","deliveries":2,"headers":{"a":"b"}"#,
-            r#""payload":null,"payload_type":"null""#,
-            r#""payload":"line\nbreak","payload_type":"text""#,
-            r#""payload":"/w==","payload_encoding":"base64","payload_type":"binary","key":"/w==","key_encoding":"base64""#,
+    fn a_program_gets_one_line_for_each_type_of_payload() {
+        for (payload, expected) in [
+            (&b"{\"a\":\n1.0}"[..], r#""payload":{"a": 1.0},"payload_type":"json""#),
+            (&b"line\nbreak"[..], r#""payload":"line\nbreak","payload_type":"text""#),
+            (&b"\xff"[..], r#""payload":"/w==","payload_encoding":"base64","payload_type":"binary""#),
         ] {
-            let message = parse_single(&answer(rest)).unwrap();
+            let message =
+                Message { payload: payload.to_vec(), ..parse_batch("t", BINARY).unwrap().remove(0) };
+
             let line = serde_json::to_string(&message).unwrap();
-            assert_eq!(parse_single(&line).unwrap(), message);
+
+            assert!(line.contains(expected), "{line}");
         }
-        let spread = parse_single(&answer("\"payload\":{\"a\":\n1},\"payload_type\":\"json\"")).unwrap();
-        assert!(!serde_json::to_string(&spread).unwrap().contains('\n'));
     }
 }

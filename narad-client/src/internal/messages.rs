@@ -76,17 +76,6 @@ pub struct Leased {
     pub since: Instant,
 }
 
-/// The result of a replay request for one offset.
-#[derive(Debug)]
-pub enum Replayed {
-    /// The record.
-    Record(Message),
-    /// The partition ends before this offset.
-    End,
-    /// The record was deleted or cannot be read, with the server's explanation.
-    Gone(String),
-}
-
 /// The result for one receipt of a batch.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Settled {
@@ -183,10 +172,10 @@ impl Client {
             .timeout(self.poll_timeout(poll.wait)))
     }
 
-    /// Begins a consume that asks for several messages. A broker that does not know the binary form answers JSON.
+    /// Begins a consume that asks for several messages, in the binary form.
     fn list_request(&self, topic: &str) -> Result<Request> {
         let request = self.request(Method::GET, &["topics", topic, "consume"])?;
-        Ok(request.header(ACCEPT.as_str(), &format!("{BINARY}, application/json")))
+        Ok(request.header(ACCEPT.as_str(), BINARY))
     }
 
     /// Reads the answer to a consume.
@@ -196,27 +185,21 @@ impl Client {
             return Ok(Leased { batch: Vec::new(), since });
         }
         let batch = message::parse_batch(topic, &response.body)
-            .map_err(|reason| self.not_understood(response.path, reason))?;
+            .map_err(|reason| self.not_understood(response.path, reason.into()))?;
         Ok(Leased { batch, since })
     }
 
-    /// Reads one record, without a lease.
-    pub async fn replay(&self, topic: &str, partition: u32, offset: u64) -> Result<Replayed> {
+    /// Returns the broker's explanation if the record at `offset` was deleted or cannot be read.
+    pub(super) async fn why_gone(&self, topic: &str, partition: u32, offset: u64) -> Result<Option<String>> {
         let request = self
             .request(Method::GET, &["topics", topic, "consume"])?
             .query(&[("partition", u64::from(partition)), ("offset", offset)])
             .expecting(Success::MESSAGES);
-        let response = match self.send(request).await {
-            Ok(response) if response.status == StatusCode::NO_CONTENT => return Ok(Replayed::End),
-            Ok(response) => response,
-            Err(ClientError::Refused { status: StatusCode::GONE, message, .. }) => {
-                return Ok(Replayed::Gone(message));
-            }
-            Err(error) => return Err(error),
-        };
-        let (text, asked) = self.text(response)?;
-        let message = message::parse_single(&text).map_err(|reason| self.not_understood(asked, reason))?;
-        Ok(Replayed::Record(message))
+        match self.send(request).await {
+            Ok(_) => Ok(None),
+            Err(ClientError::Refused { status: StatusCode::GONE, message, .. }) => Ok(Some(message)),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads up to `max` consecutive messages, without leases. `max` is 1 to 1000.
@@ -227,7 +210,7 @@ impl Client {
             ("max", max),
         ]);
         let Response { body, path, .. } = self.send(request).await?;
-        message::parse_run(topic, &body).map_err(|reason| self.not_understood(path, reason))
+        message::parse_run(topic, &body).map_err(|reason| self.not_understood(path, reason.into()))
     }
 
     /// Waits up to `wait` until a partition has reached `offset`.
@@ -239,11 +222,11 @@ impl Client {
         wait: Duration,
     ) -> Result<()> {
         let request = self
-            .request(Method::GET, &["topics", topic, "consume"])?
+            .list_request(topic)?
             .query(&[("partition", u64::from(partition)), ("offset", offset), ("max", 1)])
             .query(&[("wait", format!("{}ms", wait.as_millis()))]);
         let Response { body, path, .. } = self.send(request).await?;
-        message::parse_run(topic, &body).map(drop).map_err(|reason| self.not_understood(path, reason))
+        message::parse_run(topic, &body).map(drop).map_err(|reason| self.not_understood(path, reason.into()))
     }
 
     /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.

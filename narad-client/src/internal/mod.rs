@@ -32,7 +32,7 @@ pub use self::{
     compaction::Compacted,
     error::ClientError,
     message::{Message, Run},
-    messages::{Group, Leased, Poll, Replayed, Settle, Settled, Target},
+    messages::{Group, Leased, Poll, Settle, Settled, Target},
     repeat::{Prepared, Repeater},
     secret::Secret,
     tls::TlsFiles,

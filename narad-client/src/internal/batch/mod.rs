@@ -14,7 +14,7 @@ pub(super) const BINARY: &str = "application/vnd.narad.batch";
 /// How a produce begins.
 const BATCH_MAGIC: &[u8] = b"NRB1";
 /// How the answer to a consume begins.
-pub(super) const LIST_MAGIC: &[u8] = b"NRM1";
+const LIST_MAGIC: &[u8] = b"NRM1";
 /// The length that stands for a null payload or a null header value.
 const NULL: u32 = u32::MAX;
 

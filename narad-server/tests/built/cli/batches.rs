@@ -61,7 +61,7 @@ async fn batches_grow_to_a_thousand_lines_or_to_in_flight() {
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_shrink_after_a_rate_limit_has_held_one_up() {
     let stub = Stub::start(|_| Answer::status(202)).await;
-    stub.script("produce", [Answer::status(202), Answer(429, Some(0), String::new())]);
+    stub.script("produce", [Answer::status(202), Answer(429, Some(0), Vec::new())]);
 
     let ran = publish(stub.address(), &numbers(300), &[]).await;
 

@@ -81,7 +81,7 @@ async fn raw_lines_keep_their_mark_and_carriage_returns() {
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_answers_are_tried_again() {
     let stub = accepting().await;
-    stub.script("second", [Answer(503, Some(0), String::new()), Answer(429, Some(0), String::new())]);
+    stub.script("second", [Answer(503, Some(0), Vec::new()), Answer(429, Some(0), Vec::new())]);
     let ran = stub
         .narad(&["--json", "pub", "t", "--lines", "-", "--in-flight", "1"], b"first\nsecond\nthird\n")
         .await;

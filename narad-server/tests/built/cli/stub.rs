@@ -45,17 +45,17 @@ impl Asked {
 
 /// An answer: status, `Retry-After` and body.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer(pub(crate) u16, pub(crate) Option<u64>, pub(crate) String);
+pub(crate) struct Answer(pub(crate) u16, pub(crate) Option<u64>, pub(crate) Vec<u8>);
 
 impl Answer {
     /// Creates an answer with this status and no body.
     pub(crate) fn status(status: u16) -> Self {
-        Self(status, None, String::new())
+        Self(status, None, Vec::new())
     }
 
     /// Creates an answer with a body.
     pub(crate) fn body(status: u16, body: &str) -> Self {
-        Self(status, None, body.to_owned())
+        Self(status, None, body.into())
     }
 }
 
@@ -136,7 +136,9 @@ async fn answer(State(stub): State<Stub>, method: Method, uri: Uri, body: Bytes)
     };
     let Answer(status, retry_after, body) = scripted.unwrap_or_else(|| (stub.decide)(&asked));
     let body = match status {
-        202 if body.is_empty() && asked.is_batch() => format!(r#"{{"accepted":{}}}"#, asked.payloads().len()),
+        202 if body.is_empty() && asked.is_batch() => {
+            format!(r#"{{"accepted":{}}}"#, asked.payloads().len()).into_bytes()
+        }
         _ => body,
     };
     let status = StatusCode::from_u16(status).unwrap();

@@ -2,27 +2,36 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::BufMut;
+use narad_client::internal::batch::Content;
 use serde_json::{Value, json};
 
 use super::stub::{Answer, Asked, Stub};
 
-/// Payloads as `/v1` returns them, with the original bytes.
-const PAYLOADS: [(&str, &[u8]); 5] = [
-    (r#"{"a": 1.0,  "b":[1]}"#, br#"{"a": 1.0,  "b":[1]}"#),
-    (" 42 ", b" 42 "),
-    (r#""hello""#, b"hello"),
-    (r#""hello""#, br#""hello""#),
-    (r#""AP8=""#, b"\0\xFF"),
-];
-const TYPES: [&str; 5] = ["json", "json", "text", "json", "binary"];
+const PAYLOADS: [&[u8]; 5] = [br#"{"a": 1.0,  "b":[1]}"#, b" 42 ", b"hello", br#""hello""#, b"\0\xFF"];
 
-fn message(index: usize) -> String {
-    let (payload, _) = PAYLOADS[index];
-    let encoding = if TYPES[index] == "binary" { r#","payload_encoding":"base64""# } else { "" };
-    format!(
-        r#"{{"topic":"t","partition":0,"offset":{index},"payload":{payload}{encoding},"payload_type":"{}","timestamp":1700000000,"receipt_handle":"0:{index}:77"}}"#,
-        TYPES[index]
-    )
+/// Returns the offset `index` with its payload.
+fn message(index: usize) -> (usize, &'static [u8]) {
+    (index, PAYLOADS[index])
+}
+
+/// Returns a binary list of messages in partition 0. A replay has `next_offset`. Otherwise the messages are leased.
+fn list(messages: &[(usize, &[u8])], next_offset: Option<usize>) -> Vec<u8> {
+    let mut body = b"NRM1".to_vec();
+    body.put_u32(u32::try_from(messages.len()).unwrap());
+    body.put_i64(next_offset.map_or(-1, |next| i64::try_from(next).unwrap()));
+    body.put_u8(0); // Not compacted.
+    for &(offset, payload) in messages {
+        let receipt = if next_offset.is_some() { String::new() } else { format!("0:{offset}:77") };
+        body.put_u32(0); // The partition.
+        body.put_u64(offset as u64);
+        body.put_i64(1_700_000_000_000);
+        body.put_u32(u32::from(next_offset.is_none())); // The deliveries.
+        body.put_u32(u32::try_from(receipt.len()).unwrap());
+        body.put_slice(receipt.as_bytes());
+        Content { payload: Some(payload), ..Content::default() }.write(&mut body);
+    }
+    body
 }
 
 /// Starts a fake topic with all payloads. It delivers up to `max` of them at a time, and accepts every ack.
@@ -37,7 +46,7 @@ async fn topic() -> Stub {
         next.store(to, Ordering::SeqCst);
         match (from..to).map(message).collect::<Vec<_>>() {
             none if none.is_empty() => Answer::status(204),
-            some => Answer::body(200, &format!(r#"{{"messages":[{}]}}"#, some.join(","))),
+            some => Answer(200, None, list(&some, None)),
         }
     })
     .await
@@ -63,7 +72,7 @@ fn acks(stub: &Stub) -> Vec<Asked> {
 }
 
 fn all_lines() -> Vec<u8> {
-    PAYLOADS.iter().flat_map(|(_, bytes)| [bytes, &b"\n"[..]].concat()).collect()
+    PAYLOADS.iter().flat_map(|bytes| [*bytes, &b"\n"[..]].concat()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,10 +175,10 @@ async fn a_reader_that_goes_away_while_nothing_comes_ends_it() {
 async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards_also_after_sigterm() {
     // No pipe has room for this.
     let payload = "x".repeat(2 << 20);
-    let batch = format!(r#"{{"messages":[{}]}}"#, message(2).replace("hello", &payload));
+    let batch = list(&[(2, payload.as_bytes())], None);
     let stub = Stub::start(move |asked| match &asked.request {
         request if request.contains("/ack") => ack_all(asked, 204),
-        request if request.contains("/consume") => Answer::body(200, &batch),
+        request if request.contains("/consume") => Answer(200, None, batch.clone()),
         request if request.contains("/groups/") => Answer::status(200),
         _ => {
             let topic = json!({"name": "t", "id": "00000000000000aa", "partitions": 1, "retention_ms": 0,
@@ -222,11 +231,11 @@ fn read_request(connection: &std::net::TcpStream) -> String {
 }
 
 /// Accepts a connection and answers its request. Returns the request's first line.
-fn answer_one(listener: &std::net::TcpListener, body: &str) -> String {
+fn answer_one(listener: &std::net::TcpListener, body: &[u8]) -> String {
     let (mut connection, _) = listener.accept().unwrap();
     let first = read_request(&connection);
     let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
-    std::io::Write::write_all(&mut connection, format!("{head}{body}").as_bytes()).unwrap();
+    std::io::Write::write_all(&mut connection, &[head.as_bytes(), body].concat()).unwrap();
     first
 }
 
@@ -236,9 +245,9 @@ async fn a_broker_that_restarts_is_waited_for() {
     let address = listener.local_addr().unwrap().to_string();
     let at = address.clone();
     let server = std::thread::spawn(move || {
-        let batch = |index| format!(r#"{{"messages":[{}]}}"#, message(index));
+        let batch = |index| list(&[message(index)], None);
         answer_one(&listener, &batch(0));
-        let acked = answer_one(&listener, r#"{"results":[{"status":204}]}"#);
+        let acked = answer_one(&listener, br#"{"results":[{"status":204}]}"#);
         assert!(acked.contains("/ack"), "{acked}");
         // The next consume loses its answer, and then no server listens for a moment.
         let (connection, _) = listener.accept().unwrap();
@@ -247,7 +256,7 @@ async fn a_broker_that_restarts_is_waited_for() {
         drop(connection);
         let listener = std::net::TcpListener::bind(&at).unwrap();
         answer_one(&listener, &batch(1));
-        answer_one(&listener, r#"{"results":[{"status":204}]}"#);
+        answer_one(&listener, br#"{"results":[{"status":204}]}"#);
     });
     let ran = super::stub::narad(&address, &["sub", "t", "--max", "2", "--raw"], b"").await;
     assert_eq!(
@@ -264,7 +273,7 @@ async fn a_broker_that_does_not_come_back_is_an_error() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let server = std::thread::spawn(move || {
-        answer_one(&listener, &format!(r#"{{"messages":[{}]}}"#, message(0)));
+        answer_one(&listener, &list(&[message(0)], None));
     });
     let ran = super::stub::narad(&address, &["sub", "t", "--no-ack", "--raw", "--wait", "5s"], b"").await;
     server.join().unwrap();
@@ -292,14 +301,12 @@ async fn partition() -> Stub {
             let found: Vec<usize> = [2, 4].into_iter().filter(|&offset| offset >= from).take(max).collect();
             let next = found.last().map_or(from.max(5), |last| last + 1);
             let messages: Vec<_> = found.into_iter().map(message).collect();
-            let list = messages.join(",").replace(r#","receipt_handle""#, r#","unknown""#);
-            return Answer::body(200, &format!(r#"{{"messages":[{list}],"next_offset":{next}}}"#));
+            return Answer(200, None, list(&messages, Some(next)));
         }
         match offset.parse::<usize>().unwrap() {
             0 | 1 => Answer::body(410, r#"{"error":"offset 0 is no longer kept; the oldest is 2"}"#),
             3 => Answer::body(410, r#"{"error":"record 3 cannot be read"}"#),
-            past if past > 4 => Answer::status(204),
-            offset => Answer::body(200, &message(offset).replace(r#","receipt_handle""#, r#","unknown""#)),
+            _ => Answer::status(204),
         }
     })
     .await
@@ -317,7 +324,7 @@ async fn replay_passes_over_what_is_gone_and_ends_at_the_end() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_of_records_that_cannot_be_read_is_one_complaint() {
     let stub = partition().await;
-    stub.script("max=", [Answer::body(200, r#"{"messages":[],"next_offset":5}"#)]);
+    stub.script("max=", [Answer(200, None, list(&[], Some(5)))]);
     stub.script("offset=2", [Answer::body(410, r#"{"error":"record 2 cannot be read"}"#)]);
     let ran = stub.narad(&["replay", "t", "--partition", "1"], b"").await;
     assert_eq!((ran.status, ran.stdout.as_slice()), (1, &b""[..]));
@@ -387,11 +394,9 @@ async fn ms_61_replay_begins_at_a_time_in_every_partition() {
         let body = match query {
             "partition=0&time=1700000000000" => json!({"partition": 0, "offset": 4, "timestamp_ms": 1_700_000_000_500_u64}),
             "partition=1&time=1700000000000" => json!({"partition": 1, "offset": 9}),
-            "partition=0&offset=4&max=1000" => {
-                return Answer::body(200, &format!(r#"{{"messages":[{}],"next_offset":5}}"#, message(4)));
-            }
-            "partition=0&offset=5&max=1000" => json!({"messages": [], "next_offset": 5}),
-            "partition=1&offset=9&max=1000" => json!({"messages": [], "next_offset": 9}),
+            "partition=0&offset=4&max=1000" => return Answer(200, None, list(&[message(4)], Some(5))),
+            "partition=0&offset=5&max=1000" => return Answer(200, None, list(&[], Some(5))),
+            "partition=1&offset=9&max=1000" => return Answer(200, None, list(&[], Some(9))),
             _ => json!({"name": "t", "id": "00000000000000aa", "partitions": 2, "retention_ms": 0,
                         "visibility_timeout_ms": 30000, "created_at": 1_700_000_000, "partition_stats": stats}),
         };

@@ -18,7 +18,7 @@ async fn the_first_refusal_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_not_served_is_asked_once() {
     for command in [&["pub", "t", "hello"][..], &["sub", "t"]] {
-        let stub = Stub::start(|_| Answer(503, Some(60), r#"{"error":"t is not served"}"#.to_owned())).await;
+        let stub = Stub::start(|_| Answer(503, Some(60), r#"{"error":"t is not served"}"#.into())).await;
 
         let ran = stub.narad(command, b"").await;
 
@@ -50,7 +50,7 @@ async fn wait_lifts_the_limit_of_retries() {
     for command in [&["pub", "t", "hello", "--wait", "1m"][..], &["pub", "t", "--lines", "-", "--wait", "1m"]]
     {
         let stub = Stub::start(|_| Answer::status(202)).await;
-        stub.script("produce", [(); 10].map(|()| Answer(429, Some(0), r#"{"error":"too fast"}"#.to_owned())));
+        stub.script("produce", [(); 10].map(|()| Answer(429, Some(0), r#"{"error":"too fast"}"#.into())));
 
         let ran = stub.narad(command, b"hello\n").await;
 
