@@ -5,17 +5,17 @@ use hyper::{Method, header::CONTENT_TYPE};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Client, Result};
+use super::{Client, Result, batch::BINARY};
 
 impl Client {
-    /// Produces a batch in JSON that has `expected_offset`, and checks that its messages begin there.
+    /// Produces a binary batch that has `expected_offset`, and checks that its messages begin there.
     pub async fn append(&self, topic: &str, expected: u64, body: Bytes) -> Result<()> {
         #[derive(Deserialize)]
         struct Appended {
             offset: u64,
         }
         let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
-        let request = request.header(CONTENT_TYPE.as_str(), "application/json").body(body);
+        let request = request.header(CONTENT_TYPE.as_str(), BINARY).body(body);
         let Appended { offset } = self.json(request).await?;
         if offset == expected {
             return Ok(());

@@ -7,7 +7,7 @@ mod write;
 pub use read::contents;
 pub(super) use read::head_of_list;
 pub use request::Batch;
-pub use write::{Content, Deliver, HEAD_BYTES, fill_head};
+pub use write::{Content, Deliver, HEAD_BYTES, fill_head, fill_head_of_append};
 
 /// The media type of the binary form.
 pub(super) const BINARY: &str = "application/vnd.narad.batch";

@@ -34,6 +34,14 @@ pub fn fill_head(mut body: &mut [u8], count: usize) {
     body.put_i64(-1);
 }
 
+/// Like [`fill_head`], for a batch of one message that must get the offset `expected`.
+pub fn fill_head_of_append(mut body: &mut [u8], expected: u64) {
+    body.put_slice(BATCH_MAGIC);
+    body.put_u32(1);
+    // No partition reaches the largest offset. A cast could give -1, which expects none.
+    body.put_i64(i64::try_from(expected).unwrap_or(i64::MAX));
+}
+
 impl Content<'_> {
     /// Appends the message to `body`.
     pub fn write(&self, body: &mut Vec<u8>) {

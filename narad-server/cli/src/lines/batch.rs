@@ -1,12 +1,10 @@
 //! Writes lines as the body of a batch. Each is stored exactly as if it had been produced alone.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use serde_json::Value;
 
 use crate::client::{
     Target,
-    batch::{Content, Deliver, HEAD_BYTES, fill_head},
+    batch::{Content, Deliver, HEAD_BYTES, fill_head, fill_head_of_append},
 };
 
 /// The size of the length before a payload.
@@ -20,20 +18,8 @@ pub(super) struct Envelope {
 
 impl Envelope {
     pub(super) fn new(target: &Target) -> Self {
-        let named = named(&target.headers);
-        let headers = named
-            .iter()
-            .flat_map(|(name, values)| values.iter().map(|value| (name.as_str(), Some(value.as_bytes()))));
-        let after = target.deliver_after.map(|pause| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
-        let content = Content {
-            key: target.key.as_deref().unwrap_or_default().as_bytes(),
-            headers: headers.collect(),
-            partition: target.partition,
-            deliver: after.map(Deliver::AfterMs).or(target.deliver_at.map(Deliver::AtUnixMs)),
-            payload: None,
-        };
         let mut head = Vec::new();
-        content.write(&mut head);
+        write_message(target, None, &mut head);
         head.truncate(head.len() - LENGTH_BYTES);
         Self { head }
     }
@@ -55,28 +41,29 @@ impl Envelope {
     }
 }
 
-/// Returns a batch of one message that must get the offset `expected`, as JSON.
-pub(crate) fn append_body(target: &Target, expected: u64, payload: &Bytes) -> Bytes {
-    let content = if target.is_tombstone {
-        r#""tombstone":true,"payload":null"#.to_owned()
-    } else {
-        format!(r#""payload_encoding":"base64","payload":"{}""#, BASE64_STANDARD.encode(payload))
-    };
-    let fields = fields_of(target);
-    format!(r#"{{"expected_offset":{expected},"messages":[{{{fields}{content}}}]}}"#).into()
+/// Returns a batch of one message that must get the offset `expected`.
+pub(crate) fn append_body(target: &Target, expected: u64, payload: &[u8]) -> Bytes {
+    let mut body = vec![0; HEAD_BYTES];
+    fill_head_of_append(&mut body, expected);
+    write_message(target, (!target.is_tombstone).then_some(payload), &mut body);
+    body.into()
 }
 
-/// Returns the fields of a message that `target` sets, each with a comma after it.
-fn fields_of(target: &Target) -> String {
-    let after = target.deliver_after.map(|pause| pause.as_millis().to_string());
-    let fields = [
-        ("key", target.key.as_deref().map(|key| Value::from(key).to_string())),
-        ("partition", target.partition.map(|partition| partition.to_string())),
-        ("headers", (!target.headers.is_empty()).then(|| headers(&target.headers))),
-        ("deliver_after_ms", after),
-        ("deliver_at_ms", target.deliver_at.map(|time| time.to_string())),
-    ];
-    fields.into_iter().filter_map(|(name, value)| Some(format!(r#""{name}":{},"#, value?))).collect()
+/// Appends a message for `target` to `body`.
+fn write_message(target: &Target, payload: Option<&[u8]>, body: &mut Vec<u8>) {
+    let named = named(&target.headers);
+    let headers = named
+        .iter()
+        .flat_map(|(name, values)| values.iter().map(|value| (name.as_str(), Some(value.as_bytes()))));
+    let after = target.deliver_after.map(|pause| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX));
+    let content = Content {
+        key: target.key.as_deref().unwrap_or_default().as_bytes(),
+        headers: headers.collect(),
+        partition: target.partition,
+        deliver: after.map(Deliver::AfterMs).or(target.deliver_at.map(Deliver::AtUnixMs)),
+        payload,
+    };
+    content.write(body);
 }
 
 /// Returns the headers as HTTP would deliver them: names in lower case, values without the spaces around them, and the
@@ -91,9 +78,4 @@ fn named(given: &[(String, String)]) -> Vec<(String, Vec<&str>)> {
         }
     }
     named
-}
-
-fn headers(given: &[(String, String)]) -> String {
-    let field = |(name, values)| format!("{}:{}", Value::from(name), Value::from(values));
-    format!("{{{}}}", named(given).into_iter().map(field).collect::<Vec<_>>().join(","))
 }

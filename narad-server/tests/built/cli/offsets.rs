@@ -55,9 +55,7 @@ async fn pub_says_that_a_conflict_may_be_with_its_own_lost_attempt() {
         "{ran:?}"
     );
     assert!(
-        stub.asked()
-            .iter()
-            .all(|asked| asked.is_batch() && asked.body.starts_with(br#"{"expected_offset":7,"#))
+        stub.asked().iter().all(|asked| asked.is_batch() && asked.body[8..16] == 7_i64.to_be_bytes()[..])
     );
 }
 
