@@ -15,7 +15,6 @@ use crate::{
     gate::counting::{self, RequestCounts},
     handlers::{console, health},
     openapi,
-    requests::encoding::Decoders,
     router::Routes,
     settings::Http,
 };
@@ -40,7 +39,6 @@ pub(crate) struct AppInner {
     pub(crate) stop: Stop,
     pub(crate) requests: Arc<RequestCounts>,
     pub(crate) body_memory: Memory,
-    pub(crate) decoders: Decoders,
     pub(crate) openapi: OnceLock<Bytes>,
 }
 
@@ -63,8 +61,7 @@ impl App {
         // A program can give the API other settings than it gave the broker.
         let shared = Some(broker.memory()).filter(|shared| shared.bytes() == settings.max_body_memory_bytes);
         let body_memory = shared.cloned().unwrap_or_else(|| Memory::new(settings.max_body_memory_bytes));
-        let (decoders, openapi) = (Decoders::new(body_memory.clone()), OnceLock::new());
-        Self(Arc::new(AppInner { broker, settings, stop, requests, body_memory, decoders, openapi }))
+        Self(Arc::new(AppInner { broker, settings, stop, requests, body_memory, openapi: OnceLock::new() }))
     }
 
     pub(crate) fn broker(&self) -> &Broker {

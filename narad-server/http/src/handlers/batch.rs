@@ -28,7 +28,7 @@ use crate::{
     ApiError, App,
     gate::body::MAX_BATCH_BYTES,
     requests::{
-        encoding::Encoding,
+        encoding::{Encoding, read_decoded},
         form::{BINARY, Form},
         headers::{self, JsonHeaders},
         idempotency::idempotency_key,
@@ -120,7 +120,7 @@ pub(crate) async fn produce(
     }
     let encoding = Encoding::of(&request)?;
     let decode = |body, parse: fn(&Bytes) -> _| {
-        app.0.decoders.read(encoding, body, MAX_BATCH_BYTES, session.identity(), parse)
+        read_decoded(&app.0.body_memory, encoding, body, MAX_BATCH_BYTES, session.identity(), parse)
     };
     let (Parsed { mut messages, expected }, _held) = match Form::sent(&request) {
         Form::Json => decode(body, parse_json).await?,

@@ -73,49 +73,36 @@ fn unsupported() -> ApiError {
     ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Content-Encoding: zstd or gzip")
 }
 
-/// Decodes and parses bodies, a few at a time.
-#[derive(Debug, Clone)]
-pub(crate) struct Decoders {
-    memory: Memory,
-}
-
-impl Decoders {
-    /// Creates decoders that take the memory of decoded bodies from `memory`.
-    pub(crate) fn new(memory: Memory) -> Self {
-        Self { memory }
+/// Decodes a body from `caller` to at most `limit` bytes, and passes it to `parse`. Returns the result and its
+/// reservation in `memory`. Keep the reservation until the request is answered.
+///
+/// # Errors
+/// The errors of `parse`; 400 if the body does not match its encoding, 413 if it is too large once it is decoded,
+/// 503 if there is no memory for it then.
+pub(crate) async fn read_decoded<T: Send + 'static>(
+    memory: &Memory,
+    encoding: Encoding,
+    body: Bytes,
+    limit: usize,
+    caller: Identity,
+    parse: fn(&Bytes) -> Result<T, ApiError>,
+) -> Result<(T, Held), ApiError> {
+    if encoding == Encoding::Plain && body.len() <= SMALL {
+        return Ok((parse(&body)?, Held::default()));
     }
-
-    /// Decodes a body from `caller` to at most `limit` bytes, and passes it to `parse`. Returns the result and its
-    /// memory reservation. Keep the reservation until the request is answered.
-    ///
-    /// # Errors
-    /// The errors of `parse`; 400 if the body does not match its encoding, 413 if it is too large once it is decoded,
-    /// 503 if there is no memory for it then.
-    pub(crate) async fn read<T: Send + 'static>(
-        &self,
-        encoding: Encoding,
-        body: Bytes,
-        limit: usize,
-        caller: Identity,
-        parse: fn(&Bytes) -> Result<T, ApiError>,
-    ) -> Result<(T, Held), ApiError> {
-        if encoding == Encoding::Plain && body.len() <= SMALL {
-            return Ok((parse(&body)?, Held::default()));
-        }
-        let memory = self.memory.clone();
-        let payer = caller.clone();
-        let work = move || {
-            let decoded = encoding.undo(body, limit)?;
-            // The memory of a plain body is held already.
-            let held = match encoding {
-                Encoding::Plain => Held::default(),
-                // Waiting for memory here would delay the other bodies.
-                Encoding::Zstd | Encoding::Gzip => memory.hold(decoded.len(), &payer)?,
-            };
-            Ok((parse(&decoded)?, held))
+    let budget = memory.clone();
+    let payer = caller.clone();
+    let work = move || {
+        let decoded = encoding.undo(body, limit)?;
+        // The memory of a plain body is held already.
+        let held = match encoding {
+            Encoding::Plain => Held::default(),
+            // Waiting for memory here would delay the other bodies.
+            Encoding::Zstd | Encoding::Gzip => budget.hold(decoded.len(), &payer)?,
         };
-        self.memory.compute(&caller, work).await?
-    }
+        Ok((parse(&decoded)?, held))
+    };
+    memory.compute(&caller, work).await?
 }
 
 #[cfg(test)]

@@ -73,11 +73,6 @@ impl Link {
             undo();
         }
     }
-
-    /// Reports that the response could not be written whole. Does what [`broke`](Self::broke) does.
-    pub fn cut_off(&self) {
-        self.broke();
-    }
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Link {
@@ -114,7 +109,6 @@ mod tests {
         link.request_ended();
         assert!(!link.is_in_doubt());
         link.broke();
-        link.cut_off();
         assert_eq!(undone(), 1, "it was written whole");
         hand_over();
         link.request_began();
