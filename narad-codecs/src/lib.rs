@@ -39,11 +39,13 @@
 //! A small pool, which all logs of the process share, keeps compression contexts between frames.
 
 mod config;
+pub mod frame;
 mod none;
 mod zstd;
 
 pub use self::{
     config::{NoneConfig, ZstdConfig, register},
+    frame::ZstdError,
     none::None,
-    zstd::{InvalidLevel, Zstd, ZstdError},
+    zstd::{InvalidLevel, Zstd},
 };

@@ -2,19 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use narad_codecs::frame::{With, check, compress, decompress};
 use narad_core::{
     format::CodecNumber,
     plugin::{Codec, FrameContext, MissingResource, PluginDir, PluginError, Sample},
 };
 
-use crate::{
-    ZstdDictConfig,
-    dictionary::MAX_BYTES,
-    error::ZstdDictError,
-    frame::{With, check, compress, decompress},
-    shelf::Shelf,
-    train::train,
-};
+use crate::{ZstdDictConfig, dictionary::MAX_BYTES, error::ZstdDictError, shelf::Shelf, train::train};
 
 /// After this many bytes of records, the codec trains for the first time. It trains again after twice as many, and so
 /// on.
@@ -97,13 +91,8 @@ impl Codec for ZstdDict {
     fn encode(&self, _: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
         let in_use = self.shelf.in_use();
         let with = in_use.as_ref().map_or(With::Level(self.config.level), |it| With::Dictionary(&it.encoder));
-        let start = out.len();
-        let compressed = compress(with, raw, out);
-        if compressed.is_err() {
-            out.truncate(start);
-        }
         self.encoded.fetch_add(raw.len() as u64, Ordering::Relaxed);
-        Ok(compressed?)
+        Ok(compress(with, raw, out)?)
     }
 
     fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
@@ -115,12 +104,7 @@ impl Codec for ZstdDict {
                 PluginError::from(MissingResource::new(ZstdDictError::NoDictionary { id, damaged }))
             })?),
         };
-        let start = out.len();
-        let decompressed = decompress(dictionary.as_deref(), stored, stated, out);
-        if decompressed.is_err() {
-            out.truncate(start);
-        }
-        Ok(decompressed?)
+        Ok(decompress(dictionary.as_deref(), stored, stated, out)?)
     }
 
     fn wants_sample(&self) -> bool {

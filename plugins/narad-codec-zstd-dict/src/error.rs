@@ -1,8 +1,7 @@
 //! The errors of the codec.
 
-use std::io;
-
-/// Why a frame cannot be decoded or encoded, or the codec cannot be built.
+/// Why the codec cannot be built, or lacks the dictionary of a frame. A bad frame fails with
+/// [`ZstdError`](narad_codecs::ZstdError).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ZstdDictError {
@@ -27,45 +26,4 @@ pub enum ZstdDictError {
         /// True if the file exists but is damaged.
         damaged: bool,
     },
-    /// The bytes do not start with a zstd frame.
-    #[error("not a zstd frame")]
-    NotAFrame,
-    /// Other bytes follow the zstd frame.
-    #[error("the zstd frame takes {frame} of {stored} stored bytes")]
-    Trailing {
-        /// The length of the zstd frame.
-        frame: usize,
-        /// The number of stored bytes.
-        stored: usize,
-    },
-    /// The zstd frame needs a window above 256 MiB.
-    #[error("the zstd frame wants a window of {bytes} bytes")]
-    Window {
-        /// The size of the window.
-        bytes: u64,
-    },
-    /// The content does not have the length that the frame header states.
-    #[error("{actual} bytes of content where the frame states {stated}")]
-    Length {
-        /// The length of the content.
-        actual: u64,
-        /// The length the frame header states.
-        stated: u32,
-    },
-    /// There is not enough memory for the length that the frame header states.
-    #[error("no memory for {bytes} bytes")]
-    Memory {
-        /// The number of bytes that were needed.
-        bytes: usize,
-    },
-    /// The zstd library returned an error.
-    #[error("zstd: {0}")]
-    Library(#[from] io::Error),
-}
-
-impl ZstdDictError {
-    /// Converts an error code of the library.
-    pub(crate) fn library(code: zstd::zstd_safe::ErrorCode) -> Self {
-        Self::Library(io::Error::other(zstd::zstd_safe::get_error_name(code)))
-    }
 }

@@ -50,7 +50,6 @@ mod codec;
 mod config;
 mod dictionary;
 mod error;
-mod frame;
 mod shelf;
 mod train;
 

@@ -1,13 +1,10 @@
 //! Trains a dictionary from a sample of records, and keeps it only if it saves enough. Touches no file.
 
+use narad_codecs::frame::{With, ZstdError, compress};
 use narad_core::{format::Batch, plugin::Sample};
 use zstd::zstd_safe::CDict;
 
-use crate::{
-    dictionary::Dictionary,
-    error::ZstdDictError,
-    frame::{With, compress},
-};
+use crate::dictionary::Dictionary;
 
 /// The minimum number of records in a sample. A smaller one is not representative.
 const MIN_RECORDS: usize = 20;
@@ -21,7 +18,7 @@ pub(crate) fn train(
     max_bytes: usize,
     level: i32,
     now: With<'_>,
-) -> Result<Option<(Dictionary, CDict<'static>)>, ZstdDictError> {
+) -> Result<Option<(Dictionary, CDict<'static>)>, ZstdError> {
     let Some(Halves { learnt, measured }) = halves(sample) else { return Ok(None) };
     let lens: Vec<usize> = learnt.iter().map(Vec::len).collect();
     // Some samples are useless for training, such as random bytes or one record repeated. That is no error.
@@ -56,7 +53,7 @@ fn halves(sample: &Sample<'_>) -> Option<Halves> {
     (halves.measured.len() >= MIN_RECORDS / 2).then_some(halves)
 }
 
-fn total(with: With<'_>, frames: &[Vec<u8>]) -> Result<usize, ZstdDictError> {
+fn total(with: With<'_>, frames: &[Vec<u8>]) -> Result<usize, ZstdError> {
     let (mut out, mut total) = (Vec::new(), 0_usize);
     for frame in frames {
         out.clear();

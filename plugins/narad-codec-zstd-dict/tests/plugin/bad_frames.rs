@@ -1,15 +1,16 @@
 //! Forged frames, with and without a dictionary. The codec refuses each of them, in bounded memory.
+//!
+//! narad-codecs has the checks of a frame, and tests each of them.
 
 use narad_codec_zstd_dict::{ZstdDict, ZstdDictConfig, ZstdDictError};
+use narad_codecs::ZstdError;
 use narad_core::testkit::SimDisk;
 
 use crate::support::{Said, codec, decode as decode_with, encode as encode_with, maintain, raw, records};
 
 const MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
-/// Descriptor bits: the content is the window; its length takes 1, 4 or 8 bytes.
+/// The bit of the descriptor which says that the content is the window.
 const SINGLE_SEGMENT: u8 = 0x20;
-const LEN_4: u8 = 0x80;
-const LEN_8: u8 = 0xC0;
 
 fn plain() -> ZstdDict {
     ZstdDict::new(ZstdDictConfig::default(), None).unwrap()
@@ -21,9 +22,10 @@ fn trained() -> ZstdDict {
     codec
 }
 
-fn decode(stored: &[u8], stated: u32) -> Result<Vec<u8>, ZstdDictError> {
+fn decode(stored: &[u8], stated: u32) -> Result<Vec<u8>, ZstdError> {
     decode_with(&plain(), stored, stated as usize).map_err(|said| match said {
-        Said::Corrupt(error) | Said::MissingResource(error) => error,
+        Said::Corrupt(error) => error,
+        Said::MissingResource(error) => panic!("{error}"),
     })
 }
 
@@ -37,56 +39,17 @@ fn by_hand(head: &[u8], raw: &[u8]) -> Vec<u8> {
     [&MAGIC, head, &block[..3], raw].concat()
 }
 
-/// Builds a block that repeats one byte `times` times. Four bytes can expand to 128 KiB.
-fn run(byte: u8, times: u32, last: bool) -> [u8; 4] {
-    let [a, b, c, _] = (times << 3 | 1 << 1 | u32::from(last)).to_le_bytes();
-    [a, b, c, byte]
-}
-
 #[test]
 fn more_than_one_frame_is_refused() {
     let twice = [encode(b"abc"), encode(b"abc")].concat();
-    assert!(matches!(decode(&twice, 6), Err(ZstdDictError::Length { actual: 3, stated: 6 })));
-    assert!(matches!(decode(&twice, 3), Err(ZstdDictError::Trailing { .. })));
+    assert!(matches!(decode(&twice, 6), Err(ZstdError::Length { actual: 3, stated: 6 })));
+    assert!(matches!(decode(&twice, 3), Err(ZstdError::Trailing { .. })));
     for tail in [&[0][..], &MAGIC, &[0x50, 0x2A, 0x4D, 0x18, 0, 0, 0, 0]] {
         let stored = [&encode(b"abc"), tail].concat();
-        assert!(matches!(decode(&stored, 3), Err(ZstdDictError::Trailing { .. })));
+        assert!(matches!(decode(&stored, 3), Err(ZstdError::Trailing { .. })));
     }
     let skippable = [0x50, 0x2A, 0x4D, 0x18, 2, 0, 0, 0, 9, 9];
-    assert!(matches!(decode(&skippable, 3), Err(ZstdDictError::NotAFrame)));
-}
-
-#[test]
-fn a_window_above_256_mib_is_refused() {
-    let largest_allowed = 18 << 3;
-    assert_eq!(decode(&by_hand(&[0, largest_allowed], b"abc"), 3).unwrap(), b"abc");
-    for window in [largest_allowed | 1, 19 << 3, 0xFF] {
-        assert!(matches!(decode(&by_hand(&[0, window], b"abc"), 3), Err(ZstdDictError::Window { .. })));
-    }
-}
-
-#[test]
-fn a_claimed_length_is_never_believed() {
-    let claims_4_gib = by_hand(&[&[SINGLE_SEGMENT | LEN_4], &u32::MAX.to_le_bytes()[..]].concat(), b"abc");
-    assert!(matches!(decode(&claims_4_gib, 3), Err(ZstdDictError::Length { stated: 3, .. })));
-    let claims_all =
-        by_hand(&[&[SINGLE_SEGMENT | LEN_8], &(u64::MAX - 2).to_le_bytes()[..]].concat(), b"abc");
-    decode(&claims_all, 3).unwrap_err();
-    for claim in [2, 9] {
-        let claims = by_hand(&[SINGLE_SEGMENT, claim], b"abc");
-        decode(&claims, 3).unwrap_err();
-        decode(&claims, claim.into()).unwrap_err();
-    }
-}
-
-#[test]
-fn a_small_frame_that_unfolds_to_much_stops_at_the_stated_length() {
-    let mut bomb = [&MAGIC[..], &[0, 0x50]].concat();
-    for block in 0..1_000 {
-        bomb.extend(run(7, 128 << 10, block == 999));
-    }
-    assert!(bomb.len() < 5_000);
-    decode(&bomb, 100).unwrap_err();
+    assert!(matches!(decode(&skippable, 3), Err(ZstdError::NotAFrame)));
 }
 
 #[test]

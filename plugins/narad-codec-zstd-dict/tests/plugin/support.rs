@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use narad_codec_zstd_dict::{ZstdDict, ZstdDictConfig, ZstdDictError};
+use narad_codecs::ZstdError;
 use narad_core::{
     format::{Batch, Offset, Record},
     identity::LogIdentity,
@@ -78,7 +79,7 @@ pub(crate) fn encode(codec: &impl Codec, raw: &[u8]) -> Vec<u8> {
 #[derive(Debug)]
 pub(crate) enum Said {
     MissingResource(ZstdDictError),
-    Corrupt(ZstdDictError),
+    Corrupt(ZstdError),
 }
 
 pub(crate) fn decode(codec: &impl Codec, stored: &[u8], stated: usize) -> Result<Vec<u8>, Said> {
