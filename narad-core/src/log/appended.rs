@@ -15,19 +15,4 @@ impl Log {
         }
         self.0.check_kept(appended)
     }
-
-    /// Like [`commit_appended`](Self::commit_appended), on the runtime's workers.
-    pub fn commit_appended_async(
-        &self,
-        appended: &Appended,
-    ) -> impl Future<Output = Result<()>> + Send + use<> {
-        let (log, appended) = (self.clone(), appended.clone());
-        async move {
-            log.0.check_kept(&appended)?;
-            if log.high_watermark() < appended.offsets.end {
-                log.commit_async(Batch::new()).await?;
-            }
-            log.0.check_kept(&appended)
-        }
-    }
 }

@@ -49,8 +49,8 @@ use crate::{
 /// compaction, and [`reopen`](Self::reopen) repairs it after a failed fsync. A [`Store`](crate::store::Store) does all
 /// that for its logs from time to time.
 ///
-/// Every call has a blocking form, which runs in the caller's thread. Where it may touch a file, there is also an async
-/// form, which runs on the runtime's workers.
+/// Every call has a blocking form, which runs in the caller's thread. The calls that open, commit, read, cut and close
+/// also have an async form, which runs on the runtime's workers.
 #[derive(Debug, Clone)]
 pub struct Log(pub(super) Arc<Inner>, pub(super) Option<Arc<Claim>>);
 

@@ -389,13 +389,3 @@ fn a_log_without_a_policy_gets_no_new_files() {
     assert!(log.compact_all().unwrap_err().to_string().contains("no compaction policy"));
     assert_eq!(names(&rig, ""), ["0.log", "LOCK"]);
 }
-
-#[test]
-fn the_async_forms_compact_as_the_blocking_ones() {
-    let rig = Rig::new();
-    let log = rig.open_with(latest());
-    commit_each(&log, "a=1 a=2");
-
-    assert_eq!(crate::threads::wait(log.compact_async()).unwrap().removed_records, 0);
-    assert_eq!(crate::threads::wait(log.compact_all_async()).unwrap().removed_records, 1);
-}

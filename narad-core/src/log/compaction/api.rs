@@ -1,7 +1,6 @@
 //! The calls that start a pass, and what they ask the policy.
 
 use std::{
-    future::Future,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
     sync::Arc,
@@ -91,18 +90,6 @@ impl Log {
     /// and not committed. Otherwise as [`compact`](Self::compact).
     pub fn compact_all(&self) -> Result<Compacted> {
         self.compact_by_own_policy(Reach::Below(self.high_watermark())).unwrap_or_else(|| Err(no_policy()))
-    }
-
-    /// Like [`compact`](Self::compact), on the runtime's workers.
-    pub fn compact_async(&self) -> impl Future<Output = Result<Compacted>> + Send + use<> {
-        let log = self.clone();
-        self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.compact())
-    }
-
-    /// Like [`compact_all`](Self::compact_all), on the runtime's workers.
-    pub fn compact_all_async(&self) -> impl Future<Output = Result<Compacted>> + Send + use<> {
-        let log = self.clone();
-        self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.compact_all())
     }
 
     /// Replaces the compaction policy, and ends a pass that runs with another one. What was removed stays removed.
