@@ -57,12 +57,7 @@ impl Metrics {
 
     /// Counts an error: `narad_errors_total{component, kind}`.
     pub fn error(&self, component: &'static str, kind: &'static str) {
-        self.errors_of(component, kind, 1);
-    }
-
-    /// Counts several errors of one kind.
-    pub fn errors_of(&self, component: &'static str, kind: &'static str, count: u64) {
-        *self.errors.lock().entry((component, kind)).or_default() += count;
+        *self.errors.lock().entry((component, kind)).or_default() += 1;
     }
 
     /// Returns the errors counted so far, by component and kind.

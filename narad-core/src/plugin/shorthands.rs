@@ -123,20 +123,4 @@ impl PluginContext<'_> {
     pub fn retention(&self, spec: &Value) -> Result<Arc<dyn RetentionPolicy>, RegistryError> {
         self.build(spec)
     }
-
-    /// Builds a sync policy nested inside the plugin being built.
-    ///
-    /// # Errors
-    /// As [`build`](Self::build).
-    pub fn sync(&self, spec: &Value) -> Result<Arc<dyn SyncPolicy>, RegistryError> {
-        self.build(spec)
-    }
-
-    /// Builds a wake notifier nested inside the plugin being built.
-    ///
-    /// # Errors
-    /// As [`build`](Self::build).
-    pub fn wake(&self, spec: &Value) -> Result<Arc<dyn WakeNotifier>, RegistryError> {
-        self.build(spec)
-    }
 }

@@ -30,15 +30,9 @@ impl ManualClock {
 
     /// Advances wall time and monotonic time.
     pub fn advance(&self, by: Duration) {
-        self.advance_wall(by);
-        self.advance_monotonic(by);
-    }
-
-    /// Advances only wall time, like a step of the system clock.
-    pub fn advance_wall(&self, by: Duration) {
-        let ms = duration::millis(by);
         let mut hands = self.0.lock();
-        hands.unix_ms = hands.unix_ms.saturating_add(ms);
+        hands.unix_ms = hands.unix_ms.saturating_add(duration::millis(by));
+        hands.monotonic = hands.monotonic.saturating_add(by);
     }
 
     /// Advances only monotonic time, as if wall time had been set back by `by`.
@@ -50,12 +44,6 @@ impl ManualClock {
     /// Sets wall time, forward or back. Negative times count as 0.
     pub fn set_unix_ms(&self, unix_ms: i64) {
         self.0.lock().unix_ms = unix_ms.max(0);
-    }
-
-    /// Sets monotonic time. It never goes back: an earlier time has no effect.
-    pub fn set_monotonic(&self, monotonic: Duration) {
-        let mut hands = self.0.lock();
-        hands.monotonic = hands.monotonic.max(monotonic);
     }
 }
 
@@ -86,7 +74,6 @@ mod tests {
         handle.advance(Duration::from_millis(5));
         assert_eq!((clock.unix_ms(), clock.monotonic()), (1_005, Duration::from_millis(5)));
         handle.set_unix_ms(3);
-        handle.set_monotonic(Duration::from_millis(4));
         assert_eq!((clock.unix_ms(), clock.monotonic()), (3, Duration::from_millis(5)));
     }
 }

@@ -21,19 +21,9 @@ impl<D: Disk> Garbled<D> {
         Self(disk)
     }
 
-    /// Returns the inner disk, which holds the changed bytes.
-    pub fn inner(&self) -> &D {
-        &self.0
-    }
-
     /// Decodes bytes stored on the inner disk.
     pub fn clear(stored: &[u8]) -> Vec<u8> {
         stored.iter().map(|byte| byte.wrapping_sub(SHIFT)).collect()
-    }
-
-    /// Encodes bytes as they are stored on the inner disk.
-    pub fn garble(bytes: &[u8]) -> Vec<u8> {
-        bytes.iter().map(|byte| byte.wrapping_add(SHIFT)).collect()
     }
 }
 

@@ -91,11 +91,6 @@ impl SimDisk {
         Self { shared: Arc::new(shared), process: None }
     }
 
-    /// Takes modification times from `clock` from now on.
-    pub fn set_clock(&self, clock: Arc<dyn Clock>) {
-        self.shared.state().clock = clock;
-    }
-
     /// Returns the seed of this disk, or of the disk it was forked from.
     pub fn seed(&self) -> u64 {
         self.shared.seed.get()
