@@ -142,25 +142,35 @@ impl FrameCache {
 
     /// Adds a frame that was read from its file for the record at `wanted`, or a part of it.
     pub(crate) fn insert_read(&self, id: CacheId, frame: &Arc<DecodedFrame>, wanted: Offset) {
-        let share = {
-            let mut state = self.state.lock();
-            if state.contains(id, wanted) {
-                return;
-            }
-            state.missed.repeat(id, wanted).map(|others| self.share_beside(others))
-        };
-        if share.is_none() && frame.len() > SMALL && wanted > frame.base() {
+        let mut state = self.state.lock();
+        if state.contains(id, wanted) {
+            return;
+        }
+        let missed_since = state.missed.repeat(id, wanted);
+        drop(state);
+
+        let is_first_miss = missed_since.is_none();
+        if is_first_miss && frame.len() > SMALL && wanted > frame.base() {
+            // This reads the whole frame, so it runs without the lock.
             let marks = Marks::of(frame);
             self.state.lock().missed.add(id, frame, marks);
         }
-        // A frame that `insert` would refuse is cached in part.
-        let most = (frame.memory() > self.limit / 2).then_some(self.limit / 4);
-        match share.into_iter().chain(most).min().filter(|&share| share.max(SMALL) < frame.len()) {
-            Some(share) => {
-                frame.part(wanted, share).into_iter().for_each(|part| self.insert(id, Arc::new(part)))
-            }
-            None => self.insert(id, Arc::clone(frame)),
+
+        let room = self.room_for(frame, missed_since);
+        if frame.len() <= room.max(SMALL) {
+            self.insert(id, Arc::clone(frame));
+        } else if let Some(part) = frame.part(wanted, room) {
+            self.insert(id, Arc::new(part));
         }
+    }
+
+    /// Returns how many bytes of `frame` the cache may keep. `missed_since` counts the other frames that were missed
+    /// since its last miss, if it had one.
+    fn room_for(&self, frame: &DecodedFrame, missed_since: Option<usize>) -> usize {
+        let share = missed_since.map_or(usize::MAX, |others| self.share_beside(others));
+        // `insert` would refuse the whole frame.
+        let is_too_large = frame.memory() > self.limit / 2;
+        if is_too_large { share.min(self.limit / 4) } else { share }
     }
 
     /// Adds a frame, unless it would take more than half of the cache.
