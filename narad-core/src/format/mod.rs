@@ -28,7 +28,7 @@ mod records;
 
 pub use batch::Batch;
 pub use frame::{CodecNumber, MAX_FRAME_BYTES};
-pub use headers::{Headers, HeadersRef};
+pub use headers::Headers;
 pub use offset::Offset;
 pub use parts::RecordParts;
 pub use record::Record;
@@ -58,7 +58,7 @@ pub(crate) mod internal {
             EXTENDED_CODEC, FRAME_MAGIC, FrameHeader, HEADER_LEN, HeaderError, StoredCodec, header_crc,
             read_extended_codec, write_extended_codec,
         },
-        headers::{Header, HeadersIter, headers_as_bytes},
+        headers::{Header, HeadersIter, HeadersRef, headers_as_bytes},
         positions::{
             AHEAD_SLOT_LEN, AheadRecord, AheadSlots, POSITION_LEN, decode_consumer_offset, decode_watermark,
             encode_consumer_offset, encode_watermark,

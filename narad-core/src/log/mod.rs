@@ -72,7 +72,7 @@ pub use self::{
     handle::Log,
     options::{LogOptions, SEGMENT_BYTES},
     records::Records,
-    results::{Appended, LogStats, ReadBatch, Salvaged},
+    results::{LogStats, ReadBatch, Salvaged},
 };
 pub(crate) use self::{
     compaction::{Order, Reach, check_same_policy, is_compaction_due, no_policy},
@@ -89,6 +89,7 @@ pub(crate) mod internal {
         commit_observer::CommitObserver,
         notify::Subscription,
         peek::{ClosedStats, peek, peek_segments},
+        results::Appended,
         retain::Swept,
     };
 }

@@ -18,7 +18,8 @@ use look::{headers_of, look};
 use narad_core::{
     Error, Result,
     format::{Batch, Offset, RecordParts},
-    log::{Appended, Log},
+    internal::Appended,
+    log::Log,
 };
 
 type Contents = BTreeMap<u64, BTreeSet<String>>;
