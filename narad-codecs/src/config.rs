@@ -4,18 +4,12 @@ use std::sync::Arc;
 
 use narad_core::{
     origin,
-    plugin::{Registry, RegistryError},
+    plugin::{NoConfig, Registry, RegistryError},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{None, Zstd};
-
-/// The configuration of the codec `none`, which has no settings.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct NoneConfig {}
 
 /// The configuration of the codec `zstd`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -38,7 +32,7 @@ impl Default for ZstdConfig {
 /// # Errors
 /// `Duplicate` if one of the names or numbers is taken.
 pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
-    registry.codec(origin!(), "none", None::NUMBER, |NoneConfig {}, _| Ok(Arc::new(None)))?;
+    registry.codec(origin!(), "none", None::NUMBER, |NoConfig {}, _| Ok(Arc::new(None)))?;
     registry.codec(origin!(), "zstd", Zstd::NUMBER, |config: ZstdConfig, _| {
         Ok(Arc::new(Zstd::new(config.level)?))
     })

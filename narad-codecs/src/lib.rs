@@ -44,7 +44,7 @@ mod none;
 mod zstd;
 
 pub use self::{
-    config::{NoneConfig, ZstdConfig, register},
+    config::{ZstdConfig, register},
     frame::ZstdError,
     none::None,
     zstd::{InvalidLevel, Zstd},

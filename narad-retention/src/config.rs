@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{
     origin,
-    plugin::{PluginContext, Registry, RegistryError, RetentionPolicy},
+    plugin::{NoConfig, PluginContext, Registry, RegistryError, RetentionPolicy},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -21,19 +21,6 @@ pub struct AgeConfig {
     pub retention_ms: u64,
 }
 
-impl AgeConfig {
-    /// Keeps segments for `retention_ms` milliseconds after their last write. 0 keeps everything forever.
-    pub const fn new(retention_ms: u64) -> Self {
-        Self { retention_ms }
-    }
-}
-
-/// The configuration of the policy `forever`, which has no settings.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ForeverConfig {}
-
 /// The configuration of the policies `any` and `all`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -42,13 +29,6 @@ pub struct CombinedConfig {
     /// The policies to combine, at least one. Each is a name, or an object with a name and the policy's own keys.
     #[schemars(length(min = 1))]
     pub of: Vec<Value>,
-}
-
-impl CombinedConfig {
-    /// Combines the policies in `of`.
-    pub const fn new(of: Vec<Value>) -> Self {
-        Self { of }
-    }
 }
 
 /// Returns the policy for a topic's `retention_ms`: [`Age`], or [`Forever`] for 0.
@@ -66,7 +46,7 @@ pub fn from_retention_ms(retention_ms: u64) -> Arc<dyn RetentionPolicy> {
 pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
     registry
         .retention(origin!(), "age", |config: AgeConfig, _| Ok(from_retention_ms(config.retention_ms)))?;
-    registry.retention(origin!(), "forever", |ForeverConfig {}, _| Ok(Arc::new(Forever)))?;
+    registry.retention(origin!(), "forever", |NoConfig {}, _| Ok(Arc::new(Forever)))?;
     registry.retention(origin!(), "any", |config: CombinedConfig, context| {
         Ok(Arc::new(Any::new(policies(&config, context)?)?))
     })?;

@@ -35,5 +35,5 @@ mod forever;
 
 pub use age::Age;
 pub use combined::{All, Any, NoPolicies};
-pub use config::{AgeConfig, CombinedConfig, ForeverConfig, from_retention_ms, register};
+pub use config::{AgeConfig, CombinedConfig, from_retention_ms, register};
 pub use forever::Forever;

@@ -28,5 +28,5 @@ mod config;
 
 pub use self::{
     codec::{Lz4, Lz4Error},
-    config::{Lz4Config, register},
+    config::register,
 };

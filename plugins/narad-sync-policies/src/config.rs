@@ -4,25 +4,13 @@ use std::{num::NonZeroU32, sync::Arc};
 
 use narad_core::{
     origin,
-    plugin::{Registry, RegistryError},
+    plugin::{NoConfig, Registry, RegistryError},
     units::{duration, size},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{Adaptive, AdaptiveLimits, Budget, EveryWrite, Never};
-
-/// The configuration of the policy `every-write`, which has no settings.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct EveryWriteConfig {}
-
-/// The configuration of the policy `never`, which has no settings.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct NeverConfig {}
 
 /// The smallest budget. With less, the commits of a broker would need a longer wait than the engine allows.
 const SMALLEST_BUDGET: u32 = 25;
@@ -78,7 +66,7 @@ impl From<AdaptiveConfig> for AdaptiveLimits {
 /// # Errors
 /// `Duplicate` if one of the names is taken.
 pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
-    registry.sync(origin!(), "every-write", |EveryWriteConfig {}, _| Ok(Arc::new(EveryWrite)))?;
+    registry.sync(origin!(), "every-write", |NoConfig {}, _| Ok(Arc::new(EveryWrite)))?;
     registry.sync(origin!(), "adaptive", |config: AdaptiveConfig, _| {
         Ok(Arc::new(Adaptive::new(config.into())?))
     })?;
@@ -90,5 +78,5 @@ pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
         })?;
         Ok(Arc::new(Budget::sharing(Arc::clone(&slots), budget)))
     })?;
-    registry.sync(origin!(), "never", |NeverConfig {}, _| Ok(Arc::new(Never)))
+    registry.sync(origin!(), "never", |NoConfig {}, _| Ok(Arc::new(Never)))
 }

@@ -34,7 +34,7 @@ mod never;
 
 pub use adaptive::{Adaptive, AdaptiveLimits, LimitsError};
 pub use budget::Budget;
-pub use config::{AdaptiveConfig, EveryWriteConfig, NeverConfig, register};
+pub use config::{AdaptiveConfig, register};
 pub use every_write::EveryWrite;
 pub use never::Never;
 
