@@ -383,8 +383,7 @@ async fn a_restored_topic_keeps_its_owner_but_not_a_later_user_of_that_name() {
     let mut command = crate::clean_env::narad();
     command.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir.path().join("data"));
     command.env("NARAD_ADMIN_PASSWORD", "secret");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     let run = |user: &str, words: &str| {
         let mut command = crate::clean_env::narad();
         command.envs([("NARAD_USER", user), ("NARAD_PASS", "secret"), ("NARAD_NEW_PASSWORD", "secret")]);
@@ -469,8 +468,7 @@ async fn a_backup_of_a_broker_with_a_bucket_goes_to_an_object_store_and_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = serve(&dir.path().join("data"));
     store.give_to(&mut command).args(["--bucket", &store.url("broker")]);
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("orders").await;
     let client = broker.client("orders");
     fill(&client).await;

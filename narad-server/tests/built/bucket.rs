@@ -18,16 +18,14 @@ use crate::real_broker::{Broker, Client, Ledger, Store, free_port, serve};
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 16;
 
-fn spawn(store: &Store, data_dir: &Path, bucket: &str, arguments: &[&str]) -> Broker {
+async fn start_with(store: &Store, data_dir: &Path, bucket: &str, arguments: &[&str]) -> Broker {
     let mut command = serve(data_dir);
     store.give_to(&mut command).args(["--bucket", bucket]).args(arguments);
-    Broker::spawn(command).unwrap_or_else(|ended| panic!("the broker ended: {ended:?}"))
+    Broker::start_with(command).await
 }
 
 pub(crate) async fn start(store: &Store, data_dir: &Path, bucket: &str) -> Broker {
-    let broker = spawn(store, data_dir, bucket, &[]);
-    broker.ready().await;
-    broker
+    start_with(store, data_dir, bucket, &[]).await
 }
 
 /// Returns the number in an environment variable.
@@ -108,14 +106,12 @@ async fn sh_05_a_broker_that_was_paused_and_replaced_accepts_nothing() {
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     // It must have the same port after it has started again.
     let command = serve_on(free_port(), &store, old_dir.path(), &store.url("paused"));
-    let old = Broker::spawn(command).unwrap();
-    old.ready().await;
+    let old = Broker::start_with(command).await;
     old.create_topic("orders").await;
     let mut tasks = load(&old, &ledger, "old");
     tokio::time::sleep(Duration::from_secs(1)).await;
     signal(&old, "STOP");
-    let new = spawn(&store, new_dir.path(), &store.url("paused"), &["--take-over"]);
-    new.ready().await;
+    let new = start_with(&store, new_dir.path(), &store.url("paused"), &["--take-over"]).await;
     tasks.extend(load(&new, &ledger, "new"));
     tokio::time::sleep(Duration::from_secs(number("NARAD_PAUSE").unwrap_or(1))).await;
     signal(&old, "CONT");

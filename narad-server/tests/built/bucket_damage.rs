@@ -18,9 +18,7 @@ const REPAIRS: &str = "narad_bucket_repairs_total";
 pub(crate) async fn start(store: &SimulatedS3, data_dir: &Path) -> Broker {
     let mut command = serve(data_dir);
     store.give_to(&mut command).args(["--bucket", URL]);
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
-    broker
+    Broker::start_with(command).await
 }
 
 fn payload(number: u64) -> String {

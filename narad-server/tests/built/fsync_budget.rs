@@ -27,8 +27,7 @@ async fn many_producers_stay_within_the_budget_and_a_kill_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = serve(dir.path());
     command.env("NARAD_STORAGE_SYNC", format!(r#"{{"name":"budget","fsyncs_per_second":{BUDGET}}}"#));
-    let mut broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let mut broker = Broker::start_with(command).await;
     let (accepted, began) = (Arc::new(Mutex::new(Vec::new())), Instant::now());
     // Each topic has a policy of its own, and they share one budget.
     for topic in ["a", "b"] {

@@ -38,8 +38,7 @@ async fn ka_80_a_standby_refuses_connections_and_takes_over_with_the_same_cluste
         command
     };
     let first = free_port();
-    let active = Broker::spawn(command("active", 0, first)).unwrap();
-    active.ready().await;
+    let active = Broker::start_with(command("active", 0, first)).await;
     let id = cluster_id(first).await;
     let [http, second] = [free_port(), free_port()];
     let standby = command("standby", http, second);

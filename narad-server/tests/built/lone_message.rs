@@ -25,8 +25,7 @@ async fn a_serving_thread_writes_a_lone_message_unless_it_is_the_only_one() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = serve(dir.path());
         command.env("TOKIO_WORKER_THREADS", threads.to_string());
-        let broker = Broker::spawn(command).ok().unwrap();
-        broker.ready().await;
+        let broker = Broker::start_with(command).await;
         broker.create_topic("t").await;
         let (client, payload) = (broker.client("t"), "x".repeat(PAYLOAD_BYTES));
         assert_eq!(client.produce("?partition=0", "opens the partition").await.status, 202);

@@ -34,9 +34,9 @@ fn sending_to(endpoint: &str, data_dir: &std::path::Path) -> Command {
     command
 }
 
-async fn start(endpoint: &str, data_dir: &std::path::Path) -> (Broker, Client) {
-    let broker = Broker::spawn(sending_to(endpoint, data_dir)).unwrap();
-    broker.ready().await;
+/// Starts a broker with the topic `t`.
+async fn start(command: Command) -> (Broker, Client) {
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     (broker, client)
@@ -79,10 +79,7 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
     command.env("NARAD_STORAGE_DIRECT_PRODUCE", "false");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
-    broker.create_topic("t").await;
-    let client = broker.client("t");
+    let (broker, client) = start(command).await;
     let produce = client.http.post(client.topic_url("/produce?partition=1&key=secret-key"));
     let produced = produce.header("traceparent", format!("00-{TRACE}-{PARENT}-01")).body("secret payload");
     assert_eq!(produced.send().await.unwrap().status(), 202);
@@ -175,10 +172,7 @@ async fn a_shared_commit_and_its_producers_link_to_each_other() {
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
     command.env("NARAD_STORAGE_SYNC", r#"{"name":"budget","fsyncs_per_second":25}"#);
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
-    broker.create_topic("t").await;
-    let client = broker.client("t");
+    let (broker, client) = start(command).await;
     let produce = |_| {
         let request = client.http.post(client.topic_url("/produce")).body("payload");
         request.header("traceparent", format!("00-{TRACE}-{PARENT}-01")).send()
@@ -205,7 +199,7 @@ async fn a_shared_commit_and_its_producers_link_to_each_other() {
 async fn each_kind_of_settle_has_its_name_its_group_and_its_error() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
-    let (broker, dead) = start(&format!("http://{}", receiver.addr), dir.path()).await;
+    let (broker, dead) = start(sending_to(&format!("http://{}", receiver.addr), dir.path())).await;
     let client = broker.client("u");
     let create =
         dead.http.post(format!("{}/v1/topics", client.url)).body(r#"{"name":"u","dead_letter":"t"}"#);
@@ -249,7 +243,7 @@ async fn each_kind_of_settle_has_its_name_its_group_and_its_error() {
 async fn a_conflict_and_an_unknown_method_have_their_own_names() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
-    let (broker, client) = start(&format!("http://{}", receiver.addr), dir.path()).await;
+    let (broker, client) = start(sending_to(&format!("http://{}", receiver.addr), dir.path())).await;
 
     let append = client.http.post(client.topic_url("/produce?partition=0&expected_offset=7")).body("x");
     assert_eq!(append.send().await.unwrap().status(), 409);
@@ -272,10 +266,7 @@ async fn a_request_that_is_not_sampled_leaves_no_span() {
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
     command.env("OTEL_TRACES_SAMPLER", "parentbased_traceidratio").env("OTEL_TRACES_SAMPLER_ARG", "0");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
-    broker.create_topic("t").await;
-    let client = broker.client("t");
+    let (broker, client) = start(command).await;
     let produce = |flags: &str, key: &str| {
         let request = client.http.post(client.topic_url("/produce")).header("idempotency-key", key).body("x");
         request.header("traceparent", format!("00-{TRACE}-{PARENT}-{flags}")).send()
@@ -302,10 +293,7 @@ async fn a_ratio_is_applied_once_and_its_traces_are_whole() {
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
     let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
     command.env("OTEL_TRACES_SAMPLER", "traceidratio").env("OTEL_TRACES_SAMPLER_ARG", "0.5");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
-    broker.create_topic("t").await;
-    let client = broker.client("t");
+    let (broker, client) = start(command).await;
 
     for _ in 0..800 {
         assert_eq!(client.produce("", "x").await.status, 202);
@@ -323,10 +311,7 @@ async fn a_ratio_is_applied_once_and_its_traces_are_whole() {
 async fn a_lone_message_is_committed_within_the_trace_of_its_producer() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
-    let broker = Broker::spawn(sending_to(&format!("http://{}", receiver.addr), dir.path())).unwrap();
-    broker.ready().await;
-    broker.create_topic("t").await;
-    let client = broker.client("t");
+    let (broker, client) = start(sending_to(&format!("http://{}", receiver.addr), dir.path())).await;
     let url = client.topic_url("/produce?partition=0");
     // The first message may come before its partition is open, and then goes through the produce log.
     let (mut sent, is_direct) = (0u32, |received: &Received| {
@@ -372,7 +357,7 @@ async fn a_collector_that_refuses_hangs_or_is_not_there_costs_a_counter_and_noth
                 format!("http://{}", socket.local_addr().unwrap())
             }
         };
-        let (broker, client) = start(&endpoint, dir.path()).await;
+        let (broker, client) = start(sending_to(&endpoint, dir.path())).await;
         let producers: Vec<_> = (0..8)
             .map(|_| {
                 let client = client.clone();
@@ -445,8 +430,7 @@ async fn everything_goes_over_https_as_well() {
         .env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
         .env_remove("OTEL_EXPORTER_OTLP_PROTOCOL")
         .env("OTEL_EXPORTER_OTLP_HEADERS", "x-tenant=a%20b");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     assert_eq!(broker.client("t").produce("", "x").await.status, 202);
     let all = || {
@@ -520,8 +504,7 @@ async fn everything_goes_over_tls_as_well() {
         .env("OTEL_EXPORTER_OTLP_CERTIFICATE", dir.path().join("collector.pem"))
         .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", dir.path().join("client.pem"))
         .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", dir.path().join("client.key"));
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     until(&receiver, |received| !received.spans.is_empty() && !received.metrics.is_empty()).await;
     assert!(broker.terminate().await.success());
@@ -530,7 +513,7 @@ async fn everything_goes_over_tls_as_well() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_endpoint_that_cannot_be_used_is_said_and_the_broker_runs() {
     let dir = tempfile::tempdir().unwrap();
-    let (broker, client) = start("ftp://collector.example:4317", dir.path()).await;
+    let (broker, client) = start(sending_to("ftp://collector.example:4317", dir.path())).await;
     assert_eq!(client.produce("", "x").await.status, 202);
     assert!(broker.said().contains("is no address of a collector"), "{}", broker.said());
     assert!(broker.terminate().await.success());
@@ -558,7 +541,7 @@ async fn spans_arrive_again_after_a_restart_of_the_collector() {
             }
         }
     });
-    let (broker, client) = start(&endpoint, dir.path()).await;
+    let (broker, client) = start(sending_to(&endpoint, dir.path())).await;
 
     assert_eq!(client.produce("", "before a failure").await.status, 202);
     let begun = Instant::now();

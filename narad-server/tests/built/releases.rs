@@ -83,8 +83,7 @@ impl Stored {
         // The archives get older, and their group must not expire.
         serve.envs(&self.manifest.variables).env("NARAD_TOPIC_GROUP_EXPIRY_MS", "0");
         serve.env_remove("NARAD_ADMIN_PASSWORD").env("NARAD_NODE_ID", "release");
-        let broker = Broker::spawn(serve).unwrap();
-        broker.ready().await;
+        let broker = Broker::start_with(serve).await;
         Served { broker, client: clean_env::client(), manifest: &self.manifest }
     }
 }

@@ -47,11 +47,7 @@ async fn ms_70_what_is_sent_again_after_kill_9_is_there_once() {
         command.args(["serve", "--dev", "--port", &port.to_string(), "--data-dir"]).arg(dir.path());
         command
     };
-    let start = async || {
-        let broker = Broker::spawn(command()).unwrap();
-        broker.ready().await;
-        broker
-    };
+    let start = async || Broker::start_with(command()).await;
     let mut broker = start().await;
     broker.create_topic("orders").await;
     let producers: Vec<_> =

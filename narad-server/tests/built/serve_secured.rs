@@ -43,8 +43,7 @@ async fn the_first_start_makes_a_user_whose_password_only_a_file_has() {
     let mut quiet = serve(dir.path());
     // The file is named even if the log is off.
     quiet.env("NARAD_LOG_LEVEL", "off");
-    let mut broker = Broker::spawn(quiet).unwrap();
-    broker.ready().await;
+    let mut broker = Broker::start_with(quiet).await;
 
     let file = named_file(&broker).expect("a file with the password");
     assert_eq!(file, dir.path().join("admin-password"));
@@ -108,8 +107,7 @@ async fn a_log_of_warnings_has_the_audit_lines_too() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = crate::real_broker::serve(dir.path());
     command.env("NARAD_LOG_LEVEL", "warn");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
 
     broker.create_topic("orders").await;
 

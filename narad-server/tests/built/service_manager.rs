@@ -142,8 +142,7 @@ async fn the_watchdog_hears_of_a_broker_whose_disk_hangs() {
     // Every message goes through the produce log, whose fsync hangs.
     command.env("NARAD_STORAGE_DIRECT_PRODUCE", "false");
     let manager = Manager::with_watchdog(&mut command, dir.path());
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     for partition in 0..3 {

@@ -29,8 +29,7 @@ async fn a_stop_fails_readyz_and_serves_for_the_delay_or_until_a_second_signal()
     let dir = tempfile::tempdir().unwrap();
     let mut command = serve(dir.path());
     command.env("NARAD_HTTP_SHUTDOWN_DELAY", "1h");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     let (client, waiting) = (broker.client("t"), send(&broker, "GET /v1/topics/t/consume?wait=10s"));
 

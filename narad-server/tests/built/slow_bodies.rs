@@ -56,8 +56,7 @@ async fn the_memory_stays_bounded_and_others_send_large_bodies_meanwhile() {
     command
         .env("NARAD_HTTP_MAX_BODY_MEMORY_BYTES", (64 * MIB).to_string())
         .env("NARAD_HTTP_READ_TIMEOUT", "5m");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     let address: SocketAddr = broker.url().replace("http://", "").parse().unwrap();
     assert_eq!(send_batch(connect([127, 0, 0, 1], address), 8 * MIB), "202");
@@ -95,8 +94,7 @@ async fn the_memory_goes_back_to_the_system_while_the_broker_is_idle() {
     let mut command = serve(dir.path());
     // Each serving thread keeps some memory.
     command.env("TOKIO_WORKER_THREADS", "2");
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
     let (address, before) = (broker.url().replace("http://", "").parse().unwrap(), broker.data_memory());
     let slow: Vec<_> = (0..50).map(|_| send_slowly(address)).collect();

@@ -20,8 +20,7 @@ async fn a_standby_with_another_key_names_it_and_accepts_nothing() {
         store.give_to(&mut command).args(["--bucket", URL]).env("TOPIC_KEYS", key).env("NARAD_NODE_ID", name);
         command
     };
-    let active = Broker::spawn(command("active", RIGHT)).unwrap();
-    active.ready().await;
+    let active = Broker::start_with(command("active", RIGHT)).await;
     let client = active.client("secrets");
     let topic = json!({"name": "secrets", "codec": {"name": "aead", "keys": {"env": "TOPIC_KEYS"}}});
     let created = client.http.post(format!("{}/v1/topics", active.url())).body(topic.to_string());
@@ -39,7 +38,6 @@ async fn a_standby_with_another_key_names_it_and_accepts_nothing() {
     let refused = standby.client("secrets").produce("", "meanwhile").await;
     assert!(refused.status >= 500 && refused.body.contains("key 1 is not"), "{}", refused.body);
     assert!(standby.terminate().await.success());
-    let mended = Broker::spawn(command("mended", RIGHT)).unwrap();
-    mended.ready().await;
+    let mended = Broker::start_with(command("mended", RIGHT)).await;
     assert_eq!(mended.client("secrets").consume("?wait=10s").await.body.matches("before").count(), 1);
 }

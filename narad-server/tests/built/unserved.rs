@@ -20,8 +20,7 @@ fn narad(broker: &Broker, arguments: &[&str]) -> (i32, String, String) {
 async fn with_a_secret(data: &Path) -> Broker {
     let mut command = serve(data);
     command.env("NARAD_AEAD_KEYS", KEYS);
-    let broker = Broker::spawn(command).unwrap();
-    broker.ready().await;
+    let broker = Broker::start_with(command).await;
     assert_eq!(narad(&broker, &["topic", "add", "secret", "--codec", "aead"]).0, 0);
     let client = broker.client("secret");
     assert_eq!(client.consume("?group=billing").await.status, 204);

@@ -64,16 +64,18 @@ fn add_arguments(command: &mut Command, data_dir: &Path) {
 impl Broker {
     /// Starts the broker and waits until it is ready.
     pub async fn start(data_dir: &Path) -> Self {
-        let broker =
-            Self::spawn(serve(data_dir)).unwrap_or_else(|ended| panic!("the broker ended: {ended:?}"));
-        broker.ready().await;
-        broker
+        Self::start_with(serve(data_dir)).await
     }
 
     /// Like `start`, but every message goes through the produce log, even a lone one.
     pub async fn start_through_log(data_dir: &Path) -> Self {
         let mut command = serve(data_dir);
         command.env("NARAD_STORAGE_DIRECT_PRODUCE", "false");
+        Self::start_with(command).await
+    }
+
+    /// Like `start`, with a command that the test has prepared.
+    pub async fn start_with(command: Command) -> Self {
         let broker = Self::spawn(command).unwrap_or_else(|ended| panic!("the broker ended: {ended:?}"));
         broker.ready().await;
         broker
