@@ -110,11 +110,11 @@ async fn sh_05_a_broker_that_was_paused_and_replaced_accepts_nothing() {
     old.create_topic("orders").await;
     let mut tasks = load(&old, &ledger, "old");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    signal(&old, "STOP");
+    old.signal("-STOP");
     let new = start_with(&store, new_dir.path(), &store.url("paused"), &["--take-over"]).await;
     tasks.extend(load(&new, &ledger, "new"));
     tokio::time::sleep(Duration::from_secs(number("NARAD_PAUSE").unwrap_or(1))).await;
-    signal(&old, "CONT");
+    old.signal("-CONT");
     // It starts again, and waits for the new one.
     let client = Client::new(old.url(), "orders");
     let begun = Instant::now();
@@ -229,9 +229,4 @@ fn narad(store: &Store, arguments: &[&str]) -> (Option<i32>, String) {
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
-}
-
-fn signal(broker: &Broker, signal: &str) {
-    let sent = Command::new("kill").arg(format!("-{signal}")).arg(broker.pid().to_string()).status();
-    assert!(sent.unwrap().success());
 }

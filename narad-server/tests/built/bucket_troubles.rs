@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use narad_bucket::testkit::{Limits, Right};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::task::spawn_blocking;
 
 use crate::{
     bucket_damage::start,
@@ -28,19 +25,6 @@ async fn assert_is_refused(store: &SimulatedS3, cause: &str) {
     assert!(ended.status.code() == Some(1) && ended.said.contains(cause), "{cause}: {ended:?}");
     let said = String::from_utf8_lossy(&checked.stderr);
     assert!(checked.status.code() == Some(1) && said.contains(cause), "{cause}: {checked:?}");
-}
-
-/// Waits until an answer of `path` contains `text`.
-async fn wait_for(client: &Client, path: &str, text: &str) {
-    let begun = Instant::now();
-    let has_text = async || {
-        let answer = client.http.get(format!("{}{path}", client.url)).send().await.ok()?;
-        answer.text().await.ok().filter(|body| body.contains(text))
-    };
-    while has_text().await.is_none() {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{path} never says {text}");
-        sleep(Duration::from_millis(50)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,7 +65,7 @@ async fn a_running_broker_names_an_expired_token_and_goes_on_when_it_is_renewed(
 
     store.refuse(Some((400, "ExpiredToken")));
 
-    wait_for(&client, "/readyz", "the token of the credentials has expired").await;
+    client.until_page_has("/readyz", "the token of the credentials has expired").await;
     store.refuse(None);
     client.produce_until_accepted("", "again", Duration::from_secs(30)).await;
 }
@@ -167,5 +151,5 @@ async fn a_broker_whose_program_was_upgraded_becomes_a_standby_that_serves_its_m
 
     let _new = start(&store, &dir.path().join("new")).await;
 
-    wait_for(&Client::new(format!("http://{metrics}"), ""), "/metrics", "narad_standby 1").await;
+    Client::new(format!("http://{metrics}"), "").until_page_has("/metrics", "narad_standby 1").await;
 }

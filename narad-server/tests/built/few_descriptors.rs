@@ -6,7 +6,6 @@ use std::{
     collections::BTreeSet,
     net::TcpStream,
     path::Path,
-    process::Command,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -23,7 +22,7 @@ use narad_core::{
 use serde_json::Value;
 use tokio::{task::JoinSet, time::Instant};
 
-use crate::real_broker::{Broker, copy_tree, serve};
+use crate::real_broker::{Broker, copy_tree, serve_under};
 
 const TOPICS: u64 = 100;
 const PARTITIONS: u32 = 3;
@@ -106,15 +105,6 @@ async fn adopt(dir: &Path) {
         assert_eq!(status, 201, "{body}");
     }
     assert!(broker.terminate().await.success());
-}
-
-/// Starts the broker through a shell that has lowered both limits.
-fn serve_under(files: u64, dir: &Path) -> Command {
-    let narad = serve(dir);
-    let mut shell = crate::clean_env::command("sh");
-    shell.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &files.to_string()]);
-    shell.arg(narad.get_program()).args(narad.get_args());
-    shell
 }
 
 /// Sends requests, and checks that the answers are allowed when descriptors run out.
@@ -237,22 +227,14 @@ async fn stays_healthy(asking: Asking, anew: Arc<AtomicBool>, stop: Arc<AtomicBo
     }
 }
 
-/// Returns the process's CPU time in clock ticks, usually hundredths of a second.
-fn ticks(pid: u32) -> u64 {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    // The name in parentheses may contain anything. User and system time are fields 14 and 15.
-    let fields: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();
-    fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
-}
-
 /// Opens more connections than there are descriptors. Connected clients are served or refused, and the CPU stays idle.
 async fn crowded(broker: &Broker, asking: &Asking, files: u64) {
     let address = broker.url().replace("http://", "");
     let crowd: Vec<_> = (0..files + 50).map(|_| TcpStream::connect(&address).unwrap()).collect();
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let (before, begin) = (ticks(broker.pid()), Instant::now());
+    let (before, begin) = (broker.ticks(), Instant::now());
     tokio::time::sleep(Duration::from_millis(1500)).await;
-    let (spent, of) = (ticks(broker.pid()) - before, begin.elapsed().as_millis() / 10);
+    let (spent, of) = (broker.ticks() - before, begin.elapsed().as_millis() / 10);
     eprintln!("{files} descriptors and a crowd: {spent} of {of} ticks");
     assert!(u128::from(spent) * 3 < of, "{spent} of {of} ticks: it spins");
     let refused = asking.refused.load(Ordering::SeqCst);
@@ -271,7 +253,8 @@ async fn crowded(broker: &Broker, asking: &Asking, files: u64) {
 }
 
 async fn serves_all(dir: &Path, files: u64) {
-    let broker = Broker::spawn(serve_under(files, dir)).unwrap_or_else(|ended| panic!("{ended:?}"));
+    let broker =
+        Broker::spawn(serve_under(&format!("-n {files}"), dir)).unwrap_or_else(|ended| panic!("{ended:?}"));
     let asking = Asking::of(&broker);
     let (anew, stop) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
     // Begin before the partitions are open.
@@ -317,7 +300,7 @@ async fn three_hundred_partitions_are_served_with_128_descriptors_and_with_64() 
 #[test]
 fn too_few_descriptors_to_start_with_are_said() {
     let dir = tempfile::tempdir().unwrap();
-    let ended = Broker::spawn(serve_under(12, dir.path())).err().expect("it cannot start with 12");
+    let ended = Broker::spawn(serve_under("-n 12", dir.path())).err().expect("it cannot start with 12");
     assert!(!ended.status.success());
     assert!(ended.said.contains("open files") && !ended.said.contains("panicked"), "{}", ended.said);
 }

@@ -11,14 +11,6 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::real_broker::Broker;
 
-/// Returns the process's CPU time in clock ticks, usually hundredths of a second.
-fn ticks(pid: u32) -> u64 {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-    // The name in parentheses may contain anything. User and system time are fields 14 and 15.
-    let fields: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();
-    fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
-}
-
 /// Sets the soft limit. The hard limit stays, because an unprivileged process could not raise it again.
 fn limit(pid: u32, files: u64) {
     let files = Rlimit { current: Some(files), maximum: getrlimit(Resource::Nofile).maximum };
@@ -51,12 +43,12 @@ async fn the_accept_loop_does_not_spin_without_descriptors_and_goes_on_when_ther
     limit(pid, open + 2);
     // The system accepts all connections, but the broker has descriptors for only two.
     let late: Vec<_> = (0..20).map(|_| connect()).collect();
-    let (before, start) = (ticks(pid), Instant::now());
+    let (before, start) = (broker.ticks(), Instant::now());
     while start.elapsed() < Duration::from_millis(1500) {
         assert!(ask(&mut early, "/healthz").starts_with("HTTP/1.1 200"), "an open connection is served");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let spent = ticks(pid) - before;
+    let spent = broker.ticks() - before;
     assert!(spent < 50, "{spent} of 150 ticks: it spins");
     drop(late);
     limit(pid, open + 100);

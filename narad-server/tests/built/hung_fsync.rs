@@ -3,7 +3,7 @@
 //!
 //! Needs strace and the permission to trace. Without them, the tests say so and are skipped.
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
@@ -165,7 +165,7 @@ async fn stop_while_the_disk_hangs(through_log: bool) {
     let produced = tokio::spawn(async move { producer.try_produce("?partition=0", "hanging").await });
     served_until_named(&client, "produce log: a commit has waited").await;
     let begin = Instant::now();
-    assert!(Command::new("kill").arg(broker.pid().to_string()).status().unwrap().success());
+    broker.signal("-TERM");
     while !has_exited(broker.pid()) {
         assert!(begin.elapsed() < Duration::from_secs(13), "http.shutdown_grace is 10 s");
         tokio::time::sleep(Duration::from_millis(50)).await;

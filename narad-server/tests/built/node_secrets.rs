@@ -34,19 +34,6 @@ fn show(etcd: &str, variables: &[(&str, &str)]) -> String {
     String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap()
 }
 
-async fn until_page_has(node: &Broker, path: &str, text: &str) -> String {
-    let begun = Instant::now();
-    loop {
-        let page = clean_env::client().get(format!("{}{path}", node.url())).send().await.unwrap();
-        let page = page.text().await.unwrap();
-        if page.contains(text) {
-            return page;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{page}");
-        sleep(Duration::from_millis(50)).await;
-    }
-}
-
 #[test]
 fn the_settings_of_a_node_are_shown_without_their_secrets() {
     let all = [
@@ -93,7 +80,7 @@ async fn a_node_logs_in_at_etcd_and_shows_no_password_and_a_wrong_one_ends_its_s
     let ended = start("opensesame").err().unwrap();
     let node = start(PASSWORD).unwrap();
     drop(etcd);
-    let readiness = until_page_has(&node, "/readyz", "etcd: no answer").await;
+    let readiness = node.client("").until_page_has("/readyz", "etcd: no answer").await;
 
     assert_eq!(ended.status.code(), Some(1));
     assert!(ended.said.contains("Check NARAD_CLUSTER_ETCD_PASSWORD"), "{}", ended.said);
@@ -153,9 +140,11 @@ async fn a_node_needs_no_authority_of_the_system_and_takes_two_secrets_and_expor
         }
         assert_eq!(answer.is_ok(), is_right, "{secret}");
     }
-    until_page_has(&node, "/metrics", "narad_cluster_tls_certificate_expiry_timestamp_seconds 4102444800\n")
+    node.client("")
+        .until_page_has("/metrics", "narad_cluster_tls_certificate_expiry_timestamp_seconds 4102444800\n")
         .await;
     certify(&cert, 2101);
-    until_page_has(&node, "/metrics", "narad_cluster_tls_certificate_expiry_timestamp_seconds 4133980800\n")
+    node.client("")
+        .until_page_has("/metrics", "narad_cluster_tls_certificate_expiry_timestamp_seconds 4133980800\n")
         .await;
 }

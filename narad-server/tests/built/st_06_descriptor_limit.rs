@@ -1,19 +1,8 @@
 //! ST-06: `serve` raises its soft limit of open files to the hard limit, and logs this.
 
-use std::process::Command;
-
 use rustix::process::{Resource, getrlimit};
 
-use crate::real_broker::{Broker, serve};
-
-/// Starts the broker through a shell with a low soft limit.
-fn serve_under(soft: u64, data_dir: &std::path::Path) -> Command {
-    let narad = serve(data_dir);
-    let mut shell = crate::clean_env::command("sh");
-    shell.args(["-c", "ulimit -S -n \"$0\" && exec \"$@\"", &soft.to_string()]);
-    shell.arg(narad.get_program()).args(narad.get_args());
-    shell
-}
+use crate::real_broker::{Broker, serve_under};
 
 /// Returns the process's soft and hard limits of open files.
 fn limits(pid: u32) -> (String, String) {
@@ -28,7 +17,7 @@ async fn st_06_serve_raises_its_soft_descriptor_limit_to_the_hard_one() {
     let dir = tempfile::tempdir().unwrap();
     let hard = getrlimit(Resource::Nofile).maximum;
     assert!(hard.is_none_or(|hard| hard > 256), "there is room to raise it");
-    let broker = Broker::spawn(serve_under(256, dir.path())).unwrap();
+    let broker = Broker::spawn(serve_under("-S -n 256", dir.path())).unwrap();
     let (soft, hard) = limits(broker.pid());
     assert_eq!(soft, hard);
     assert_ne!(soft, "256");

@@ -57,6 +57,19 @@ impl Client {
         self.send(self.http.get(format!("{}{path}", self.url))).await
     }
 
+    /// Waits until the answer of `path` contains `text`, and returns it. The broker need not listen yet.
+    pub async fn until_page_has(&self, path: &str, text: &str) -> String {
+        let begun = tokio::time::Instant::now();
+        let read = async || self.http.get(format!("{}{path}", self.url)).send().await?.text().await;
+        loop {
+            match read().await {
+                Ok(page) if page.contains(text) => return page,
+                other => assert!(begun.elapsed() < Duration::from_secs(60), "no {text:?} in {other:?}"),
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
     pub async fn create(&self) -> Answer {
         let body = format!("{{\"name\":\"{}\"}}", self.topic);
         self.send(self.http.post(format!("{}/v1/topics", self.url)).body(body)).await

@@ -53,6 +53,14 @@ pub fn serve(data_dir: &Path) -> Command {
     command
 }
 
+/// Like `serve`, through a shell that has first run `ulimit` with `options`.
+pub fn serve_under(options: &str, data_dir: &Path) -> Command {
+    let mut shell = crate::clean_env::command("sh");
+    shell.args(["-c", &format!("ulimit {options} && exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_narad")]);
+    add_arguments(&mut shell, data_dir);
+    shell
+}
+
 pub fn free_port() -> u16 {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
@@ -115,6 +123,14 @@ impl Broker {
 
     pub fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    /// Returns the process's CPU time in clock ticks, usually hundredths of a second.
+    pub fn ticks(&self) -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap();
+        // The name in parentheses may contain anything. User and system time are fields 14 and 15.
+        let fields: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();
+        fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
     }
 
     /// Returns the most memory that the process has used, in bytes. Needs Linux.
