@@ -1,7 +1,7 @@
 //! `narad bench`: its requests, its measurements, and its exit.
 
 use std::{
-    io::{BufRead, BufReader, Read, Write},
+    io::Write,
     net::{TcpListener, TcpStream},
     process::{Command, Stdio},
 };
@@ -9,7 +9,7 @@ use std::{
 use narad_client::internal::batch::contents;
 use serde_json::{Value, json};
 
-use super::stub::{Answer, Stub};
+use super::stub::{Answer, Stub, read_request};
 use crate::http_support::Narad;
 
 async fn broker(produce: impl Fn() -> Answer + Send + Sync + 'static) -> Stub {
@@ -253,12 +253,7 @@ async fn the_figures_of_producing_are_printed_before_consuming_begins() {
 
 /// Reads a request, writes `answer` byte by byte, and returns the head of the request.
 fn answer_slowly(connection: &mut TcpStream, answer: &str) -> String {
-    let (mut reader, mut head) = (BufReader::new(&*connection), String::new());
-    while !head.ends_with("\r\n\r\n") {
-        assert!(reader.read_line(&mut head).unwrap() > 0, "the client has closed the connection");
-    }
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-    reader.read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())]).unwrap();
+    let head = read_request(connection);
     connection.set_nodelay(true).unwrap();
     answer.bytes().for_each(|byte| connection.write_all(&[byte]).unwrap());
     head

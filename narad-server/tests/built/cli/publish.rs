@@ -169,14 +169,9 @@ async fn a_line_whose_answer_is_lost_may_have_been_accepted() {
     let address = listener.local_addr().unwrap().to_string();
     // Reads one request and disappears without an answer, as after `kill -9`.
     let server = std::thread::spawn(move || {
-        let (mut connection, _) = listener.accept().unwrap();
+        let (connection, _) = listener.accept().unwrap();
         super::stub::close(listener);
-        let mut request = Vec::new();
-        while !request.ends_with(b"only") {
-            let mut byte = [0];
-            std::io::Read::read_exact(&mut connection, &mut byte).unwrap();
-            request.extend(byte);
-        }
+        super::stub::read_request(&connection);
     });
     let ran =
         narad(&address, &["--json", "pub", "t", "--lines", "-", "--in-flight", "1"], b"only\nnext\n").await;

@@ -2,7 +2,9 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    process::{Output, Stdio},
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpStream,
+    process::{Command, Output, Stdio},
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -160,6 +162,20 @@ pub(crate) struct Ran {
 }
 
 impl Ran {
+    /// Checks that the command has succeeded, and returns standard output as text.
+    #[track_caller]
+    pub(crate) fn ok(self) -> String {
+        assert_eq!(self.status, 0, "{}", self.stderr);
+        self.text()
+    }
+
+    /// Checks the exit status, and that standard error contains `with`.
+    #[track_caller]
+    pub(crate) fn fails(self, status: i32, with: &str) {
+        assert_eq!(self.status, status, "{}", self.stderr);
+        assert!(self.stderr.contains(with), "{}", self.stderr);
+    }
+
     /// Returns standard output as text.
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.stdout).into_owned()
@@ -175,12 +191,17 @@ impl Ran {
 pub(crate) async fn narad(address: &str, args: &[&str], stdin: &[u8]) -> Ran {
     let mut command = crate::clean_env::narad();
     command.env("NARAD_ADDR", address).args(args);
+    run(command, stdin).await
+}
+
+/// Runs `command` to its end, with `stdin` as its input.
+pub(crate) async fn run(mut command: Command, stdin: &[u8]) -> Ran {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let stdin = stdin.to_vec();
     let run = move || -> Output {
         let mut child = command.spawn().unwrap();
         // The command may exit without reading all of its input.
-        let _ = std::io::Write::write_all(&mut child.stdin.take().unwrap(), &stdin);
+        let _ = child.stdin.take().unwrap().write_all(&stdin);
         child.wait_with_output().unwrap()
     };
     let output = tokio::task::spawn_blocking(run).await.unwrap();
@@ -189,6 +210,17 @@ pub(crate) async fn narad(address: &str, args: &[&str], stdin: &[u8]) -> Ran {
         stdout: output.stdout,
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
     }
+}
+
+/// Reads a request, and returns its head.
+pub(crate) fn read_request(connection: &TcpStream) -> String {
+    let (mut reader, mut head) = (BufReader::new(connection), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        assert!(reader.read_line(&mut head).unwrap() > 0, "the client has closed the connection");
+    }
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    reader.read_exact(&mut vec![0; length.map_or(0, |length| length.parse().unwrap())]).unwrap();
+    head
 }
 
 /// Stops listening, even if another process holds a copy of the descriptor. A process started by another test may do so

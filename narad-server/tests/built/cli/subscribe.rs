@@ -6,7 +6,7 @@ use bytes::BufMut;
 use narad_client::internal::batch::Content;
 use serde_json::{Value, json};
 
-use super::stub::{Answer, Asked, Stub};
+use super::stub::{Answer, Asked, Stub, read_request};
 
 const PAYLOADS: [&[u8]; 5] = [br#"{"a": 1.0,  "b":[1]}"#, b" 42 ", b"hello", br#""hello""#, b"\0\xFF"];
 
@@ -210,33 +210,13 @@ async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards_also_a
     assert!(acks(&stub).iter().any(|ack| ack.request == "POST /v1/topics/t/ack?group=g"));
 }
 
-/// Reads one request from `connection`. Returns its first line.
-fn read_request(connection: &std::net::TcpStream) -> String {
-    use std::io::{BufRead, Read};
-    let mut reader = std::io::BufReader::new(connection);
-    let (mut first, mut length) = (String::new(), 0);
-    reader.read_line(&mut first).unwrap();
-    loop {
-        let mut header = String::new();
-        reader.read_line(&mut header).unwrap();
-        if header.trim().is_empty() {
-            break;
-        }
-        if let Some(value) = header.to_lowercase().strip_prefix("content-length:") {
-            length = value.trim().parse().unwrap();
-        }
-    }
-    reader.read_exact(&mut vec![0; length]).unwrap();
-    first
-}
-
-/// Accepts a connection and answers its request. Returns the request's first line.
+/// Accepts a connection and answers its request. Returns the request's head.
 fn answer_one(listener: &std::net::TcpListener, body: &[u8]) -> String {
     let (mut connection, _) = listener.accept().unwrap();
-    let first = read_request(&connection);
+    let asked = read_request(&connection);
     let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
     std::io::Write::write_all(&mut connection, &[head.as_bytes(), body].concat()).unwrap();
-    first
+    asked
 }
 
 #[tokio::test(flavor = "multi_thread")]

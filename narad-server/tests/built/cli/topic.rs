@@ -209,14 +209,7 @@ async fn children_are_attached_listed_and_detached() {
 async fn quotas_are_given_with_units_and_shown() {
     let narad = Narad::start().await;
     let url = narad.url("");
-    let run = async |args: &[&str]| {
-        let args = [&["--server", &*url, "topic"], args].concat();
-        let mut command = crate::clean_env::narad();
-        command.args(args);
-        let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    };
+    let run = async |args: &[&str]| stub::narad(&url, &[&["topic"], args].concat(), b"").await.ok();
     run(&["add", "orders", "--max-bytes", "2GiB"]).await;
     run(&["edit", "orders", "--max-messages-per-second", "500"]).await;
     let info = run(&["info", "orders"]).await;

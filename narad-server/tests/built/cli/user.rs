@@ -1,33 +1,12 @@
 //! `narad user` and `narad ctx` against a broker with security on, and where commands get their credentials.
 
-use std::{fs, io::Write, os::unix::fs::PermissionsExt, path::PathBuf, process::Stdio};
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::stub::{self, Ran};
 use crate::secured::{ROOT_PASSWORD, Secured};
-
-/// The result of a command.
-#[derive(Debug)]
-struct Ran {
-    status: i32,
-    out: String,
-    err: String,
-}
-
-impl Ran {
-    #[track_caller]
-    fn ok(self) -> String {
-        assert_eq!(self.status, 0, "{self:?}");
-        self.out
-    }
-
-    #[track_caller]
-    fn fails(self, status: i32, with: &str) {
-        assert_eq!(self.status, status, "{self:?}");
-        assert!(self.err.contains(with), "{self:?}");
-    }
-}
 
 /// A broker, and a home directory for the command's contexts.
 struct Bed {
@@ -52,19 +31,7 @@ impl Bed {
     async fn run(&self, variables: &[(&str, &str)], args: &[&str], stdin: &str) -> Ran {
         let mut command = crate::clean_env::narad();
         command.env("HOME", self.home.path()).envs(variables.iter().copied()).args(args);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let stdin = stdin.to_owned();
-        let run = move || {
-            let mut child = command.spawn().unwrap();
-            let _ = child.stdin.take().unwrap().write_all(stdin.as_bytes());
-            child.wait_with_output().unwrap()
-        };
-        let output = tokio::task::spawn_blocking(run).await.unwrap();
-        Ran {
-            status: output.status.code().unwrap_or(-1),
-            out: String::from_utf8(output.stdout).unwrap(),
-            err: String::from_utf8(output.stderr).unwrap(),
-        }
+        stub::run(command, stdin.as_bytes()).await
     }
 
     async fn root(&self, args: &[&str], stdin: &str) -> Ran {
@@ -206,7 +173,7 @@ async fn contexts_that_others_can_read_or_that_are_damaged_are_refused_unquoted(
     let text = fs::read_to_string(bed.file()).unwrap();
     fs::write(bed.file(), text.replace(&format!("\"{ROOT_PASSWORD}\""), "hunter2")).unwrap();
     let ran = bed.run(&[], &["topic", "ls"], "").await;
-    assert!(!ran.err.contains("hunter2"), "{ran:?}");
+    assert!(!ran.stderr.contains("hunter2"), "{ran:?}");
     ran.fails(1, "contexts.json");
     // Contexts are not needed if everything is given.
     bed.root(&["topic", "ls"], "").await.ok();
