@@ -54,6 +54,7 @@ mod node_secrets;
 mod otlp;
 #[cfg(feature = "cluster")]
 mod own_disk;
+mod proxy;
 mod readme;
 #[cfg(all(feature = "codec-aead", feature = "cluster", feature = "kafka", feature = "sqs"))]
 mod releases;

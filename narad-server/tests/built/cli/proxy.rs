@@ -1,60 +1,25 @@
 //! `narad pub` and `narad sub` wait through the errors of a proxy, and neither lose nor repeat a message.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
-use axum::{
-    Router,
-    body::Bytes,
-    http::{HeaderMap, Method, StatusCode, Uri},
-};
 use serde_json::json;
 
 use super::stub::{Answer, Stub, narad};
-use crate::http_support::Narad;
+use crate::{
+    http_support::Narad,
+    proxy::{
+        Proxy,
+        Step::{self, Page, Pass, ReplaceAnswer},
+    },
+};
 
-/// What the proxy does with a request.
-#[derive(Debug, Clone, Copy)]
-enum Step {
-    Pass,
-    /// It answers with this status, and the broker gets nothing.
-    Refuse(u16),
-    /// It answers with this status after the broker has carried the request out.
-    LoseAnswer(u16),
-}
-use Step::{LoseAnswer, Pass, Refuse};
+const PAGE: &str = "<html>no server</html>";
 
-/// Starts a proxy that takes a step for each request, and then passes all on. It answers 504 if the broker takes longer
-/// than `timeout`. Returns its address.
-async fn proxy_with(broker: &Narad, timeout: Duration, steps: &[Step]) -> String {
-    let steps = Arc::new(Mutex::new(VecDeque::from(steps.to_vec())));
-    let base = broker.url("");
-    let page = |status| (StatusCode::from_u16(status).unwrap(), Bytes::from("<html>no server</html>"));
-    let pass_on = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
-        let step = steps.lock().unwrap().pop_front().unwrap_or(Pass);
-        let request = crate::clean_env::client().request(method, format!("{base}{uri}"));
-        async move {
-            if let Refuse(status) = step {
-                return page(status);
-            }
-            match (step, request.headers(headers).body(body).timeout(timeout).send().await) {
-                (LoseAnswer(status), _) => page(status),
-                (_, Ok(answer)) => (answer.status(), answer.bytes().await.unwrap()),
-                (_, Err(_)) => page(504),
-            }
-        }
-    };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(pass_on)).await });
-    address
-}
-
+/// Starts a proxy that takes a step for each request, and then passes all on. Returns its address.
 async fn proxy(broker: &Narad, steps: &[Step]) -> String {
-    proxy_with(broker, Duration::from_secs(60), steps).await
+    let proxy = Proxy::start(broker.url("")).await;
+    proxy.script("", steps.iter().cloned());
+    proxy.url
 }
 
 /// Starts a broker whose topic `t` has one partition with these messages.
@@ -78,7 +43,8 @@ async fn each_way_to_publish_stores_its_messages_once() {
         (&["--lines", "-"], "b\nc\n"),
         (&["--lines", "-", "--in-flight", "1"], "d\nd\n"),
     ] {
-        let address = proxy(&broker, &[Refuse(502), LoseAnswer(503), LoseAnswer(504)]).await;
+        let address =
+            proxy(&broker, &[Page(502, PAGE), ReplaceAnswer(503, PAGE), ReplaceAnswer(504, PAGE)]).await;
 
         let ran = narad(&address, &[&["pub", "t"], options].concat(), input.as_bytes()).await;
 
@@ -149,8 +115,8 @@ async fn a_batch_that_may_be_stored_is_not_sent_again_in_parts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_way_to_read_goes_on_and_an_ack_whose_answer_is_lost_counts() {
     let broker = broker_with(&["a", "b"]).await;
-    let reading = [Refuse(502), Pass, Refuse(504), LoseAnswer(503)];
-    let of_group = [Refuse(502), Refuse(502), Pass, Refuse(503), LoseAnswer(504)];
+    let reading = [Page(502, PAGE), Pass, Page(504, PAGE), ReplaceAnswer(503, PAGE)];
+    let of_group = [Page(502, PAGE), Page(502, PAGE), Pass, Page(503, PAGE), ReplaceAnswer(504, PAGE)];
     for (command, steps) in [
         (&["sub", "t", "--peek"][..], &reading[..]),
         (&["replay", "t"], &reading),
@@ -166,7 +132,8 @@ async fn each_way_to_read_goes_on_and_an_ack_whose_answer_is_lost_counts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn polls_get_shorter_than_the_timeout_of_the_proxy() {
     let broker = broker_with(&[]).await;
-    let address = proxy_with(&broker, Duration::from_secs(1), &[]).await;
+    let impatient = crate::clean_env::client_builder().timeout(Duration::from_secs(1)).build().unwrap();
+    let address = Proxy::start_with(broker.url(""), impatient).await.url;
 
     let ran = narad(&address, &["sub", "t", "--wait", "1500ms"], b"").await;
 

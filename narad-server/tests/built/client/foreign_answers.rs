@@ -11,11 +11,8 @@ use tokio::{
     net::TcpListener,
 };
 
-use super::{
-    broker_with,
-    proxy::{Proxy, Step::Page},
-    until,
-};
+use super::{broker_with, until};
+use crate::proxy::{Proxy, Step::Page};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_of_a_proxy_stores_and_deletes_nothing() {

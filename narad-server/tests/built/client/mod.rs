@@ -3,7 +3,6 @@
 mod access;
 mod foreign_answers;
 mod producer;
-mod proxy;
 mod replay;
 mod topics;
 mod trace;

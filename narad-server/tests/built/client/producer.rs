@@ -11,15 +11,14 @@ use narad_client::{Client, ErrorKind, NewMessage};
 use serde_json::json;
 use tokio::{sync::Notify, time::timeout};
 
-use super::{
-    DEADLINE, broker_with,
+use super::{DEADLINE, broker_with, stored, texts, until};
+use crate::{
     proxy::{
         Proxy,
         Step::{Away, Hold, Limit, LoseAnswer, Refuse},
     },
-    stored, texts, until,
+    real_broker::Broker,
 };
-use crate::real_broker::Broker;
 
 /// Returns a payload that fills a batch, so that the next message begins another one.
 fn whole_batch() -> String {

@@ -4,13 +4,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use narad_client::{ErrorKind, Replay};
 
-use super::{
-    broker_with, produce,
-    proxy::{
-        Proxy,
-        Step::{LoseAnswer, Refuse},
-    },
-    stored, text, until,
+use super::{broker_with, produce, stored, text, until};
+use crate::proxy::{
+    Proxy,
+    Step::{LoseAnswer, Refuse},
 };
 
 async fn read(mut replay: Replay) -> Vec<String> {

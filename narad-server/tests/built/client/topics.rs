@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use narad_client::{Client, ErrorKind, Topic, TopicSettings};
 
-use super::{
-    broker_with,
-    proxy::{Proxy, Step::LoseAnswer},
-};
+use super::broker_with;
+use crate::proxy::{Proxy, Step::LoseAnswer};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_created_changed_listed_and_deleted() {

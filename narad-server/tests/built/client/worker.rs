@@ -10,15 +10,15 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    DEADLINE, broker_with, produce,
+use super::{DEADLINE, broker_with, produce, stored, text, until};
+use crate::{
+    http_support::Narad,
     proxy::{
         Proxy,
         Step::{Hold, LoseAnswer, Refuse},
     },
-    stored, text, until,
+    real_broker::Broker,
 };
-use crate::{http_support::Narad, real_broker::Broker};
 
 const SHORT_LEASE: Duration = Duration::from_secs(1);
 

@@ -17,6 +17,8 @@ use tokio::sync::Notify;
 /// What the proxy does with a request.
 #[derive(Debug, Clone)]
 pub(super) enum Step {
+    /// Passes it on.
+    Pass,
     /// Passes it on when it is notified.
     Hold(Arc<Notify>),
     /// Answers with this status, and the broker gets nothing.
@@ -29,6 +31,8 @@ pub(super) enum Step {
     Away(u64),
     /// Passes it on, and breaks the connection instead of answering.
     LoseAnswer,
+    /// Passes it on, and answers with this status and body instead.
+    ReplaceAnswer(u16, &'static str),
 }
 
 /// A request that the proxy has answered.
@@ -55,10 +59,15 @@ pub(super) struct Proxy {
 
 impl Proxy {
     pub(super) async fn start(broker: String) -> Self {
+        Self::start_with(broker, crate::clean_env::client()).await
+    }
+
+    /// Starts a proxy that asks the broker with `http`. It answers 504 if that times out.
+    pub(super) async fn start_with(broker: String, http: reqwest::Client) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = Self {
             inner: Arc::new(Mutex::new(Inner { broker, ..Inner::default() })),
-            http: crate::clean_env::client(),
+            http,
             url: format!("http://{}", listener.local_addr().unwrap()),
         };
         let app = Router::new().fallback(answer).layer(DefaultBodyLimit::disable()).with_state(proxy.clone());
@@ -107,9 +116,12 @@ async fn answer(
         let answer = proxy.http.request(method, url).headers(headers).body(body).send().await?;
         Ok::<_, reqwest::Error>((answer.status(), answer.bytes().await?))
     };
-    let pass_on = async { pass_on.await.map_err(|_| StatusCode::BAD_GATEWAY).into_response() };
+    let status_of = |error: reqwest::Error| {
+        if error.is_timeout() { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY }
+    };
+    let pass_on = async { pass_on.await.map_err(status_of).into_response() };
     let response = match step {
-        None => pass_on.await,
+        None | Some(Step::Pass) => pass_on.await,
         Some(Step::Hold(gate)) => {
             gate.notified().await;
             pass_on.await
@@ -121,6 +133,10 @@ async fn answer(
         }
         Some(Step::Away(seconds)) => {
             (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", seconds.to_string())]).into_response()
+        }
+        Some(Step::ReplaceAnswer(status, page)) => {
+            drop(pass_on.await);
+            (StatusCode::from_u16(status).unwrap(), page).into_response()
         }
         Some(Step::LoseAnswer) => {
             drop(pass_on.await);
