@@ -28,14 +28,14 @@ async fn narad(broker: &Broker, arguments: &[&str]) -> Output {
 }
 
 #[track_caller]
-fn said(output: &Output, status: i32) -> String {
+pub(crate) fn said(output: &Output, status: i32) -> String {
     let text = [&*output.stdout, &*output.stderr].concat();
     let text = String::from_utf8(text).unwrap();
     assert_eq!(output.status.code(), Some(status), "{text}");
     text
 }
 
-fn text(path: &Path) -> &str {
+pub(crate) fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 

@@ -13,7 +13,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::real_broker::{Broker, Client, Ledger, Store, free_port, serve};
+use crate::{
+    backup::text,
+    real_broker::{Broker, Client, Ledger, Store, free_port, serve},
+};
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 16;
@@ -225,8 +228,4 @@ fn narad(store: &Store, arguments: &[&str]) -> (Option<i32>, String) {
     let output = store.give_to(&mut crate::clean_env::narad()).args(arguments).output().unwrap();
     let written = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(written).unwrap())
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
 }

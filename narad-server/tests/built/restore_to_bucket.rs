@@ -6,6 +6,7 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 
 use crate::{
+    backup::{self, text},
     bucket_damage::start,
     real_broker::{Broker, serve},
     simulated_s3::{SimulatedS3, URL},
@@ -15,14 +16,7 @@ use crate::{
 async fn narad(store: &SimulatedS3, arguments: &[&str], status: i32) -> String {
     let mut command = crate::clean_env::narad();
     store.give_to(&mut command).args(arguments);
-    let output = spawn_blocking(move || command.output().unwrap()).await.unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(status), "{said}");
-    said
-}
-
-fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
+    backup::said(&spawn_blocking(move || command.output().unwrap()).await.unwrap(), status)
 }
 
 /// Backs up a broker with a bucket of its own, whose topic `orders` has `settings` and `payloads`.

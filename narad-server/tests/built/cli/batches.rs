@@ -4,7 +4,7 @@ use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::{Value, json};
 
-use super::stub::{Answer, Asked, Ran, Stub, narad};
+use super::stub::{Answer, Asked, Ran, Stub, broker_with_topic, narad};
 use crate::http_support::Narad;
 
 /// Publishes `lines` from a file, to the topic `t`.
@@ -21,14 +21,6 @@ fn numbers(count: usize) -> Vec<String> {
 
 fn sizes(stub: &Stub) -> Vec<usize> {
     stub.asked().iter().map(|asked| asked.payloads().len()).collect()
-}
-
-async fn broker_with(topic: Value) -> (Narad, String) {
-    let narad = Narad::start().await;
-    narad.ready().await;
-    narad.post("/v1/topics", topic.to_string()).await.is(201);
-    let address = narad.server.addr().to_string();
-    (narad, address)
 }
 
 /// Returns the first `count` messages of a partition of `t`.
@@ -116,8 +108,8 @@ async fn long_lines_and_long_keys_make_smaller_batches() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_keeps_the_order_of_the_file_around_the_lines_that_a_schema_refuses() {
     let schema = json!({"type": "object", "required": ["n"]});
-    let (narad, address) =
-        broker_with(json!({"name": "t", "partitions": 1, "ordered": true, "schema": schema})).await;
+    let narad =
+        broker_with_topic(&json!({"name": "t", "partitions": 1, "ordered": true, "schema": schema})).await;
     let (bad, failed) = ([1, 700, 701, 1500], tempfile::NamedTempFile::new().unwrap());
     // Small batches go through the produce log, and large ones straight to the partition.
     let line = |n: usize| match n {
@@ -126,7 +118,8 @@ async fn a_key_keeps_the_order_of_the_file_around_the_lines_that_a_schema_refuse
     };
     let lines: Vec<String> = (1..=1500).map(line).collect();
 
-    let ran = publish(&address, &lines, &["--key", "k", "--failed", failed.path().to_str().unwrap()]).await;
+    let ran =
+        publish(&narad.url(""), &lines, &["--key", "k", "--failed", failed.path().to_str().unwrap()]).await;
 
     let mut refused = ran.objects();
     assert_eq!((ran.status, &refused.pop().unwrap()["accepted"]), (1, &json!(1496)), "{}", ran.stderr);
@@ -139,7 +132,7 @@ async fn a_key_keeps_the_order_of_the_file_around_the_lines_that_a_schema_refuse
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_of_a_batch_is_stored_like_a_single_message() {
-    let (narad, address) = broker_with(json!({"name": "t", "partitions": 3})).await;
+    let narad = broker_with_topic(&json!({"name": "t", "partitions": 3})).await;
     let lines = [" [1, 2] ", "\"quoted\"", "größe \\ \""].map(String::from);
     let options = [
         &["--key", "a \"key\"", "--partition", "2", "--deliver-at", "2020-01-31T09:00:00Z"][..],
@@ -148,7 +141,8 @@ async fn a_line_of_a_batch_is_stored_like_a_single_message() {
     .concat();
 
     for in_flight in ["1", "3"] {
-        let ran = publish(&address, &lines, &[&options[..], &["--in-flight", in_flight]].concat()).await;
+        let ran =
+            publish(&narad.url(""), &lines, &[&options[..], &["--in-flight", in_flight]].concat()).await;
         assert_eq!(ran.status, 0, "{}", ran.text());
     }
 
@@ -161,9 +155,9 @@ async fn a_line_of_a_batch_is_stored_like_a_single_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_line_of_a_batch_has_the_delay() {
-    let (narad, address) = broker_with(json!({"name": "t", "partitions": 1})).await;
+    let narad = broker_with_topic(&json!({"name": "t", "partitions": 1})).await;
 
-    let ran = publish(&address, &numbers(2), &["--deliver-after", "1h"]).await;
+    let ran = publish(&narad.url(""), &numbers(2), &["--deliver-after", "1h"]).await;
 
     assert_eq!(ran.status, 0, "{}", ran.text());
     for message in stored(&narad, 0, 2).await {

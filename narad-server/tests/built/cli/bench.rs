@@ -9,7 +9,7 @@ use std::{
 use narad_client::internal::batch::contents;
 use serde_json::{Value, json};
 
-use super::stub::{Answer, Stub, read_request};
+use super::stub::{Answer, Stub, broker_with_topic, read_request};
 use crate::http_support::Narad;
 
 async fn broker(produce: impl Fn() -> Answer + Send + Sync + 'static) -> Stub {
@@ -31,9 +31,7 @@ fn topic() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_produced_is_consumed_again_and_measured() {
-    let narad = Narad::start().await;
-    narad.ready().await;
-    narad.create("t").await;
+    let narad = broker_with_topic(&json!({"name": "t"})).await;
     let address = narad.server.addr().to_string();
     let args =
         ["--json", "bench", "t", "--messages", "300", "--duration", "60s", "--size", "1KiB", "--consume"];
@@ -68,9 +66,7 @@ fn lag_of(partition: &Value) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_are_counted_by_their_messages_and_timed_by_their_requests() {
-    let narad = Narad::start().await;
-    narad.ready().await;
-    narad.create("t").await;
+    let narad = broker_with_topic(&json!({"name": "t"})).await;
     let address = narad.server.addr().to_string();
     let run = async |more: &[&str]| {
         let args = [&["--json", "bench", "t", "--duration", "60s", "--consume"], more].concat();

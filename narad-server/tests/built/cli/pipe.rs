@@ -9,15 +9,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use super::stub::narad;
+use super::stub::{broker_with_topic, narad};
 use crate::http_support::Narad;
 
 /// Starts a broker whose topic `t` has the messages 0 to 199, and `narad sub` into a pipe.
 async fn subscribed() -> (Narad, Child) {
-    let broker = Narad::start().await;
-    broker.ready().await;
     let topic = json!({"name": "t", "partitions": 1, "visibility_timeout_ms": 3_600_000});
-    broker.post("/v1/topics", topic.to_string()).await.is(201);
+    let broker = broker_with_topic(&topic).await;
     let messages = Vec::from_iter((0..200).map(|number| json!({"payload": number})));
     broker.post("/v1/topics/t/produce/batch", json!({"messages": messages}).to_string()).await.is(202);
     let mut command = crate::clean_env::narad();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::stub::{Answer, Stub, narad};
+use super::stub::{Answer, Stub, broker_with_topic, narad};
 use crate::{
     http_support::Narad,
     proxy::{
@@ -24,9 +24,7 @@ async fn proxy(broker: &Narad, steps: &[Step]) -> String {
 
 /// Starts a broker whose topic `t` has one partition with these messages.
 async fn broker_with(messages: &[&'static str]) -> Narad {
-    let broker = Narad::start().await;
-    broker.ready().await;
-    broker.post("/v1/topics", json!({"name": "t", "partitions": 1}).to_string()).await.is(201);
+    let broker = broker_with_topic(&json!({"name": "t", "partitions": 1})).await;
     for (offset, message) in messages.iter().enumerate() {
         broker.post("/v1/topics/t/produce", *message).await.is(202);
         broker.get(&format!("/v1/topics/t/consume?partition=0&offset={offset}&max=1&wait=30s")).await.is(200);

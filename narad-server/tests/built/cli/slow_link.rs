@@ -11,7 +11,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::stub::narad;
+use super::stub::{broker_with_topic, narad};
 use crate::http_support::Narad;
 
 /// Starts a proxy that passes on 10,000 bytes of answers a second. Returns its address, and all that clients send.
@@ -50,15 +50,8 @@ async fn pass_on(
 
 /// Returns a broker whose topic `t` has one message, in the third of its partitions.
 async fn broker_with(payload: String, lease_ms: u64) -> Narad {
-    let broker = Narad::start().await;
-    broker.ready().await;
-    broker
-        .post(
-            "/v1/topics",
-            json!({"name": "t", "partitions": 6, "visibility_timeout_ms": lease_ms}).to_string(),
-        )
-        .await
-        .is(201);
+    let broker =
+        broker_with_topic(&json!({"name": "t", "partitions": 6, "visibility_timeout_ms": lease_ms})).await;
     broker.post("/v1/topics/t/produce?partition=2", payload).await.is(202);
     broker.get("/v1/topics/t/consume?partition=2&offset=0&max=1&wait=10s").await.is(200);
     broker

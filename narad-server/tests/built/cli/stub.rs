@@ -17,6 +17,8 @@ use axum::{
 };
 use narad_client::internal::batch::contents;
 
+use crate::http_support::Narad;
+
 /// A request to the stub.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Asked {
@@ -210,6 +212,14 @@ pub(crate) async fn run(mut command: Command, stdin: &[u8]) -> Ran {
         stdout: output.stdout,
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
     }
+}
+
+/// Starts a real broker, and creates `topic`.
+pub(crate) async fn broker_with_topic(topic: &serde_json::Value) -> Narad {
+    let broker = Narad::start().await;
+    broker.ready().await;
+    broker.post("/v1/topics", topic.to_string()).await.is(201);
+    broker
 }
 
 /// Reads a request, and returns its head.
