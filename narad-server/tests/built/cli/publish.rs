@@ -17,10 +17,8 @@ fn last_object(ran: &super::stub::Ran) -> serde_json::Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_is_sent_byte_for_byte() {
     let stub = accepting().await;
-    let ran = stub.narad(&["pub", "t", "hello", "--key", "a b&c", "--partition", "2"], b"").await;
-    assert_eq!(ran.status, 0, "{}", ran.stderr);
-    let ran = stub.narad(&["pub", "t"], b"line\r\n\xFF\n").await;
-    assert_eq!(ran.status, 0, "{}", ran.stderr);
+    stub.narad(&["pub", "t", "hello", "--key", "a b&c", "--partition", "2"], b"").await.ok();
+    stub.narad(&["pub", "t"], b"line\r\n\xFF\n").await.ok();
     let asked = stub.asked();
     assert_eq!(asked[0].request, "POST /v1/topics/t/produce?key=a+b%26c&partition=2");
     assert_eq!(&asked[0].body[..], b"hello");
@@ -133,9 +131,7 @@ async fn a_line_too_long_for_any_broker_is_not_sent() {
     let stub = accepting().await;
     let mut input = vec![b'x'; (1 << 20) + 1];
     input.extend(b"\nshort\n");
-    let ran = stub.narad(&["pub", "t", "--lines", "-"], &input).await;
-    assert_eq!(ran.status, 1);
-    assert!(ran.stderr.contains("line 1: not accepted: 1048577 bytes"), "{}", ran.stderr);
+    stub.narad(&["pub", "t", "--lines", "-"], &input).await.fails(1, "line 1: not accepted: 1048577 bytes");
     assert_eq!(stub.produced(), ["short"]);
 }
 
@@ -155,9 +151,7 @@ async fn publishing_stops_where_every_line_would_be_refused() {
 async fn sources_that_cannot_be_read_are_named() {
     let stub = accepting().await;
     for option in ["--file", "--lines"] {
-        let ran = stub.narad(&["pub", "t", option, "/no/such/file"], b"").await;
-        assert_eq!(ran.status, 1);
-        assert!(ran.stderr.contains("/no/such/file"), "{}", ran.stderr);
+        stub.narad(&["pub", "t", option, "/no/such/file"], b"").await.fails(1, "/no/such/file");
     }
     assert_eq!(stub.narad(&["pub", "t", "x", "--in-flight", "3"], b"").await.status, 2);
     assert!(stub.asked().is_empty());
@@ -214,8 +208,7 @@ async fn failed_lines_are_kept_and_resent_byte_for_byte() {
         "--in-flight",
         "1",
     ];
-    let ran = healed.narad(&args, b"").await;
-    assert_eq!(ran.status, 0, "{}", ran.stderr);
+    healed.narad(&args, b"").await.ok();
     let sent: Vec<Vec<u8>> = healed.asked().iter().map(|asked| asked.body.to_vec()).collect();
     assert_eq!(sent, [&b"bad\r"[..], b"lost", b" b\xFFd"]);
     assert_eq!(std::fs::read(&again).unwrap(), b"");

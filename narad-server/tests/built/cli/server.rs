@@ -92,16 +92,13 @@ async fn a_health_check_needs_no_user_and_fails_until_the_broker_is_ready() {
 
     let starting = r#"{"error":"not ready: opening partitions"}"#;
     let stub = Stub::start(move |_| Answer::body(503, starting)).await;
-    let ran = stub.narad(&["server", "ready"], b"").await;
-    assert_eq!(ran.status, 1);
-    assert!(ran.stderr.contains("opening partitions"), "{}", ran.stderr);
+    stub.narad(&["server", "ready"], b"").await.fails(1, "opening partitions");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn there_is_a_manual_page_for_each_command() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = narad("", &["man", dir.path().to_str().unwrap()], b"").await;
-    assert_eq!(ran.status, 0, "{}", ran.stderr);
+    narad("", &["man", dir.path().to_str().unwrap()], b"").await.ok();
     for (page, word) in [("narad.1", "narad\\-serve(1)"), ("narad-topic-add.1", "partitions")] {
         let text = std::fs::read_to_string(dir.path().join(page)).unwrap();
         assert!(text.contains(word), "{page}: {text}");

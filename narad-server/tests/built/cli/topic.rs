@@ -79,8 +79,7 @@ async fn a_schema_is_sent_as_it_is_written_and_shown_as_it_was_given() {
     let (written, file) = (r#"{ "maximum": 1e2 }"#, dir.path().join("schema.json"));
     std::fs::write(&file, format!("{written}\n")).unwrap();
     for verb in ["add", "edit"] {
-        let ran = stub.narad(&["topic", verb, "orders", "--schema", file.to_str().unwrap()], b"").await;
-        assert_eq!(ran.status, 0, "{}", ran.stderr);
+        stub.narad(&["topic", verb, "orders", "--schema", file.to_str().unwrap()], b"").await.ok();
         let sent = String::from_utf8(stub.asked().pop().unwrap().body.to_vec()).unwrap();
         assert!(sent.contains(&format!("\"schema\":{written}")), "{sent}");
     }
@@ -154,9 +153,7 @@ async fn info_shows_partitions_and_passes_unknown_fields_to_programs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_that_is_none_is_not_shown_as_one() {
     let stub = Stub::start(|_| Answer::body(200, "<html>hello</html>")).await;
-    let ran = stub.narad(&["topic", "info", "orders"], b"").await;
-    assert_eq!(ran.status, 1);
-    assert!(ran.stderr.contains("is it a narad broker?"), "{}", ran.stderr);
+    stub.narad(&["topic", "info", "orders"], b"").await.fails(1, "is it a narad broker?");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,8 +196,7 @@ async fn children_are_attached_listed_and_detached() {
     let ran = stub.narad(&["topic", "detach", "orders", "late"], b"").await;
     assert_eq!((ran.status, ran.text().as_str()), (0, "detached late from orders\n"));
     assert_eq!(stub.asked().pop().unwrap().request, "DELETE /v1/topics/orders/children/late");
-    let ran = stub.narad(&["topic", "create", "late", "--parent", "orders", "--delay", "1s"], b"").await;
-    assert_eq!(ran.status, 0, "{}", ran.stderr);
+    stub.narad(&["topic", "create", "late", "--parent", "orders", "--delay", "1s"], b"").await.ok();
     assert_eq!(body(&stub), json!({"name": "late", "parent": "orders", "fanout_delay_ms": 1000}));
     assert_eq!(stub.narad(&["topic", "create", "late", "--delay", "1s"], b"").await.status, 2);
 }
