@@ -25,17 +25,11 @@ pub struct Compacted {
 impl Client {
     /// Compacts all messages that a topic has accepted.
     pub async fn compact(&self, topic: &str) -> Result<Compacted> {
-        self.json(self.patient().request(Method::POST, &["topics", topic, "compact"])?).await
+        self.json(self.request(Method::POST, &["topics", topic, "compact"])?.timeout(TIMEOUT)).await
     }
 
     /// Removes all messages of the key that `body` names.
     pub async fn erase(&self, topic: &str, body: &Value) -> Result<Compacted> {
-        self.json(self.patient().request(Method::POST, &["topics", topic, "erase"])?.json(body)).await
-    }
-
-    fn patient(&self) -> Self {
-        let mut client = self.clone();
-        client.timeout = TIMEOUT;
-        client
+        self.json(self.request(Method::POST, &["topics", topic, "erase"])?.timeout(TIMEOUT).json(body)).await
     }
 }
