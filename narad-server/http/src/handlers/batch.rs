@@ -84,9 +84,9 @@ pub(crate) struct Accepted {
 #[serde(deny_unknown_fields)]
 struct MessageBody<'a> {
     /// Stored as it is written: a string keeps its quotes.
-    #[serde(borrow, deserialize_with = "raw_text")]
+    #[serde(borrow)]
     #[schemars(with = "serde_json::Value", required)]
-    payload: &'a str,
+    payload: &'a RawValue,
     #[schemars(extend("enum" = ["base64", "", null]))]
     payload_encoding: Option<Box<str>>,
     key: Option<String>,
@@ -144,6 +144,7 @@ pub(crate) async fn produce(
     Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
 }
 
+/// Reads the messages one by one, and returns an error for the first that is refused.
 fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
     if body.starts_with(binary::MAGIC) {
         return Err(ApiError::bad_request(format!(
@@ -154,7 +155,16 @@ fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
         Cow::Borrowed(part) => body.slice_ref(part.as_bytes()),
         Cow::Owned(converted) => converted.into(),
     };
-    Ok(read_each(&body)?.detached_from(&body))
+    let RawBatch { messages: FirstMessages { first, count }, expected_offset } = json_object(&body)?;
+    if count > MAX_BATCH_MESSAGES {
+        return Err(too_many(count));
+    }
+    let messages = first.iter().enumerate().map(|(index, raw)| {
+        let refused = |reason| ApiError::bad_request(format!("message {index}: {reason}"));
+        message(&body, raw.get()).map_err(refused)
+    });
+    let messages = messages.collect::<Result<_, _>>()?;
+    Ok(Parsed { messages, expected: expected_offset.map(offset_of) }.detached_from(&body))
 }
 
 fn parse_binary(body: &Bytes) -> Result<Parsed, ApiError> {
@@ -179,34 +189,18 @@ fn too_many(count: usize) -> ApiError {
     ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}"))
 }
 
-/// Reads the messages one by one, and returns an error for the first that is refused.
-fn read_each(body: &Bytes) -> Result<Parsed, ApiError> {
-    let RawBatch { messages: FirstMessages { first: messages, count }, expected_offset } = json_object(body)?;
-    if count > MAX_BATCH_MESSAGES {
-        return Err(too_many(count));
-    }
-    let messages = messages.iter().enumerate().map(|(index, raw)| {
-        let refused = |reason| ApiError::bad_request(format!("message {index}: {reason}"));
-        message(body, raw.get()).map_err(refused)
-    });
-    Ok(Parsed { messages: messages.collect::<Result<_, _>>()?, expected: expected_offset.map(offset_of) })
-}
-
+/// Makes a message of `raw`, which is a part of `within`.
 fn message(within: &Bytes, raw: &str) -> Result<Message, String> {
     if !is_object(raw.as_bytes()) {
         return Err("a JSON object is expected".to_owned());
     }
-    message_of(within, strict(raw.as_bytes())?)
-}
-
-/// Makes a message of `body`, which is a part of `within`.
-fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> {
+    let body: MessageBody<'_> = strict(raw.as_bytes())?;
     let payload = if is_base64("payload_encoding", body.payload_encoding.as_deref())? {
-        let text: String =
-            serde_json::from_str(body.payload).map_err(|_| "payload: base64 needs a string".to_owned())?;
+        let text: String = serde_json::from_str(body.payload.get())
+            .map_err(|_| "payload: base64 needs a string".to_owned())?;
         decode("payload", &text)?
     } else {
-        within.slice_ref(body.payload.as_bytes())
+        within.slice_ref(body.payload.get().as_bytes())
     };
     let key = key_of(body.key.unwrap_or_default(), body.key_encoding.as_deref())?;
     let partition = body.partition.map(|partition| PartitionId(partition.into()));
@@ -216,7 +210,7 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
     let deliver = deliver(after, at).ok_or("deliver_at_ms: not together with deliver_after_ms")?;
     let message = Message { key, payload, partition, deliver, headers, ..Message::default() };
     match body.tombstone {
-        Some(true) if body.payload == "null" => {
+        Some(true) if body.payload.get() == "null" => {
             Ok(Message { payload: Bytes::new(), is_tombstone: true, ..message })
         }
         Some(true) => Err("payload: that of a tombstone is null".to_owned()),
@@ -227,10 +221,6 @@ fn message_of(within: &Bytes, body: MessageBody<'_>) -> Result<Message, String> 
 /// Decodes the fields `key` and `key_encoding`.
 pub(super) fn key_of(key: String, encoding: Option<&str>) -> Result<Bytes, String> {
     if is_base64("key_encoding", encoding)? { decode("key", &key) } else { Ok(Bytes::from(key)) }
-}
-
-fn raw_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&'de str, D::Error> {
-    <&RawValue>::deserialize(deserializer).map(RawValue::get)
 }
 
 fn first_messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FirstMessages<'de>, D::Error> {

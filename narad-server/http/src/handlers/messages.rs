@@ -10,8 +10,7 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{
-    Consumer, DeliverTime, GroupStart, Headers, LONGEST_LEASE, Message, Offset, Producer, SHORTEST_LEASE,
-    Session,
+    Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, Offset, Producer, SHORTEST_LEASE, Session,
 };
 use narad_core::units::duration::{self, DurationError, WithUnits};
 use narad_queue::leases::{Consume, Delivery, Settle};
@@ -79,19 +78,16 @@ pub(crate) fn begin_produce<'a>(
     if let Some(key) = idempotency_key(uri, request, &body)? {
         producer = producer.idempotent(key);
     }
-    Ok((producer, message(query, headers::of_single(request)?, headers::trace_of(request), body)?))
-}
-
-/// Returns a message with the key, time, partition and expected offset of `query`.
-fn message(query: &Query, headers: Headers, trace: Headers, payload: Bytes) -> Result<Outgoing, ApiError> {
+    let headers = headers::of_single(request)?;
+    let trace = headers::trace_of(request);
     let key = query.bytes("key")?.map(Bytes::copy_from_slice).unwrap_or_default();
     let after = query.duration("deliver_after", Duration::ZERO, Duration::MAX)?;
     let deliver = deliver(after, query.unix_ms("deliver_at")?)
         .ok_or_else(|| ApiError::bad_request("deliver_at: not together with deliver_after"))?;
     let partition = query.partition()?;
     let is_tombstone = query.is_true("tombstone")?;
-    let message = Message { key, payload, partition, deliver, headers, trace, is_tombstone };
-    Ok(Outgoing { message, expected: append::expected_offset(query)? })
+    let message = Message { key, payload: body, partition, deliver, headers, trace, is_tombstone };
+    Ok((producer, Outgoing { message, expected: append::expected_offset(query)? }))
 }
 
 /// Returns the delivery time of a message. Returns `None` if both `after` and `at` are given.

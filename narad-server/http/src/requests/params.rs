@@ -87,17 +87,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Query {
     }
 }
 
-/// Splits a query into names and values, as they were sent.
-fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
-    let pairs = query.split('&').filter(|pair| !pair.is_empty());
-    pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-}
-
 impl Query {
     pub(crate) fn parse(query: &str) -> Self {
         let decoded =
             |(name, value)| Pair { name: decode(name).unwrap_or_else(|| name.into()), value: decode(value) };
-        Self(pairs(query).map(decoded).collect())
+        let pairs = query.split('&').filter(|pair| !pair.is_empty());
+        Self(pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).map(decoded).collect())
     }
 
     /// Returns the parameter names. A malformed name is returned undecoded.
