@@ -5,23 +5,23 @@ use std::sync::Arc;
 
 use axum::{
     BoxError,
-    http::{HeaderMap, Method, Request, header},
+    http::{Method, Request, header},
     response::Response,
 };
 use bytes::Bytes;
 use hyper::body::Body;
 use narad_broker::{
-    Broker, Headers, Session,
+    Broker, Session,
     front_end::{Held, Listener, Stop},
     security::Access,
 };
 use tokio::{net::TcpStream, time::timeout};
 
+pub use crate::requests::headers::trace_of;
 use crate::{
     ApiError, CONSUME, Link, Peer, Routes, Tls,
     gate::{body, guard},
     listen,
-    requests::headers,
     settings::Http,
 };
 
@@ -106,9 +106,4 @@ pub fn refuse_browsers<B>(request: &Request<B>, broker: &Broker) -> Result<(), A
     let may_be_browser = request.method() != Method::POST || request.headers().contains_key(header::ORIGIN);
     // Like a consume, each request counts as one that changes something.
     guard::check(request, Some(CONSUME), may_be_browser && broker.access() == Access::Loopback)
-}
-
-/// Returns the trace context of a request, for [`Message::trace`](narad_broker::Message::trace).
-pub fn trace_of(request: &HeaderMap) -> Headers {
-    headers::trace_of(request)
 }

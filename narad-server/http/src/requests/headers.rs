@@ -55,8 +55,8 @@ pub(crate) fn of_single(request: &HeaderMap) -> Result<Headers, ApiError> {
     Ok(marked.unwrap_or(own))
 }
 
-/// Returns the trace context of a request as message headers; none if it is malformed.
-pub(crate) fn trace_of(request: &HeaderMap) -> Headers {
+/// Returns the trace context of a request, for [`Message::trace`](narad_broker::Message::trace); none if it is malformed.
+pub fn trace_of(request: &HeaderMap) -> Headers {
     let Some(parent) = request.get(TRACEPARENT) else { return Headers::default() };
     let is_valid = parent.len() <= MAX_TRACE_BYTES
         && parent.to_str().is_ok_and(|parent| spans::remote(parent, None).is_some());
