@@ -224,7 +224,7 @@ impl Bed {
 
     pub(crate) async fn start_with(access: Access) -> Self {
         let clock = ManualClock::new();
-        Self::start_on(SimDisk::with_clock(seed(), Arc::new(clock.clone())), clock, access).await
+        Self::open(SimDisk::with_clock(seed(), Arc::new(clock.clone())), clock, access, |_| ()).await
     }
 
     /// Like [`start`](Self::start), and retention looks at the logs all the time.
@@ -233,10 +233,6 @@ impl Bed {
         let disk = SimDisk::with_clock(seed(), Arc::new(clock.clone()));
         Self::open(disk, clock, Access::Loopback, |options| options.sweep_interval = Duration::from_millis(5))
             .await
-    }
-
-    async fn start_on(disk: SimDisk, clock: ManualClock, access: Access) -> Self {
-        Self::open(disk, clock, access, |_| ()).await
     }
 
     async fn open(disk: SimDisk, clock: ManualClock, access: Access, adjust: fn(&mut StoreOptions)) -> Self {
