@@ -89,8 +89,7 @@ async fn one_ack_makes_the_default_group_count_in_all_partitions() {
     narad.create("t").await;
     narad.post("/v1/topics/t/produce?partition=1", "first").await.is(202);
     let first = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
-    let handle = first["receipt_handle"].as_str().unwrap();
-    narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.is(204);
+    narad.settle("t", &first, "").await.is(204);
 
     produce(&narad, "t", 3).await;
     narad.send(Method::PUT, "/v1/topics/t/groups/new", json!({"start": "latest"}).to_string()).await.is(201);

@@ -28,11 +28,9 @@ fn full() -> Vec<u8> {
     [vec![1 | 2], sized(b"\xFF"), vec![0, 0, 0, 3], headers.concat(), sized(b" {} ")].concat()
 }
 
-async fn broker_with(mut topic: Value) -> Narad {
+async fn broker_with(topic: Value) -> Narad {
     let narad = Narad::start().await;
-    topic["name"] = "t".into();
-    topic["partitions"] = 1.into();
-    narad.post("/v1/topics", topic.to_string()).await.is(201);
+    narad.create_single("t", topic).await;
     narad
 }
 

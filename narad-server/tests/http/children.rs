@@ -25,10 +25,6 @@ impl Narad {
         list["children"].as_array().unwrap().clone()
     }
 
-    async fn create_with(&self, body: Value) -> Answer {
-        self.post("/v1/topics", body.to_string()).await
-    }
-
     async fn produce(&self, topic: &str, payload: &str) -> Answer {
         self.post(&format!("/v1/topics/{topic}/produce"), payload.to_owned()).await
     }
@@ -215,8 +211,7 @@ async fn three_children_get_what_is_produced_after_the_attach_over_a_restart_too
         let url = url.replace("&partition=0", "");
         let answer = crate::http_support::answer(narad.client.get(&url)).await.is(200);
         for message in answer.json()["messages"].as_array().unwrap() {
-            let handle = message["receipt_handle"].as_str().unwrap();
-            narad.post(&format!("/v1/topics/now/ack?receipt_handle={handle}"), "").await.is(204);
+            narad.settle("now", message, "").await.is(204);
             handles += 1;
         }
     }

@@ -3,45 +3,28 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::{
-    http_support::{Answer, Narad},
-    secured::Secured,
-};
-
-impl Narad {
-    async fn add(&self, topic: Value) -> Answer {
-        self.post("/v1/topics", topic.to_string()).await
-    }
-
-    async fn change_t(&self, change: Value) -> Answer {
-        self.send(Method::PATCH, "/v1/topics/t", change.to_string()).await
-    }
-
-    async fn batch_to_t(&self, messages: Value) -> Answer {
-        self.post("/v1/topics/t/produce/batch", json!({"messages": messages}).to_string()).await
-    }
-}
+use crate::{http_support::Narad, secured::Secured};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_47_a_topic_gets_a_policy_keeps_it_and_loses_it() {
     let narad = Narad::start().await;
     assert_eq!(
-        narad.add(json!({"name": "t", "compaction": "none"})).await.is(201).json().get("compaction"),
+        narad.create_with(json!({"name": "t", "compaction": "none"})).await.is(201).json().get("compaction"),
         None
     );
     let policy = json!({"name": "latest", "min_delay": "1h"});
 
-    let changed = narad.change_t(json!({"compaction": policy, "max_bytes": 7})).await.is(200).json();
+    let changed = narad.edit("t", json!({"compaction": policy, "max_bytes": 7})).await.is(200).json();
     assert_eq!([&changed["compaction"], &changed["max_bytes"]], [&policy, &json!(7)]);
     assert_eq!(changed["retention_ms"], 604_800_000);
-    narad.change_t(json!({"compaction": null, "max_bytes": 0})).await.is(200);
+    narad.edit("t", json!({"compaction": null, "max_bytes": 0})).await.is(200);
     let narad = Narad::start_in(narad.stop().await, |_| ()).await;
     assert_eq!(narad.get("/v1/topics/t").await.json()["compaction"], policy);
     assert_eq!(narad.get("/v1/topics").await.json()["topics"][0]["compaction"], policy);
-    assert!(narad.change_t(json!({"partitions": 4})).await.error(400).contains("is compacted"));
+    assert!(narad.edit("t", json!({"partitions": 4})).await.error(400).contains("is compacted"));
 
-    assert_eq!(narad.change_t(json!({"compaction": "none"})).await.is(200).json().get("compaction"), None);
-    narad.change_t(json!({"partitions": 4})).await.is(200);
+    assert_eq!(narad.edit("t", json!({"compaction": "none"})).await.is(200).json().get("compaction"), None);
+    narad.edit("t", json!({"partitions": 4})).await.is(200);
     narad.stop().await;
 }
 
@@ -57,8 +40,8 @@ async fn cp_01_a_wrong_policy_is_refused_with_its_cause() {
         (json!(7), "compaction"),
         (json!({"name": "latest", "x": "x".repeat(20_000)}), "bytes"),
     ] {
-        let created = narad.add(json!({"name": "u", "compaction": policy})).await.error(400);
-        let changed = narad.change_t(json!({"compaction": policy})).await.error(400);
+        let created = narad.create_with(json!({"name": "u", "compaction": policy})).await.error(400);
+        let changed = narad.edit("t", json!({"compaction": policy})).await.error(400);
         assert!(created.starts_with("compaction: ") && created.contains(cause), "{created}");
         assert_eq!(created, changed);
     }
@@ -74,10 +57,10 @@ async fn cp_03_a_new_topic_with_latest_has_no_retention_unless_it_names_one() {
         (json!({"name": "b", "compaction": {"name": "latest"}, "retention_ms": 3_600_000}), 3_600_000),
         (json!({"name": "c", "compaction": "tombstones"}), 604_800_000),
     ] {
-        assert_eq!(narad.add(topic).await.is(201).json()["retention_ms"], retention_ms);
+        assert_eq!(narad.create_with(topic).await.is(201).json()["retention_ms"], retention_ms);
     }
     let sized = json!({"name": "d", "compaction": "latest", "retention": "consumed"});
-    assert_eq!(narad.add(sized).await.is(201).json()["retention"], "consumed");
+    assert_eq!(narad.create_with(sized).await.is(201).json()["retention"], "consumed");
     narad.stop().await;
 }
 
@@ -85,7 +68,9 @@ async fn cp_03_a_new_topic_with_latest_has_no_retention_unless_it_names_one() {
 async fn cp_40_a_tombstone_has_a_key_and_no_payload_and_passes_the_schema() {
     let narad = Narad::start().await;
     narad
-        .add(json!({"name": "t", "partitions": 1, "compaction": "latest", "schema": {"type": "null"}}))
+        .create_with(
+            json!({"name": "t", "partitions": 1, "compaction": "latest", "schema": {"type": "null"}}),
+        )
         .await
         .is(201);
     for (query, body, cause) in [
@@ -99,13 +84,13 @@ async fn cp_40_a_tombstone_has_a_key_and_no_payload_and_passes_the_schema() {
         assert!(error.starts_with(cause), "{error}");
     }
     let with_payload = json!([{"key": "a", "payload": 1, "tombstone": true}]);
-    assert!(narad.batch_to_t(with_payload).await.error(400).starts_with("message 0: payload"));
+    assert!(narad.put_batch("t", with_payload).await.error(400).starts_with("message 0: payload"));
     let forged = json!([{"key": "a", "payload": "", "payload_encoding": "base64", "headers": {"narad-tombstone": null}}]);
-    assert!(narad.batch_to_t(forged).await.error(400).contains("belong to the broker"));
+    assert!(narad.put_batch("t", forged).await.error(400).contains("belong to the broker"));
 
     narad.put("t", "key=a&tombstone=true", "").await.is(202);
     let batch = json!([{"key": "b", "payload": null, "tombstone": true, "headers": {"why": "left"}}, {"key": "c", "payload": null}]);
-    narad.batch_to_t(batch).await.is(202);
+    narad.put_batch("t", batch).await.is(202);
 
     for expected in
         [json!(["a", "null", null]), json!(["b", "null", {"why": "left"}]), json!(["c", "json", null])]
@@ -119,16 +104,17 @@ async fn cp_40_a_tombstone_has_a_key_and_no_payload_and_passes_the_schema() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_48_a_replay_says_that_compaction_has_removed_an_offset() {
     let narad = Narad::start().await;
-    narad.add(json!({"name": "t", "partitions": 1})).await.is(201);
+    narad.create_with(json!({"name": "t", "partitions": 1})).await.is(201);
     narad
-        .batch_to_t(
+        .put_batch(
+            "t",
             json!([{"key": "a", "payload": 1}, {"key": "a", "payload": 2}, {"key": "a", "payload": 3}]),
         )
         .await
         .is(202);
     assert!(narad.post("/v1/topics/t/compact", "").await.error(409).contains("--compaction"));
     assert!(narad.post("/v1/topics/t/erase", r#"{"key":"a"}"#).await.error(409).contains("--compaction"));
-    narad.change_t(json!({"compaction": "latest"})).await.is(200);
+    narad.edit("t", json!({"compaction": "latest"})).await.is(200);
 
     assert_eq!(narad.post("/v1/topics/t/compact", "").await.is(200).json()["removed_messages"], 2);
 
@@ -147,9 +133,11 @@ async fn cp_48_a_replay_says_that_compaction_has_removed_an_offset() {
 async fn cp_49_an_erase_names_the_topics_that_it_does_not_reach() {
     let narad = Narad::start().await;
     narad.create("dead").await;
-    narad.add(json!({"name": "t", "compaction": "tombstones", "dead_letter": "dead"})).await.is(201);
+    narad.create_with(json!({"name": "t", "compaction": "tombstones", "dead_letter": "dead"})).await.is(201);
     narad
-        .add(json!({"name": "later", "parent": "t", "fanout_delay_ms": 600_000, "compaction": "latest"}))
+        .create_with(
+            json!({"name": "later", "parent": "t", "fanout_delay_ms": 600_000, "compaction": "latest"}),
+        )
         .await
         .is(201);
     narad.put("t", "key=%FF", "1").await.is(202);

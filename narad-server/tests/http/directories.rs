@@ -37,13 +37,8 @@ async fn produce(narad: &Narad, topic: &str, payload: &str) {
 
 /// Consumes and acks the next message.
 async fn next(narad: &Narad, topic: &str) -> Option<Value> {
-    let answer = narad.get(&format!("/v1/topics/{topic}/consume?wait=2s")).await;
-    if answer.status == 204 {
-        return None;
-    }
-    let message = answer.is(200).json();
-    let receipt = message["receipt_handle"].as_str().unwrap();
-    narad.post(&format!("/v1/topics/{topic}/ack?receipt_handle={receipt}"), "").await.is(204);
+    let message = narad.take(topic, "wait=2s").await?;
+    narad.settle(topic, &message, "").await.is(204);
     Some(message["payload"].clone())
 }
 

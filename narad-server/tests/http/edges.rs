@@ -3,17 +3,13 @@
 use std::time::{Duration, Instant};
 
 use reqwest::Method;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::AsyncReadExt;
 
 use crate::http_support::{Narad, answer};
 
 /// Sends `head` unchanged, and reads until the server closes the connection.
 async fn raw(narad: &Narad, head: &str) -> String {
-    let mut stream = TcpStream::connect(narad.server.addr()).await.unwrap();
-    stream.write_all(head.as_bytes()).await.unwrap();
+    let mut stream = narad.send_raw(head).await;
     let mut answer = Vec::new();
     let closed = tokio::time::timeout(Duration::from_secs(5), stream.read_to_end(&mut answer)).await;
     assert!(closed.is_ok(), "still open: {head:.80} {}", String::from_utf8_lossy(&answer));
@@ -58,7 +54,6 @@ async fn names_that_no_topic_can_have_are_refused_on_every_route() {
             (Method::GET, "/consume"),
             (Method::POST, "/ack?receipt_handle=0:0:0"),
         ] {
-            let mut stream = TcpStream::connect(narad.server.addr()).await.unwrap();
             let request = format!(
                 "{method} /v1/topics/{name}{tail} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: 1\r\n\r\nx"
             );
@@ -67,7 +62,7 @@ async fn names_that_no_topic_can_have_are_refused_on_every_route() {
             } else {
                 request
             };
-            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut stream = narad.send_raw(&request).await;
             let mut text = String::new();
             stream.read_to_string(&mut text).await.unwrap();
             assert!(
@@ -144,9 +139,8 @@ async fn a_connection_that_is_kept_open_is_closed_after_its_idle_time_whatever_t
 async fn a_poll_whose_client_left_behind_a_second_request_takes_no_message() {
     let narad = Narad::start().await;
     narad.create("t").await;
-    let mut stream = TcpStream::connect(narad.server.addr()).await.unwrap();
     let poll = "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\n\r\n";
-    stream.write_all(format!("{poll}{poll}").as_bytes()).await.unwrap();
+    let stream = narad.send_raw(&format!("{poll}{poll}")).await;
     narad.until("/metrics", |metrics| metrics.text.contains("narad_http_requests_in_flight 2\n")).await;
     let start = Instant::now();
     drop(stream);
@@ -214,9 +208,7 @@ async fn the_waiting_consumes_of_one_client_leave_a_quarter_of_the_connections()
     let (consume, mut workers) =
         ("GET /v1/topics/t/consume?wait=10m HTTP/1.1\r\nhost: localhost\r\n\r\n", Vec::new());
     for _ in 0..6 {
-        let mut worker = TcpStream::connect(narad.server.addr()).await.unwrap();
-        worker.write_all(consume.as_bytes()).await.unwrap();
-        workers.push(worker);
+        workers.push(narad.send_raw(consume).await);
     }
     narad.until("/metrics", |metrics| metrics.text.contains("narad_http_requests_in_flight 7\n")).await;
     narad.until("/v1/topics/t/consume", |answer| answer.status == 429).await;

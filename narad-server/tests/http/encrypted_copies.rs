@@ -18,26 +18,9 @@ fn aead(dir: &Path) -> Value {
     json!({"name": "aead", "keys": {"file": file}})
 }
 
-async fn add(narad: &Narad, topic: Value) -> Answer {
-    narad.post("/v1/topics", topic.to_string()).await
-}
-
-async fn edit(narad: &Narad, topic: &str, settings: Value) -> Answer {
-    narad.send(Method::PATCH, &format!("/v1/topics/{topic}"), settings.to_string()).await
-}
-
 #[track_caller]
 fn assert_refused(answer: &Answer) {
     assert!(answer.error(400).contains("in clear"), "{answer:?}");
-}
-
-async fn reject_next(narad: &Narad, topic: &str) {
-    let message =
-        narad.until(&format!("/v1/topics/{topic}/consume?wait=5s"), |got| got.status == 200).await.json();
-    let handle = message["receipt_handle"].as_str().unwrap();
-    let rejected =
-        narad.post(&format!("/v1/topics/{topic}/ack?reject=true&receipt_handle={handle}"), "").await;
-    assert!(rejected.status.is_success(), "{rejected:?}");
 }
 
 fn has_card(path: &Path) -> bool {
@@ -53,11 +36,11 @@ async fn no_link_leads_from_an_encrypted_topic_to_a_plain_one() {
     let codec = aead(keys.path());
     let narad = Narad::start().await;
     narad.create("plain").await;
-    add(&narad, json!({"name": "cards", "codec": codec})).await.is(201);
+    narad.create_with(json!({"name": "cards", "codec": codec})).await.is(201);
 
-    assert_refused(&add(&narad, json!({"name": "new", "codec": codec, "dead_letter": "plain"})).await);
-    assert_refused(&add(&narad, json!({"name": "new", "codec": "zstd", "parent": "cards"})).await);
-    assert_refused(&edit(&narad, "cards", json!({"dead_letter": "plain"})).await);
+    assert_refused(&narad.create_with(json!({"name": "new", "codec": codec, "dead_letter": "plain"})).await);
+    assert_refused(&narad.create_with(json!({"name": "new", "codec": "zstd", "parent": "cards"})).await);
+    assert_refused(&narad.edit("cards", json!({"dead_letter": "plain"})).await);
     assert_refused(&narad.post("/v1/topics/cards/children", r#"{"child":"plain"}"#).await);
     let file = "[topics.first]\n[topics.cards]\ndead_letter = \"first\"\n";
     assert_refused(&narad.post("/v1/apply", file).await);
@@ -72,20 +55,20 @@ async fn a_chain_is_encrypted_from_its_end_and_stays_so() {
     let narad = Narad::start().await;
     narad.create("dead").await;
     narad.create("cards").await;
-    add(&narad, json!({"name": "child", "parent": "cards", "dead_letter": "dead"})).await.is(201);
+    narad.create_with(json!({"name": "child", "parent": "cards", "dead_letter": "dead"})).await.is(201);
 
-    assert_refused(&edit(&narad, "cards", encrypted.clone()).await);
-    assert_refused(&edit(&narad, "child", encrypted.clone()).await);
+    assert_refused(&narad.edit("cards", encrypted.clone()).await);
+    assert_refused(&narad.edit("child", encrypted.clone()).await);
     for topic in ["dead", "child", "cards"] {
-        edit(&narad, topic, encrypted.clone()).await.is(200);
+        narad.edit(topic, encrypted.clone()).await.is(200);
     }
 
     for topic in ["dead", "child"] {
-        assert_refused(&edit(&narad, topic, json!({"codec": "none"})).await);
+        assert_refused(&narad.edit(topic, json!({"codec": "none"})).await);
     }
     narad.send(Method::DELETE, "/v1/topics/dead", "").await.is(204);
-    assert_refused(&add(&narad, json!({"name": "dead"})).await);
-    let second = add(&narad, json!({"name": "second", "parent": "cards"})).await.is(201).json();
+    assert_refused(&narad.create_with(json!({"name": "dead"})).await);
+    let second = narad.create_with(json!({"name": "second", "parent": "cards"})).await.is(201).json();
     assert_eq!(second["codec"], encrypted["codec"]);
     narad.stop().await;
 }
@@ -95,10 +78,10 @@ async fn a_redrive_takes_an_encrypted_letter_to_no_plain_topic_but_its_own() {
     let keys = tempfile::tempdir().unwrap();
     let narad = Narad::start().await;
     narad.create("other").await;
-    add(&narad, json!({"name": "dead", "codec": aead(keys.path())})).await.is(201);
-    add(&narad, json!({"name": "plain", "dead_letter": "dead"})).await.is(201);
+    narad.create_with(json!({"name": "dead", "codec": aead(keys.path())})).await.is(201);
+    narad.create_with(json!({"name": "plain", "dead_letter": "dead"})).await.is(201);
     narad.post("/v1/topics/plain/produce", CARD).await.is(202);
-    reject_next(&narad, "plain").await;
+    narad.reject_next("plain", "").await;
 
     assert_refused(&narad.post("/v1/topics/dead/redrive", r#"{"to":"other"}"#).await);
     let back = narad.post("/v1/topics/dead/redrive", "{}").await.is(200).json();
@@ -112,9 +95,10 @@ async fn a_start_encrypts_the_copies_that_another_default_codec_has_exposed() {
     let keys = tempfile::tempdir().unwrap();
     let codec = aead(keys.path());
     let narad = Narad::start().await;
-    add(&narad, json!({"name": "dead", "codec": "none", "partitions": 1})).await.is(201);
+    narad.create_with(json!({"name": "dead", "codec": "none", "partitions": 1})).await.is(201);
     narad.create("cards").await;
-    add(&narad, json!({"name": "child", "codec": "none", "parent": "cards", "dead_letter": "dead"}))
+    narad
+        .create_with(json!({"name": "child", "codec": "none", "parent": "cards", "dead_letter": "dead"}))
         .await
         .is(201);
     let dir = narad.stop().await;
@@ -122,7 +106,7 @@ async fn a_start_encrypts_the_copies_that_another_default_codec_has_exposed() {
     let narad = Narad::start_in(dir, |config| config.storage.codec = codec).await;
     narad.ready().await;
     narad.post("/v1/topics/cards/produce", CARD).await.is(202);
-    reject_next(&narad, "child").await;
+    narad.reject_next("child", "").await;
 
     narad.until("/v1/topics/dead/consume?partition=0&offset=0", |got| got.text.contains(CARD)).await;
     assert!(!has_card(narad.stop().await.path()));
@@ -134,8 +118,8 @@ async fn the_reason_of_a_reject_that_waits_is_in_no_file() {
     let codec = aead(keys.path());
     let dead_keys = tempfile::tempdir().unwrap();
     let narad = Narad::start().await;
-    add(&narad, json!({"name": "dead", "codec": aead(dead_keys.path())})).await.is(201);
-    add(&narad, json!({"name": "cards", "codec": codec, "dead_letter": "dead"})).await.is(201);
+    narad.create_with(json!({"name": "dead", "codec": aead(dead_keys.path())})).await.is(201);
+    narad.create_with(json!({"name": "cards", "codec": codec, "dead_letter": "dead"})).await.is(201);
     narad.post("/v1/topics/cards/produce", CARD).await.is(202);
     let dir = narad.stop().await;
     // Without its keys, the dead-letter topic takes nothing.

@@ -7,27 +7,8 @@ use crate::http_support::{Answer, Narad};
 
 const ADDRESS: &str = "12 Mill Lane";
 
-async fn add(narad: &Narad, name: &str, mut topic: Value) {
-    topic["name"] = name.into();
-    topic["partitions"] = 1.into();
-    narad.post("/v1/topics", topic.to_string()).await.is(201);
-}
-
-async fn edit(narad: &Narad, topic: &str, settings: Value) {
-    narad.send(Method::PATCH, &format!("/v1/topics/{topic}"), settings.to_string()).await.is(200);
-}
-
 async fn produce(narad: &Narad, topic: &str, text: &'static str) {
     narad.post(&format!("/v1/topics/{topic}/produce?key=ann"), text).await.is(202);
-}
-
-async fn reject_next(narad: &Narad, topic: &str) {
-    let message =
-        narad.until(&format!("/v1/topics/{topic}/consume?wait=5s"), |got| got.status == 200).await.json();
-    let handle = message["receipt_handle"].as_str().unwrap();
-    let rejected =
-        narad.post(&format!("/v1/topics/{topic}/ack?reject=true&receipt_handle={handle}"), "").await;
-    assert!(rejected.status.is_success(), "{rejected:?}");
 }
 
 fn all_of(topic: &str) -> String {
@@ -45,18 +26,22 @@ async fn erase(narad: &Narad, topic: &str) -> Answer {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_49_an_erase_follows_children_and_dead_letters_and_fails_at_a_topic_without_a_policy() {
     let narad = Narad::start().await;
-    add(&narad, "last", json!({})).await;
-    add(&narad, "unused", json!({})).await;
-    add(&narad, "dead", json!({"compaction": "tombstones", "dead_letter": "last"})).await;
-    add(&narad, "orders", json!({"compaction": "tombstones", "dead_letter": "unused"})).await;
-    add(&narad, "child", json!({"compaction": "tombstones", "parent": "orders", "dead_letter": "dead"}))
+    narad.create_single("last", json!({})).await;
+    narad.create_single("unused", json!({})).await;
+    narad.create_single("dead", json!({"compaction": "tombstones", "dead_letter": "last"})).await;
+    narad.create_single("orders", json!({"compaction": "tombstones", "dead_letter": "unused"})).await;
+    narad
+        .create_single(
+            "child",
+            json!({"compaction": "tombstones", "parent": "orders", "dead_letter": "dead"}),
+        )
         .await;
     produce(&narad, "orders", ADDRESS).await;
-    reject_next(&narad, "child").await;
-    reject_next(&narad, "dead").await;
+    narad.reject_next("child", "").await;
+    narad.reject_next("dead", "").await;
 
     let refusal = erase(&narad, "orders").await.error(409);
-    edit(&narad, "last", json!({"compaction": "tombstones"})).await;
+    narad.edit("last", json!({"compaction": "tombstones"})).await.is(200);
     erase(&narad, "orders").await.is(200);
 
     assert!(
@@ -72,16 +57,16 @@ async fn cp_49_an_erase_follows_children_and_dead_letters_and_fails_at_a_topic_w
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_49_an_erase_deletes_no_dead_letter_of_another_topic() {
     let narad = Narad::start().await;
-    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
+    narad.create_single("dead", json!({"compaction": "tombstones"})).await;
     for topic in ["orders", "invoices"] {
-        add(&narad, topic, json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+        narad.create_single(topic, json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
     }
     produce(&narad, "invoices", "invoice 7").await;
-    reject_next(&narad, "invoices").await;
+    narad.reject_next("invoices", "").await;
     erase(&narad, "orders").await.is(200);
-    reject_next(&narad, "orders").await;
+    narad.reject_next("orders", "").await;
     produce(&narad, "orders", ADDRESS).await;
-    reject_next(&narad, "orders").await;
+    narad.reject_next("orders", "").await;
 
     let refusal = erase(&narad, "orders").await.error(409);
 
@@ -93,16 +78,16 @@ async fn cp_49_an_erase_deletes_no_dead_letter_of_another_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_49_an_erase_finds_the_copies_of_former_links_and_of_redrives() {
     let narad = Narad::start().await;
-    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
-    add(&narad, "repairs", json!({})).await;
-    add(&narad, "orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
-    add(&narad, "child", json!({"parent": "orders"})).await;
+    narad.create_single("dead", json!({"compaction": "tombstones"})).await;
+    narad.create_single("repairs", json!({})).await;
+    narad.create_single("orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+    narad.create_single("child", json!({"parent": "orders"})).await;
     produce(&narad, "orders", ADDRESS).await;
-    reject_next(&narad, "orders").await;
+    narad.reject_next("orders", "").await;
     narad.until(&all_of("child"), |got| got.text.contains(ADDRESS)).await;
     narad.post("/v1/topics/dead/redrive", r#"{"to":"repairs"}"#).await.is(200);
     narad.send(Method::DELETE, "/v1/topics/orders/children/child", "").await.is(204);
-    edit(&narad, "orders", json!({"dead_letter": ""})).await;
+    narad.edit("orders", json!({"dead_letter": ""})).await.is(200);
 
     let refusal = erase(&narad, "orders").await.error(409);
 
@@ -114,11 +99,11 @@ async fn cp_49_an_erase_finds_the_copies_of_former_links_and_of_redrives() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_49_an_erase_finds_the_copies_behind_a_deleted_topic() {
     let narad = Narad::start().await;
-    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
-    add(&narad, "orders", json!({"compaction": "tombstones"})).await;
-    add(&narad, "child", json!({"parent": "orders", "dead_letter": "dead"})).await;
+    narad.create_single("dead", json!({"compaction": "tombstones"})).await;
+    narad.create_single("orders", json!({"compaction": "tombstones"})).await;
+    narad.create_single("child", json!({"parent": "orders", "dead_letter": "dead"})).await;
     produce(&narad, "orders", ADDRESS).await;
-    reject_next(&narad, "child").await;
+    narad.reject_next("child", "").await;
     narad.send(Method::DELETE, "/v1/topics/child", "").await.is(204);
 
     let refusal = erase(&narad, "orders").await.error(409);
@@ -141,11 +126,11 @@ async fn run(narad: &Narad, path: &str, body: Value) {
 async fn cp_49_an_erase_of_a_restored_topic_finds_the_copies_of_its_former_links() {
     let backup = tempfile::tempdir().unwrap();
     let narad = Narad::start().await;
-    add(&narad, "dead", json!({"compaction": "tombstones"})).await;
-    add(&narad, "orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
-    add(&narad, "child", json!({"parent": "orders"})).await;
+    narad.create_single("dead", json!({"compaction": "tombstones"})).await;
+    narad.create_single("orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+    narad.create_single("child", json!({"parent": "orders"})).await;
     produce(&narad, "orders", ADDRESS).await;
-    reject_next(&narad, "orders").await;
+    narad.reject_next("orders", "").await;
     narad.until(&all_of("child"), |got| got.text.contains(ADDRESS)).await;
     run(&narad, "/v1/backups", json!({"to": backup.path()})).await;
     narad.send(Method::DELETE, "/v1/topics/orders", "").await.is(204);

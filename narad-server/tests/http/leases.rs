@@ -4,32 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::http_support::{Answer, Narad};
-
-impl Narad {
-    pub(crate) async fn put(&self, topic: &str, query: &str, payload: &str) -> Answer {
-        self.post(&format!("/v1/topics/{topic}/produce?{query}"), payload.to_owned()).await
-    }
-
-    /// Leases the next message of a topic.
-    pub(crate) async fn take(&self, topic: &str, query: &str) -> Option<Value> {
-        let answer = self.get(&format!("/v1/topics/{topic}/consume?{query}")).await;
-        match answer.status.as_u16() {
-            204 => None,
-            _ => Some(answer.is(200).json()),
-        }
-    }
-
-    /// Leases the next message, which must come within 10 seconds.
-    pub(crate) async fn take_next(&self, topic: &str, query: &str) -> Value {
-        self.take(topic, &format!("wait=10s&{query}")).await.expect("a message")
-    }
-
-    pub(crate) async fn settle(&self, topic: &str, message: &Value, query: &str) -> Answer {
-        let handle = message["receipt_handle"].as_str().unwrap();
-        self.post(&format!("/v1/topics/{topic}/ack?receipt_handle={handle}&{query}"), "").await
-    }
-}
+use crate::http_support::Narad;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ms_10_ms_11_deliveries_are_counted_over_a_restart() {

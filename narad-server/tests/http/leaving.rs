@@ -12,19 +12,13 @@ use crate::http_support::Narad;
 /// Much shorter than a lease, and much longer than any request takes.
 const SOON: Duration = Duration::from_secs(10);
 
-async fn send(narad: &Narad, request: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(narad.server.addr()).await.unwrap();
-    stream.write_all(request.as_bytes()).await.unwrap();
-    stream
-}
-
 fn get(path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n")
 }
 
 /// Sends a request, closes the sending side, and reads the answer.
 async fn half_closed(narad: &Narad, request: &str) -> String {
-    let mut stream = send(narad, request).await;
+    let mut stream = narad.send_raw(request).await;
     stream.shutdown().await.unwrap();
     let mut answer = String::new();
     tokio::time::timeout(SOON, stream.read_to_string(&mut answer)).await.expect("an answer").unwrap();
@@ -70,7 +64,7 @@ async fn a_client_that_closes_its_side_gets_its_answer() {
 async fn a_parked_poll_whose_client_closes_its_side_is_answered_with_what_is_there() {
     let narad = Narad::start().await;
     narad.create("t").await;
-    let mut stream = send(&narad, &get("/v1/topics/t/consume?wait=10s")).await;
+    let mut stream = narad.send_raw(&get("/v1/topics/t/consume?wait=10s")).await;
     parked(&narad, 1).await;
     let start = Instant::now();
     stream.shutdown().await.unwrap();
@@ -85,7 +79,7 @@ async fn a_parked_poll_whose_client_closes_its_side_is_answered_with_what_is_the
 async fn a_client_that_leaves_while_it_waits_takes_no_message() {
     let narad = Narad::start().await;
     narad.create("t").await;
-    let stream = send(&narad, &get("/v1/topics/t/consume?wait=10s")).await;
+    let stream = narad.send_raw(&get("/v1/topics/t/consume?wait=10s")).await;
     parked(&narad, 1).await;
     drop(stream);
     parked(&narad, 0).await;
@@ -106,7 +100,7 @@ async fn a_reset_after_a_whole_answer_keeps_the_lease() {
         let request = format!(
             "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\nconnection: {connection}\r\n\r\n"
         );
-        let mut stream = send(&narad, &request).await;
+        let mut stream = narad.send_raw(&request).await;
         if closes_first {
             stream.shutdown().await.unwrap();
         }
@@ -182,7 +176,7 @@ async fn a_client_that_reads_its_answer_and_leaves_keeps_its_message() {
     let narad = Narad::start().await;
     narad.create("t").await;
     narad.post("/v1/topics/t/produce", "x").await.is(202);
-    let mut stream = send(&narad, &get("/v1/topics/t/consume?wait=10s")).await;
+    let mut stream = narad.send_raw(&get("/v1/topics/t/consume?wait=10s")).await;
     let handle = read_handle(&mut stream).await;
     drop(stream);
     narad.get("/v1/topics/t/consume?wait=300ms").await.is(204);

@@ -18,8 +18,7 @@ async fn a_restart_keeps_topics_messages_and_acks() {
     }
     let first = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
     assert_eq!(first["payload"], "one");
-    let handle = first["receipt_handle"].as_str().unwrap();
-    narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.is(204);
+    narad.settle("t", &first, "").await.is(204);
     let dir = narad.stop().await;
 
     let narad = Narad::start_in(dir, |_| ()).await;

@@ -52,6 +52,7 @@ mod openapi;
 mod quotas;
 mod reads;
 mod redrive;
+mod requests;
 mod schemas;
 mod seek;
 mod small_messages;

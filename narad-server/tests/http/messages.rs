@@ -7,10 +7,6 @@ use serde_json::{Value, json};
 
 use crate::http_support::{Narad, answer};
 
-async fn consume(narad: &Narad, query: &str) -> Value {
-    narad.get(&format!("/v1/topics/t/consume?wait=10s{query}")).await.is(200).json()
-}
-
 fn handle(message: &Value) -> &str {
     message["receipt_handle"].as_str().unwrap()
 }
@@ -46,19 +42,19 @@ async fn any_bytes_come_back() {
     let narad = Narad::start().await;
     narad.create("t").await;
     narad.post("/v1/topics/t/produce?partition=0", "hello").await.is(202);
-    let text = consume(&narad, "").await;
+    let text = narad.take_next("t", "").await;
     assert_eq!(
         (&text["payload"], &text["payload_type"], text.get("key")),
         (&json!("hello"), &json!("text"), None)
     );
     narad.post("/v1/topics/t/produce?partition=0&key=%FF", vec![0xFF, 0x00]).await.is(202);
-    let binary = consume(&narad, "").await;
+    let binary = narad.take_next("t", "").await;
     assert_eq!((&binary["payload"], &binary["payload_encoding"]), (&json!("/wA="), &json!("base64")));
     assert_eq!((&binary["key"], &binary["key_encoding"]), (&json!("/w=="), &json!("base64")));
     assert_eq!(binary["payload_type"], "binary");
     let large = vec![b'x'; 1 << 20];
     narad.post("/v1/topics/t/produce?partition=0", large.clone()).await.is(202);
-    assert_eq!(consume(&narad, "").await["payload"].as_str().unwrap().len(), large.len());
+    assert_eq!(narad.take_next("t", "").await["payload"].as_str().unwrap().len(), large.len());
     narad.stop().await;
 }
 
@@ -71,12 +67,12 @@ async fn a_key_keeps_its_partition_and_without_one_they_take_turns() {
     }
     // FNV-1a of "foobar" is 0xBF9CF968.
     for _ in 0..2 {
-        assert_eq!(consume(&narad, "").await["partition"], 0xBF9C_F968_u32 % 3);
+        assert_eq!(narad.take_next("t", "").await["partition"], 0xBF9C_F968_u32 % 3);
     }
     let mut seen = Vec::new();
     for _ in 0..3 {
         narad.post("/v1/topics/t/produce", "x").await.is(202);
-        seen.push(consume(&narad, "").await["partition"].as_u64().unwrap());
+        seen.push(narad.take_next("t", "").await["partition"].as_u64().unwrap());
         // An invalid batch uses no turn. Otherwise these two would make every valid message go to the same partition.
         let invalid = r#"{"messages":[{"payload":1},{"payload":1,"partition":3}]}"#;
         for _ in 0..2 {
@@ -107,7 +103,7 @@ async fn a_batch_without_keys_stays_together_and_the_next_one_goes_on() {
             narad.post("/v1/topics/t/produce/batch", body).await.is(202);
             let mut seen = Vec::new();
             while seen.len() < 3 {
-                let message = consume(&narad, "").await;
+                let message = narad.take_next("t", "").await;
                 if message["payload"] != "named" {
                     seen.push((message["partition"].as_u64().unwrap(), message["payload"].clone()));
                 }
@@ -129,7 +125,7 @@ async fn leases_are_given_back_renewed_and_run_out() {
     let narad = Narad::start().await;
     narad.post("/v1/topics", r#"{"name":"t","visibility_timeout_ms":300}"#).await.is(201);
     narad.post("/v1/topics/t/produce", "x").await.is(202);
-    let first = consume(&narad, "").await;
+    let first = narad.take_next("t", "").await;
     let settle = |message: &Value, extend: &str| {
         format!("/v1/topics/t/ack?receipt_handle={}&extend={extend}", handle(message))
     };
@@ -141,7 +137,7 @@ async fn leases_are_given_back_renewed_and_run_out() {
     assert_ne!(handle(&first), handle(&second));
     narad.post(&settle(&first, "true"), "").await.error(410);
     // This request waits until the lease expires, which wakes it.
-    let third = consume(&narad, "").await;
+    let third = narad.take_next("t", "").await;
     assert_eq!(third["offset"], 0);
     narad.post(&settle(&second, "0"), "").await.error(410);
     narad.post(&settle(&third, "2"), "").await.error(400);
@@ -155,8 +151,8 @@ async fn batches_of_acks_are_settled_one_by_one() {
     for _ in 0..2 {
         narad.post("/v1/topics/t/produce?partition=0", "x").await.is(202);
     }
-    let one = consume(&narad, "").await;
-    let two = consume(&narad, "").await;
+    let one = narad.take_next("t", "").await;
+    let two = narad.take_next("t", "").await;
     let body = json!({"receipt_handles": [handle(&one), "nonsense", handle(&one), handle(&two)]}).to_string();
     let results = narad.post("/v1/topics/t/ack", body.clone()).await.is(200).json();
     let statuses: Vec<_> =
@@ -195,7 +191,7 @@ async fn a_batch_is_produced_whole_or_not_at_all() {
 
     let mut payloads = Vec::new();
     while payloads.len() < 3 {
-        let batch = consume(&narad, "&max=10").await;
+        let batch = narad.take_next("t", "max=10").await;
         payloads
             .extend(batch["messages"].as_array().unwrap().iter().map(|message| message["payload"].clone()));
     }
@@ -227,7 +223,7 @@ async fn replay_reads_without_leasing() {
     let narad = Narad::start().await;
     narad.create("t").await;
     narad.post("/v1/topics/t/produce?partition=0", "x").await.is(202);
-    consume(&narad, "").await;
+    narad.take_next("t", "").await;
     for _ in 0..2 {
         let message = narad.get("/v1/topics/t/consume?partition=0&offset=0").await.is(200).json();
         assert_eq!((&message["payload"], message.get("receipt_handle")), (&json!("x"), None));

@@ -33,8 +33,7 @@ async fn produce(narad: &Narad, payload: &str) {
 async fn take(narad: &Narad, expected: &str) {
     let message = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
     assert_eq!(message["payload"], expected);
-    let receipt = message["receipt_handle"].as_str().unwrap();
-    narad.post(&format!("/v1/topics/t/ack?receipt_handle={receipt}"), "").await.is(204);
+    narad.settle("t", &message, "").await.is(204);
 }
 
 /// Creates the topic again, and asserts that it delivers exactly the new messages, before and after a restart.

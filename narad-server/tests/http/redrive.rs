@@ -6,11 +6,6 @@ use serde_json::{Value, json};
 use crate::http_support::{Answer, Narad};
 
 impl Narad {
-    async fn create_single(&self, name: &str, mut settings: Value) {
-        (settings["name"], settings["partitions"]) = (name.into(), 1.into());
-        self.post("/v1/topics", settings.to_string()).await.is(201);
-    }
-
     /// Waits until the only partition of a topic ends at `end`.
     async fn reaches(&self, topic: &str, end: u64) {
         let is_there = |answer: &Answer| answer.json()["partition_stats"][0]["high_watermark"] == end;
@@ -19,12 +14,6 @@ impl Narad {
 
     async fn redrive(&self, topic: &str, body: Value) -> Answer {
         self.post(&format!("/v1/topics/{topic}/redrive"), body.to_string()).await
-    }
-
-    async fn reject_next(&self, topic: &str, query: &str) -> Value {
-        let message = self.take_next(topic, query).await;
-        self.settle(topic, &message, &format!("reject=true&{query}")).await.is(204);
-        message
     }
 }
 

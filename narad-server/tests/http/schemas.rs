@@ -26,20 +26,12 @@ async fn create(narad: &Narad, schema: &Value) {
     narad.post("/v1/topics", body.to_string()).await.is(201);
 }
 
-async fn patch(narad: &Narad, body: Value) -> Answer {
-    narad.send(Method::PATCH, "/v1/topics/orders", body.to_string()).await
-}
-
 async fn versions(narad: &Narad) -> Value {
     narad.get("/v1/topics/orders/schema").await.is(200).json()
 }
 
 async fn produce(narad: &Narad, payload: impl Into<reqwest::Body>) -> Answer {
     narad.post("/v1/topics/orders/produce", payload).await
-}
-
-async fn batch(narad: &Narad, messages: Value) -> Answer {
-    narad.post("/v1/topics/orders/produce/batch", json!({"messages": messages}).to_string()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,9 +45,10 @@ async fn versions_are_kept_as_they_were_written_and_survive_a_restart() {
         answer.json(),
         json!({"topic": "orders", "version": 1, "versions": [{"version": 1, "schema": order()}]})
     );
-    patch(&narad, json!({"schema": order()})).await.is(200);
+    narad.edit("orders", json!({"schema": order()})).await.is(200);
     assert_eq!(versions(&narad).await["version"], 1, "the same is no new version");
-    patch(&narad, json!({"schema": order_with_note(), "schema_base_version": 1, "retention_ms": 0}))
+    narad
+        .edit("orders", json!({"schema": order_with_note(), "schema_base_version": 1, "retention_ms": 0}))
         .await
         .is(200);
     let kept = versions(&narad).await;
@@ -86,14 +79,14 @@ async fn a_topic_gets_its_first_schema_later_and_null_changes_nothing() {
     let described = narad.get("/v1/topics/orders").await.is(200).json();
     assert_eq!((&described["schema_version"], &described["schema"]), (&json!(0), &Value::Null));
     produce(&narad, "not json").await.is(202);
-    patch(&narad, json!({"schema": null})).await.error(400);
-    patch(&narad, json!({"schema": order(), "schema_base_version": 1})).await.error(409);
-    patch(&narad, json!({"schema_base_version": 0})).await.error(400);
-    patch(&narad, json!({"schema": order(), "schema_base_version": 0})).await.is(200);
+    narad.edit("orders", json!({"schema": null})).await.error(400);
+    narad.edit("orders", json!({"schema": order(), "schema_base_version": 1})).await.error(409);
+    narad.edit("orders", json!({"schema_base_version": 0})).await.error(400);
+    narad.edit("orders", json!({"schema": order(), "schema_base_version": 0})).await.is(200);
     produce(&narad, "not json").await.error(400);
-    patch(&narad, json!({"schema": null, "retention_ms": 0})).await.is(200);
+    narad.edit("orders", json!({"schema": null, "retention_ms": 0})).await.is(200);
     assert_eq!(versions(&narad).await["version"], 1);
-    patch(&narad, json!({"schema": {}})).await.is(200);
+    narad.edit("orders", json!({"schema": {}})).await.is(200);
     produce(&narad, r#"{"id":"x"}"#).await.is(202);
     produce(&narad, "not json").await.error(400);
     narad.stop().await;
@@ -120,7 +113,11 @@ async fn what_is_no_schema_is_refused_and_nothing_is_created() {
     assert!(narad.post("/v1/topics", deep).await.error(400).contains("256"));
     create(&narad, &order()).await;
     assert!(
-        patch(&narad, json!({"schema": {"type": 1}, "partitions": 5})).await.error(400).contains("/type")
+        narad
+            .edit("orders", json!({"schema": {"type": 1}, "partitions": 5}))
+            .await
+            .error(400)
+            .contains("/type")
     );
     assert_eq!(narad.get("/v1/topics/orders").await.json()["partitions"], 3, "all or nothing");
     narad.stop().await;
@@ -139,13 +136,13 @@ async fn a_version_that_takes_less_is_refused_and_the_place_named() {
     for (schema, place) in
         [(stricter, "/required"), (narrower, "/properties/id/type"), (closed, "/additionalProperties")]
     {
-        let error = patch(&narad, json!({"schema": schema, "partitions": 5})).await.error(400);
+        let error = narad.edit("orders", json!({"schema": schema, "partitions": 5})).await.error(400);
         assert!(error.contains(place), "{error}");
     }
     assert_eq!(versions(&narad).await["version"], 1);
     assert_eq!(narad.get("/v1/topics/orders").await.json()["partitions"], 3, "all or nothing");
-    patch(&narad, json!({"schema": order_with_note(), "schema_base_version": 2})).await.error(409);
-    patch(&narad, json!({"schema": order_with_note(), "schema_base_version": -1})).await.error(400);
+    narad.edit("orders", json!({"schema": order_with_note(), "schema_base_version": 2})).await.error(409);
+    narad.edit("orders", json!({"schema": order_with_note(), "schema_base_version": -1})).await.error(400);
     narad.stop().await;
 }
 
@@ -164,14 +161,17 @@ async fn a_payload_must_be_what_the_schema_asks_for() {
     let message = narad.get("/v1/topics/orders/consume?wait=10s").await.is(200);
     assert!(message.text.contains(payload), "stored as it came: {}", message.text);
 
-    let error =
-        batch(&narad, json!([{"payload": {"id": 1}}, {"payload": {"id": 2}}, {"payload": {"id": "x"}}]));
+    let error = narad.put_batch(
+        "orders",
+        json!([{"payload": {"id": 1}}, {"payload": {"id": 2}}, {"payload": {"id": "x"}}]),
+    );
     let error = error.await.error(400);
     assert!(error.starts_with("message 2: ") && error.contains("/id"), "{error}");
     // "eyJpZCI6N30=" is {"id":7}, and "aGVsbG8=" is hello.
     let base64 = |text: &str| json!({"payload": text, "payload_encoding": "base64"});
-    batch(&narad, json!([base64("eyJpZCI6N30=")])).await.is(202);
-    let error = batch(&narad, json!([base64("eyJpZCI6N30="), base64("aGVsbG8=")])).await.error(400);
+    narad.put_batch("orders", json!([base64("eyJpZCI6N30=")])).await.is(202);
+    let error =
+        narad.put_batch("orders", json!([base64("eyJpZCI6N30="), base64("aGVsbG8=")])).await.error(400);
     assert!(error.starts_with("message 1: "), "{error}");
     let next = narad.get("/v1/topics/orders/consume?wait=10s").await.is(200).json();
     assert_eq!(next["payload"], json!({"id": 7}), "a batch that was refused left nothing");
@@ -202,7 +202,7 @@ async fn a_new_version_counts_as_soon_as_it_is_answered() {
     create(&narad, &json!({"type": "integer", "maximum": 0})).await;
     for maximum in 1..30 {
         produce(&narad, maximum.to_string()).await.error(400);
-        patch(&narad, json!({"schema": {"type": "integer", "maximum": maximum}})).await.is(200);
+        narad.edit("orders", json!({"schema": {"type": "integer", "maximum": maximum}})).await.is(200);
         produce(&narad, maximum.to_string()).await.is(202);
     }
     narad.stop().await;
@@ -213,7 +213,10 @@ async fn of_changes_with_one_base_one_wins_and_without_a_base_all_follow_each_ot
     let narad = Narad::start().await;
     create(&narad, &json!({"type": "integer", "maximum": 0})).await;
     let with = |maximum: u32, base: Option<u32>| {
-        patch(&narad, json!({"schema": {"type": "integer", "maximum": maximum}, "schema_base_version": base}))
+        narad.edit(
+            "orders",
+            json!({"schema": {"type": "integer", "maximum": maximum}, "schema_base_version": base}),
+        )
     };
     for round in 1..6 {
         let answers =
@@ -241,11 +244,11 @@ async fn versions_are_bounded() {
     let narad = Narad::start().await;
     create(&narad, &json!({"maximum": 0})).await;
     for maximum in 1..100 {
-        patch(&narad, json!({"schema": {"maximum": maximum}})).await.is(200);
+        narad.edit("orders", json!({"schema": {"maximum": maximum}})).await.is(200);
     }
-    let error = patch(&narad, json!({"schema": {"maximum": 100}})).await.error(409);
+    let error = narad.edit("orders", json!({"schema": {"maximum": 100}})).await.error(409);
     assert!(error.contains("100 versions"), "{error}");
-    patch(&narad, json!({"schema": {"maximum": 99}})).await.is(200);
+    narad.edit("orders", json!({"schema": {"maximum": 99}})).await.is(200);
     narad.stop().await;
 }
 
@@ -262,7 +265,7 @@ async fn a_child_without_a_schema_takes_its_parents_for_what_is_produced_to_it()
         .post("/v1/topics", r#"{"name":"other","schema":{"type":"object"},"parent":"orders"}"#)
         .await
         .is(201);
-    patch(&narad, json!({"schema": order_with_note(), "schema_base_version": 1})).await.is(200);
+    narad.edit("orders", json!({"schema": order_with_note(), "schema_base_version": 1})).await.is(200);
     let error = narad.post("/v1/topics/copy/produce", r#"{"id":1,"note":1}"#).await.error(400);
     assert!(error.contains("version 2"), "{error}");
     let versions = async |topic: &str| narad.get(&format!("/v1/topics/{topic}/schema")).await.is(200).json();
@@ -299,7 +302,7 @@ async fn a_schema_can_be_removed_and_the_next_one_begins_anew() {
     for (topic, status) in [("orders", 202), ("heir", 202), ("own", 400)] {
         produce_to(topic, "text").await.is(status);
     }
-    patch(&narad, json!({"schema": {"type": "integer"}, "schema_base_version": 0})).await.is(200);
+    narad.edit("orders", json!({"schema": {"type": "integer"}, "schema_base_version": 0})).await.is(200);
     for topic in ["orders", "heir"] {
         produce_to(topic, "7").await.is(202);
         produce_to(topic, r#"{"id":1}"#).await.is(400);
@@ -322,7 +325,7 @@ async fn no_field_name_hides_a_document_in_a_string() {
         assert!(answer.error(400).contains("integer"));
     }
     for answer in [
-        patch(&narad, json!({"codec": {"name": "zstd", "level": hidden}})).await,
+        narad.edit("orders", json!({"codec": {"name": "zstd", "level": hidden}})).await,
         narad.send(Method::PUT, "/v1/topics/orders/groups/g", json!({"start": hidden}).to_string()).await,
     ] {
         assert!(answer.error(400).contains("is reserved"));

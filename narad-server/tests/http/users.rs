@@ -2,10 +2,7 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
     http_support::Answer,
@@ -92,8 +89,7 @@ async fn finish_as_a_deleted_admin(narad: &Secured, request: &str, framing: &str
         "{request} HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {credentials}\r\nConnection: close\r\n\
          Expect: 100-continue\r\n{framing}\r\n\r\n"
     );
-    let mut stream = TcpStream::connect(narad.server().addr()).await.unwrap();
-    stream.write_all(head.as_bytes()).await.unwrap();
+    let mut stream = narad.0.send_raw(&head).await;
     // The broker asks for the body once it has checked the password.
     let mut go_on = [0; 25];
     stream.read_exact(&mut go_on).await.unwrap();
