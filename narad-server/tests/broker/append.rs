@@ -133,15 +133,15 @@ mod with_a_bucket {
         BucketDisk, Local, Options,
         testkit::{Faults, SimBucket},
     };
-    use narad_core::{
-        internal::testkit::seed,
-        runtime::{Runtime, RuntimeOptions},
-        testkit::SimDisk,
-    };
-    use narad_server::broker::{Broker, BrokerError, NewTopic, default_plugins};
+    use narad_core::{internal::testkit::seed, testkit::SimDisk};
+    use narad_server::broker::{Broker, BrokerError, NewTopic};
 
     use super::{append, batch, read};
-    use crate::{http_support::config, session, simulated::PATIENCE};
+    use crate::{
+        http_support::config,
+        session,
+        simulated::{PATIENCE, open_broker},
+    };
 
     /// Starts a broker on an empty disk. It takes the bucket over.
     async fn start(bucket: &SimBucket) -> Broker {
@@ -149,11 +149,7 @@ mod with_a_bucket {
         let mut options = Options::default();
         options.write_interval = Duration::ZERO;
         let disk = BucketDisk::open(local, Arc::new(bucket.clone()), &"narad".into(), options).await.unwrap();
-        let mut options = RuntimeOptions::default();
-        options.disk = Arc::new(disk);
-        Broker::open(Runtime::new(options), default_plugins().unwrap(), &config(Path::new("/data")))
-            .await
-            .unwrap()
+        open_broker(Arc::new(disk), &config(Path::new("/data"))).await
     }
 
     #[tokio::test(flavor = "multi_thread")]

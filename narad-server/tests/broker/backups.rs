@@ -1,30 +1,29 @@
 //! Tests backup requests: permissions, the limit of one backup at a time, and a target that hangs.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc};
 
 use narad_core::{
     internal::testkit::{CallKind, Fault, Gate},
-    runtime::{Runtime, RuntimeOptions},
     testkit::SimDisk,
 };
 use narad_server::broker::{
-    Broker, BrokerError, Message, NewTopic, default_plugins,
+    Broker, BrokerError, Message, NewTopic,
     internal::backup::{BackupDir, BackupState, Manifest},
 };
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::{http_support, secured::Secured, session};
-
-/// Longer than anything takes unless it is stuck.
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::{
+    http_support,
+    secured::Secured,
+    session,
+    simulated::{PATIENCE, open_broker},
+};
 
 /// Opens a broker on a simulated disk. Backups to `sim://` go to another one.
 async fn open(target: &SimDisk) -> Broker {
-    let mut options = RuntimeOptions::default();
-    options.disk = Arc::new(SimDisk::new(1));
     let config = http_support::config(Path::new("/data"));
-    let broker = Broker::open(Runtime::new(options), default_plugins().unwrap(), &config).await.unwrap();
+    let broker = open_broker(Arc::new(SimDisk::new(1)), &config).await;
     let target = BackupDir { disk: Arc::new(target.clone()), dir: "/backup".into(), can_link: false };
     broker.set_backup_stores(move |_| Ok(target.clone()));
     broker

@@ -10,18 +10,16 @@ use std::{
 use axum::{Extension, Router};
 use narad_core::{
     internal::testkit::{CallKind, Fault, Gate, seed},
-    runtime::{Runtime, RuntimeOptions},
     testkit::SimDisk,
 };
 use narad_server::{
-    broker::{Broker, default_plugins},
-    config::{Overrides, load},
+    broker::Broker,
     http::{App, Peer},
 };
 use reqwest::{Client, Method, Response};
 use tokio::net::TcpListener;
 
-use crate::clean_env;
+use crate::{clean_env, simulated::open_broker};
 
 /// Longer than anything that a test waits for.
 const BOUND: Duration = Duration::from_secs(30);
@@ -45,18 +43,10 @@ impl Api {
         let dir = tempfile::tempdir().unwrap();
         // The metadata are on a real file system.
         std::fs::create_dir(dir.path().join("meta")).unwrap();
-        let overrides = Overrides {
-            dev: true,
-            addr: Some("127.0.0.1:0".to_owned()),
-            data_dir: Some(dir.path().to_owned()),
-            ..Overrides::default()
-        };
-        let (mut config, _) = load(&overrides, []).unwrap();
+        let mut config = crate::http_support::config(dir.path());
         config.storage.direct_produce = false;
         let disk = SimDisk::new(seed());
-        let mut options = RuntimeOptions::default();
-        options.disk = Arc::new(disk.clone());
-        let broker = Broker::open(Runtime::new(options), default_plugins().unwrap(), &config).await.unwrap();
+        let broker = open_broker(Arc::new(disk.clone()), &config).await;
         let routes = App::new(broker.clone(), config.http).routes();
         let routes = Router::from(routes).layer(Extension(Peer(Ipv4Addr::LOCALHOST.into())));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

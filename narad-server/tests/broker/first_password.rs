@@ -4,21 +4,20 @@ use std::{path::PathBuf, sync::Arc};
 
 use narad_core::{
     internal::testkit::{Failure, Fault},
-    runtime::{Runtime, RuntimeOptions},
     testkit::SimDisk,
     units::secret::Secret,
 };
 use narad_server::{
-    broker::{Broker, default_plugins},
+    broker::Broker,
     config::{Overrides, load},
 };
+
+use crate::simulated::open_broker;
 
 async fn open(disk: &SimDisk) -> Broker {
     let overrides = Overrides { data_dir: Some(PathBuf::from("/data")), ..Overrides::default() };
     let config = load(&overrides, []).unwrap().0;
-    let mut options = RuntimeOptions::default();
-    options.disk = Arc::new(disk.process());
-    Broker::open(Runtime::new(options), default_plugins().unwrap(), &config).await.unwrap()
+    open_broker(Arc::new(disk.process()), &config).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

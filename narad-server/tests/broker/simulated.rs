@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use narad_broker::internal::Opening;
 use narad_core::{
     clock::Clock,
+    disk::Disk,
     internal::testkit::{CallKind, Fault, Gate, seed},
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk},
@@ -146,6 +147,13 @@ impl Simulated {
         let consumer = self.session.consumer(topic).unwrap();
         if group.is_empty() { consumer } else { consumer.in_group(group, GroupStart::Earliest) }
     }
+}
+
+/// Opens a broker on `disk`, with the system's clock. It may not be ready yet.
+pub(crate) async fn open_broker(disk: Arc<dyn Disk>, settings: impl Into<BrokerSettings>) -> Broker {
+    let mut options = RuntimeOptions::default();
+    options.disk = disk;
+    Broker::open(Runtime::new(options), default_plugins().unwrap(), settings).await.unwrap()
 }
 
 /// Waits until `is_so` returns true. The deadline also holds while tokio's clock is paused.
