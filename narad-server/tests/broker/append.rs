@@ -2,16 +2,13 @@
 
 use std::ops::Range;
 
-use narad_core::internal::{
-    metrics::series::Families,
-    testkit::{CallKind, Failure, Fault},
-};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{
     BrokerError, IdempotencyKey, Message, NewTopic, Offset, PartitionId, Replayed, Session,
 };
 use serde_json::json;
 
-use crate::simulated::{Simulated, message};
+use crate::simulated::{Simulated, message, scrape};
 
 const ONE: PartitionId = PartitionId(1);
 
@@ -36,12 +33,6 @@ async fn read(session: &Session, offsets: Range<u64>) -> Vec<String> {
     payloads
 }
 
-async fn metrics(simulated: &Simulated) -> String {
-    let mut families = Families::default();
-    simulated.broker.add_all_series(&mut families).await;
-    narad_http::metrics_text(&families)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_lie_at_their_offsets_whatever_their_keys_and_survive_a_power_loss() {
     let simulated = Simulated::start().await;
@@ -52,7 +43,7 @@ async fn messages_lie_at_their_offsets_whatever_their_keys_and_survive_a_power_l
     assert_eq!(append(&simulated.session, batch(&["e"])).await.unwrap(), 4..5);
 
     let counted = "narad_messages_produced_total{topic=\"orders\",partition=\"1\"} 5\n";
-    assert!(metrics(&simulated).await.contains(counted));
+    assert!(scrape(&simulated.broker).await.contains(counted));
     simulated.disk.power_loss();
     let restarted = Simulated::start_on(simulated.disk.clone(), simulated.clock.clone()).await;
     assert_eq!(read(&restarted.session, 0..5).await, ["a", "b", "c", "d", "e"]);
@@ -85,7 +76,7 @@ async fn it_fails_with_its_partition_and_goes_to_no_other() {
     simulated.disk.clear_faults();
 
     assert!(matches!(refused, BrokerError::DiskFull), "{refused}");
-    assert!(metrics(&simulated).await.contains("{topic=\"orders\",reason=\"disk_full\"} 2\n"));
+    assert!(scrape(&simulated.broker).await.contains("{topic=\"orders\",reason=\"disk_full\"} 2\n"));
     assert_eq!(append(&simulated.session, batch(&["d"])).await.unwrap(), 1..2);
     assert_eq!(simulated.restart().await.end("orders").await, 2);
 }

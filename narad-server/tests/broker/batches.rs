@@ -1,10 +1,9 @@
 //! Settling and rejecting leases of several partitions at once.
 
-use narad_core::internal::metrics::series::Families;
 use narad_server::broker::{Message, PartitionId, Receipt, Settle};
 use serde_json::json;
 
-use crate::simulated::{self, PATIENCE, Simulated, message, until};
+use crate::simulated::{self, PATIENCE, Simulated, message, scrape, until};
 
 /// Returns the leases of six messages of one key, from two partitions in turn. The payloads are their indexes.
 async fn leased() -> (Simulated, Vec<Receipt>) {
@@ -44,8 +43,6 @@ async fn only_the_renewed_leases_of_a_batch_are_counted() {
 
     narad.consumer("t", "").settle_each(&receipts, Settle::Extend).await.unwrap();
 
-    let mut families = Families::default();
-    narad.broker.add_all_series(&mut families).await;
-    assert!(narad_http::metrics_text(&families).contains("narad_ack_extended_total{topic=\"t\"} 5\n"));
+    assert!(scrape(&narad.broker).await.contains("narad_ack_extended_total{topic=\"t\"} 5\n"));
     narad.stop().await;
 }

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use narad_core::{
-    internal::{
-        metrics::series::Families,
-        testkit::{CallKind, Failure, Fault, Gate},
-    },
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     testkit::Survival,
 };
 use narad_server::broker::{
@@ -15,7 +12,7 @@ use narad_server::broker::{
 };
 use serde_json::{Value, json};
 
-use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, message, until};
+use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, message, scrape, until};
 
 pub(crate) fn keyed(key: &str, payload: &str) -> Message {
     Message { key: key.to_owned().into(), ..message(payload) }
@@ -68,12 +65,6 @@ impl Simulated {
             found.extend(self.consumer(topic, "").read_run(request).await.unwrap().records.iter().map(shown));
         }
         found
-    }
-
-    pub(crate) async fn series(&self) -> String {
-        let mut families = Families::default();
-        self.broker.add_all_series(&mut families).await;
-        narad_http::metrics_text(&families)
     }
 
     async fn lose_power(self) -> Self {
@@ -150,7 +141,8 @@ async fn cp_33_a_failing_pass_shows_in_readiness_and_metrics_until_its_retry_wor
     bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("*.tmp.log").onwards());
     let value = async |name: &str| {
         let start = format!("narad_compaction_{name}{{topic=\"t\",partition=\"0\"}} ");
-        bed.series().await.lines().find_map(|line| line.strip_prefix(&start)?.parse::<f64>().ok()).unwrap()
+        let series = scrape(&bed.broker).await;
+        series.lines().find_map(|line| line.strip_prefix(&start)?.parse::<f64>().ok()).unwrap()
     };
 
     bed.clock.advance(2 * HOUR);

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::{
     compaction::{keyed, shown, tombstone},
-    simulated::{HOUR, NOTHING, PATIENCE, SECOND, Simulated, until},
+    simulated::{HOUR, NOTHING, PATIENCE, SECOND, Simulated, scrape, until},
 };
 
 impl Simulated {
@@ -39,7 +39,7 @@ impl Simulated {
         let group = Some(group).filter(|group| !group.is_empty());
         until(async || self.session.describe(topic, None, group).await.unwrap().partitions[0].lag() == 0)
             .await;
-        let series = self.series().await;
+        let series = scrape(&self.broker).await;
         let is_loss = |line: &&str| {
             ["corrupt_skipped", "dropped", "errors_total"].iter().any(|name| line.contains(name))
         };
@@ -208,7 +208,7 @@ async fn cp_43_a_child_gets_each_tombstone_and_has_its_own_policy() {
         until(async || bed.end("child").await == 4).await;
         assert_eq!(bed.replayed("child").await, ["a=1", "b=5000", "a deleted", "c=1"]);
         assert!(
-            bed.series()
+            scrape(&bed.broker)
                 .await
                 .contains("narad_fanout_child_dropped_messages{parent=\"t\",child=\"child\"} 0")
         );

@@ -3,16 +3,13 @@
 use std::sync::Arc;
 
 use narad_core::{
-    internal::{
-        metrics::series::Families,
-        testkit::{CallKind, Failure, Fault, seed},
-    },
+    internal::testkit::{CallKind, Failure, Fault, seed},
     testkit::{ManualClock, SimDisk},
 };
 use narad_server::broker::{GroupStart, Message};
 use serde_json::json;
 
-use crate::simulated::{HOUR, Simulated, after, hold, message, until};
+use crate::simulated::{HOUR, Simulated, after, hold, message, scrape, until};
 
 const SEGMENT: &str = "orders/p00000/*.log";
 
@@ -36,9 +33,7 @@ async fn start() -> Simulated {
 
 async fn counts(simulated: &Simulated) -> Vec<(&'static str, u64)> {
     let session = &simulated.session;
-    let mut families = Families::default();
-    simulated.broker.add_all_series(&mut families).await;
-    let metrics = narad_http::metrics_text(&families);
+    let metrics = scrape(&simulated.broker).await;
     let metric = |name: &'static str| {
         let line = metrics.lines().find(|line| line.starts_with(name) && line.contains("\"orders\""));
         (name, line.unwrap().rsplit(' ').next().unwrap().parse().unwrap())

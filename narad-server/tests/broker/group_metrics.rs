@@ -4,7 +4,6 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::{
     disk::Disk,
-    internal::metrics::series::Families,
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk},
 };
@@ -13,7 +12,7 @@ use narad_server::broker::{
     UpTo, default_plugins,
 };
 
-use crate::{http_support, session};
+use crate::{http_support, session, simulated::scrape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -63,17 +62,11 @@ impl Bed {
         bed
     }
 
-    async fn metrics(&self) -> String {
-        let mut families = Families::default();
-        self.broker.add_all_series(&mut families).await;
-        narad_http::metrics_text(&families)
-    }
-
     /// Returns the first scrape that `holds`.
     async fn until(&self, holds: impl Fn(&str) -> bool) -> String {
         let begun = std::time::Instant::now();
         loop {
-            let text = self.metrics().await;
+            let text = scrape(&self.broker).await;
             if holds(&text) {
                 return text;
             }
@@ -199,7 +192,7 @@ async fn the_lag_of_a_partition_whose_files_do_not_state_its_end_is_not_zero() {
 
     bed.disk.alter("/data/topics/t/p00000/hwm", Vec::clear);
 
-    assert_eq!(value(&bed.metrics().await, LAG, "billing"), None);
+    assert_eq!(value(&scrape(&bed.broker).await, LAG, "billing"), None);
     assert_eq!(bed.session.describe("t", None, None).await.unwrap().partitions[0].lag(), 3);
     assert_eq!(bed.session.consumer("t").unwrap().groups().await.unwrap()[0].lag, Some(5));
     bed.broker.close(PATIENCE).await.unwrap();
@@ -220,7 +213,7 @@ async fn a_sum_is_unknown_while_a_partition_is_missing_and_an_accepted_loss_is_n
     };
     let text = bed.until(|text| text.contains(&due_lag(1))).await;
     assert!(!text.contains(&due_lag(0)), "{text}");
-    assert_eq!(value(&bed.metrics().await, LAG, "billing"), None);
+    assert_eq!(value(&scrape(&bed.broker).await, LAG, "billing"), None);
     bed.broker.sample_activity().await;
     let activity = bed.session.activity(0).await.topics.remove(0);
     assert_eq!((activity.lag, activity.samples.last().unwrap().is_lag_unknown), (None, true));

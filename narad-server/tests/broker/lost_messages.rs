@@ -4,10 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use narad_core::{
     disk::Disk,
-    internal::{
-        metrics::series::Families,
-        testkit::{CallKind, Failure, Fault},
-    },
+    internal::testkit::{CallKind, Failure, Fault},
     testkit::SimDisk,
 };
 use narad_server::broker::{
@@ -15,7 +12,7 @@ use narad_server::broker::{
 };
 use serde_json::json;
 
-use crate::simulated::{HOUR, Simulated, message, text, until};
+use crate::simulated::{HOUR, Simulated, message, scrape, text, until};
 
 fn to(partition: u32, payload: &str) -> Message {
     Message { partition: Some(PartitionId(partition)), ..message(payload) }
@@ -166,12 +163,8 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lag_counts_a_new_message_at_the_offset_of_an_acked_one() {
     let lag = async |narad: &Simulated| {
-        let mut families = Families::default();
-        narad.broker.add_all_series(&mut families).await;
         let series = "narad_consumer_lag_messages{topic=\"t\",partition=\"0\"} ";
-        narad_http::metrics_text(&families)
-            .lines()
-            .find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
+        scrape(&narad.broker).await.lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
     };
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;

@@ -3,15 +3,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use narad_broker::internal::Opening;
-use narad_core::{
-    internal::metrics::series::Families,
-    runtime::{Runtime, RuntimeOptions},
-};
+use narad_core::runtime::{Runtime, RuntimeOptions};
 use narad_server::broker::{Message, NewTopic, default_plugins, metric_names};
 use reqwest::Method;
 use serde_json::json;
 
-use crate::{http_support::Narad, session};
+use crate::{http_support::Narad, session, simulated::scrape};
 
 /// The documented metrics: name, type, labels.
 const TABLE: &str = "
@@ -209,11 +206,7 @@ async fn a_look_at_partitions_keeps_no_log_open_and_closed_ones_keep_their_serie
         ..Message::default()
     };
     session(&broker).producer("t").unwrap().produce(message).await.unwrap();
-    let look = || async {
-        let mut families = Families::default();
-        broker.add_all_series(&mut families).await;
-        narad_http::metrics_text(&families)
-    };
+    let look = || scrape(&broker);
     let lag = "narad_consumer_lag_messages{topic=\"t\",partition=\"0\"} 1\n";
     let closed = async {
         loop {

@@ -6,7 +6,10 @@ use narad_broker::internal::Opening;
 use narad_core::{
     clock::Clock,
     disk::Disk,
-    internal::testkit::{CallKind, Fault, Gate, seed},
+    internal::{
+        metrics::series::Families,
+        testkit::{CallKind, Fault, Gate, seed},
+    },
     runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk},
 };
@@ -166,6 +169,13 @@ pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
         }
     };
     tokio::time::timeout(PATIENCE, wait).await.expect("what is waited for does not come, or its check hangs");
+}
+
+/// Returns the metrics of `broker` as text.
+pub(crate) async fn scrape(broker: &Broker) -> String {
+    let mut families = Families::default();
+    broker.add_all_series(&mut families).await;
+    narad_http::metrics_text(&families)
 }
 
 /// Holds the next `call` on `file` until the gate opens.
