@@ -5,14 +5,10 @@ use std::time::Duration;
 use narad_server::broker::{BrokerError, Consume, Message, PartitionId, Settle};
 use serde_json::json;
 
-use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, message, text, until};
+use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, keyed, message, text, until};
 
 const GOOD: usize = 2500;
 const GROUPS: [&str; 2] = ["", "named"];
-
-fn keyed(key: &str, payload: &str) -> Message {
-    Message { key: key.to_owned().into(), ..message(payload) }
-}
 
 fn good() -> Vec<Message> {
     (0..GOOD).map(|number| keyed(&(number % 50).to_string(), "good")).collect()

@@ -12,11 +12,7 @@ use narad_server::broker::{
 };
 use serde_json::{Value, json};
 
-use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, message, scrape, until};
-
-pub(crate) fn keyed(key: &str, payload: &str) -> Message {
-    Message { key: key.to_owned().into(), ..message(payload) }
-}
+use crate::simulated::{HOUR, NOTHING, SECOND, Simulated, keyed, message, scrape, until};
 
 pub(crate) fn tombstone(key: &str) -> Message {
     Message { is_tombstone: true, ..keyed(key, "") }

@@ -10,8 +10,8 @@ use narad_server::broker::{
 use serde_json::json;
 
 use crate::{
-    compaction::{keyed, shown, tombstone},
-    simulated::{HOUR, NOTHING, PATIENCE, SECOND, Simulated, scrape, until},
+    compaction::{shown, tombstone},
+    simulated::{HOUR, NOTHING, PATIENCE, SECOND, Simulated, keyed, scrape, until},
 };
 
 impl Simulated {

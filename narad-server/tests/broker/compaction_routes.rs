@@ -4,8 +4,8 @@ use narad_server::broker::{BrokerError, ChildOf, NewTopic, TableChange, Topic, T
 use serde_json::json;
 
 use crate::{
-    compaction::{keyed, tombstone},
-    simulated::Simulated,
+    compaction::tombstone,
+    simulated::{Simulated, keyed},
 };
 
 async fn create_latest(bed: &Simulated, name: &str, parent: Option<&Topic>) -> Result<Topic, BrokerError> {

@@ -3,7 +3,7 @@
 use narad_server::broker::{BrokerError, Exceeded, Message, Settle};
 use serde_json::json;
 
-use crate::simulated::{HOUR, NOTHING, Simulated, after, message, text, until};
+use crate::simulated::{HOUR, NOTHING, Simulated, after, keyed, message, text, until};
 
 impl Simulated {
     /// Produces messages in batches, and waits until they are in their partition.
@@ -26,10 +26,6 @@ impl Simulated {
             all.extend(some);
         }
     }
-}
-
-fn keyed(key: &'static str, payload: &str) -> Message {
-    Message { key: key.into(), ..message(payload) }
 }
 
 fn numbers(range: impl Iterator<Item = usize>) -> Vec<String> {

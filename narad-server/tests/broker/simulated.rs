@@ -200,6 +200,10 @@ pub(crate) fn message(payload: &str) -> Message {
     Message { payload: payload.to_owned().into(), ..Message::default() }
 }
 
+pub(crate) fn keyed(key: &str, payload: &str) -> Message {
+    Message { key: key.to_owned().into(), ..message(payload) }
+}
+
 pub(crate) fn after(pause: Duration, payload: &str) -> Message {
     Message { deliver: Some(DeliverTime::After(pause)), ..message(payload) }
 }
