@@ -14,7 +14,8 @@ use tokio::time::sleep;
 use crate::{
     sim_cluster::{PATIENCE, Point, simulate},
     support::{
-        NODES, calm, create, message, partition_at, payload, produce, receive, request, start, stored, until,
+        NODES, calm, create, kill, message, partition_at, payload, produce, receive, request, start, stored,
+        until,
     },
 };
 
@@ -173,9 +174,7 @@ fn cl_06_an_idempotency_key_holds_through_any_node_and_over_a_takeover() {
             send(cluster.session(node), key, "same").await.unwrap();
         }
 
-        cluster.kill("a");
-        cluster.etcd.expire("a");
-        cluster.settle().await;
+        kill(&mut cluster, "a").await;
 
         for key in 0..6 {
             send(cluster.session("b"), key, "same").await.unwrap();

@@ -12,11 +12,11 @@ use narad_server::broker::{
 use serde_json::json;
 
 use crate::{
-    local_topics::{kill, local_at},
+    local_topics::local_at,
     sim_cluster::{PATIENCE, Point, SimCluster, simulate, sleep_really},
     support::{
-        calm, contents, create, message, move_to, partition_at, payload, produce, receive, request, shard_at,
-        start, stored, until, until_moved,
+        calm, contents, create, kill, message, move_to, partition_at, payload, produce, receive, request,
+        shard_at, start, stored, until, until_moved,
     },
 };
 

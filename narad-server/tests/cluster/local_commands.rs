@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 
 use crate::{
     clean_env,
-    local_topics::{kill, local_at, with_local_topic},
+    local_topics::{local_at, with_local_topic},
     sim_cluster::SimCluster,
-    support::until,
+    support::{kill, until},
 };
 
 /// Serves the API of node `a` while the stopper lives. Also returns its address.

@@ -11,14 +11,14 @@ use narad_server::broker::{
 use serde_json::json;
 
 use crate::{
-    local_topics::{edit, has_files, kill, local_at, until_no_moves, with_local_topic},
+    local_topics::{edit, has_files, local_at, until_no_moves, with_local_topic},
     sim_cluster::{
         PATIENCE,
         Point::{After, Before, Deleting},
         simulate,
     },
     support::{
-        calm, contents, create, is_degraded, message, payload, produce, receive, request, start, until,
+        calm, contents, create, is_degraded, kill, message, payload, produce, receive, request, start, until,
     },
 };
 

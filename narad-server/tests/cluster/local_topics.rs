@@ -26,7 +26,8 @@ use crate::{
     one_broker::{runtime_on, take_over},
     sim_cluster::{PATIENCE, SimCluster, backup_dir, simulate},
     support::{
-        NODES, calm, contents, create, message, payload, produce, receive, request, start, stored, until,
+        NODES, calm, contents, create, kill, message, payload, produce, receive, request, start, stored,
+        until,
     },
 };
 
@@ -56,13 +57,6 @@ pub(crate) async fn until_no_moves(cluster: &SimCluster) {
         until("all moves are finished", async || cluster.session(node).moves().await.unwrap().is_empty())
             .await;
     }
-    cluster.settle().await;
-}
-
-/// Kills a node, and waits until the others have its shards.
-pub(crate) async fn kill(cluster: &mut SimCluster, node: &str) {
-    cluster.kill(node);
-    cluster.etcd.expire(node);
     cluster.settle().await;
 }
 

@@ -10,11 +10,11 @@ use narad_server::broker::{ErrorKind, NewToken, NewTopic, NewUser, TopicEdit, in
 use serde_json::json;
 
 use crate::{
-    local_topics::{has_files, kill, local_at, with_local_topic},
+    local_topics::{has_files, local_at, with_local_topic},
     sim_cluster::{Point, simulate},
     support::{
-        NODES, calm, create, hold_first_messages, is_degraded, partition_at, produce, receive, shard_at,
-        start, start_patient, stored, until,
+        NODES, calm, create, hold_first_messages, is_degraded, kill, partition_at, produce, receive,
+        shard_at, start, start_patient, stored, until,
     },
 };
 

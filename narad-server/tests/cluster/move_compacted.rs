@@ -6,9 +6,8 @@ use serde_json::json;
 
 use crate::{
     compaction::set_policy,
-    local_topics::kill,
     sim_cluster::{Point, SimCluster, simulate},
-    support::{calm, contents, create, message, partition_at, shard_at, start, until, until_moved},
+    support::{calm, contents, create, kill, message, partition_at, shard_at, start, until, until_moved},
 };
 
 const REMOVED: &str = "a replaced value";

@@ -9,7 +9,9 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::sim_cluster::{Outage, Point, simulate};
-use crate::support::{calm, create, message, move_to, partition_at, shard_at, start, stored, until_moved};
+use crate::support::{
+    calm, create, kill, message, move_to, partition_at, shard_at, start, stored, until_moved,
+};
 
 async fn send(session: &Session, key: &str, batch: Vec<Message>) -> Result<(), BrokerError> {
     let key = IdempotencyKey::new(key, batch.iter().map(|message| &*message.payload)).unwrap();
@@ -60,9 +62,7 @@ fn cl_06_keys_of_several_pages_and_of_the_last_moment_move_and_survive_a_takeove
         send(&session, "late", one("late")).await.unwrap();
         drop(freeze);
         until_moved(&cluster, "t", partition, to).await;
-        cluster.kill("c");
-        cluster.etcd.expire("c");
-        cluster.settle().await;
+        kill(&mut cluster, "c").await;
 
         assert_eq!(publish(300..1200).await, Vec::from_iter((300..1200).map(Some)));
         send(&session, "late", one("late")).await.unwrap();

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::{
     sim_cluster::{PATIENCE, Point, SimCluster, simulate, sleep_really},
     support::{
-        calm, contents, create, hold_first_messages, message, move_to, partition_at, payload, produce,
+        calm, contents, create, hold_first_messages, kill, message, move_to, partition_at, payload, produce,
         receive, request, series, shard_at, start, stored, until, until_moved,
     },
 };
@@ -255,9 +255,7 @@ fn cl_19_a_partition_that_ends_in_zeros_is_whole_in_the_bucket() {
         stored(&cluster).await;
         move_to(&cluster, "t", partition, "c").await;
 
-        cluster.kill("c");
-        cluster.etcd.expire("c");
-        cluster.settle().await;
+        kill(&mut cluster, "c").await;
 
         assert!(contents(&session, "t", partition).await == sent);
     });

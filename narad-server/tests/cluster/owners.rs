@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::{
     sim_cluster::{PATIENCE, simulate},
     support::{
-        NODES, calm, contents, create, message, move_to, partition_at, request, shard_at, start, until,
+        NODES, calm, contents, create, kill, message, move_to, partition_at, request, shard_at, start, until,
     },
 };
 
@@ -104,9 +104,7 @@ fn cl_32_the_epoch_of_a_partition_grows_with_each_hand_over_move_and_takeover() 
             assert_eq!(until_owner(&cluster.session(node), partition, "c").await, moved);
         }
         let shard = shard_at(&cluster, "c") as usize;
-        cluster.kill("c");
-        cluster.etcd.expire("c");
-        cluster.settle().await;
+        kill(&mut cluster, "c").await;
         epochs.extend([moved.epoch, until_owner(&session, partition, cluster.owners()[shard]).await.epoch]);
 
         assert!(epochs.is_sorted_by(|one, next| one < next), "{epochs:?}");

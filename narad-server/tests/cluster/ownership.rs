@@ -18,8 +18,8 @@ use tokio::time::{sleep, timeout};
 use crate::{
     sim_cluster::{Outage, PATIENCE, Point, simulate},
     support::{
-        LEASE, NODES, calm, create, empty, epochs, is_degraded, message, partition_at, payload, produce,
-        receive, request, shard_at, start, until,
+        LEASE, NODES, calm, create, empty, epochs, is_degraded, kill, message, partition_at, payload,
+        produce, receive, request, shard_at, start, until,
     },
 };
 
@@ -296,9 +296,7 @@ fn sh_13_a_node_keeps_its_copy_of_a_shard_if_the_bucket_has_forgotten_its_sessio
     simulate(async {
         let mut cluster = start(calm()).await;
         let (session, shard) = (cluster.session("a"), shard_at(&cluster, "b"));
-        cluster.kill("b");
-        cluster.etcd.expire("b");
-        cluster.settle().await;
+        kill(&mut cluster, "b").await;
         for (name, _) in cluster.bucket.sizes().iter().filter(|(name, _)| name.as_ref().contains("/session/"))
         {
             let content = cluster.bucket.get(name).await.unwrap().bytes().await.unwrap();

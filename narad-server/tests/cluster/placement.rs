@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{
     restores::{back_up, restore},
     sim_cluster::{SimCluster, simulate},
-    support::{NODES, calm, contents, create, partition_at, start, until},
+    support::{NODES, calm, contents, create, kill, partition_at, start, until},
 };
 
 /// Appends a record at the owner of its partition. Its payload is its key.
@@ -70,9 +70,7 @@ fn a_copy_of_a_topic_takes_no_batch_for_a_repeat_but_the_restored_topic_does() {
 
         assert!(append(&cluster, "t", partition, "old", first).await.unwrap().is_repeat);
         assert!(!append(&cluster, "copy", partition, "new", first).await.unwrap().is_repeat);
-        cluster.kill("a");
-        cluster.etcd.expire("a");
-        cluster.settle().await;
+        kill(&mut cluster, "a").await;
         assert!(append(&cluster, "copy", partition, "new", first).await.unwrap().is_repeat);
         assert_eq!(contents(&cluster.session("b"), "copy", partition).await, ["old", "new"]);
     });

@@ -21,8 +21,8 @@ use tokio::time::timeout;
 use crate::{
     sim_cluster::{PREFIX, Point, SimCluster, simulate},
     support::{
-        calm, contents, create, move_to, partition_at, payload, produce, receive, request, shard_at, start,
-        stored, until, until_moved,
+        calm, contents, create, kill, move_to, partition_at, payload, produce, receive, request, shard_at,
+        start, stored, until, until_moved,
     },
 };
 
@@ -92,12 +92,6 @@ async fn until_topics_are(cluster: &SimCluster, shard: u32, expected: &[&str]) {
         entries.iter().map(|entry| entry.name.to_str().unwrap()).eq(expected.iter().copied())
     })
     .await;
-}
-
-async fn kill_leader(cluster: &mut SimCluster) {
-    cluster.kill("a");
-    cluster.etcd.expire("a");
-    cluster.settle().await;
 }
 
 #[test]
@@ -239,7 +233,7 @@ fn a_restore_that_the_death_of_the_leader_interrupts_leaves_nothing_and_can_be_r
         let _checking = checking.await;
         until_topics_are(&cluster, 0, &["t", "~restoring-~t"]).await;
 
-        kill_leader(&mut cluster).await;
+        kill(&mut cluster, "a").await;
 
         let error = cluster.session("b").restore_report(id).await.unwrap_err();
         assert!(error.to_string().contains("nothing was restored"), "{error}");
@@ -256,7 +250,7 @@ fn the_next_leader_knows_that_a_restore_has_finished() {
         let id = begin(&cluster, None).await.unwrap();
         outcome(&cluster, &id).await.unwrap();
 
-        kill_leader(&mut cluster).await;
+        kill(&mut cluster, "a").await;
 
         outcome(&cluster, &id).await.unwrap();
         let report = cluster.session("b").restore_report(id).await.unwrap();

@@ -6,9 +6,8 @@ use narad_server::broker::{PartitionId, Session};
 use serde_json::json;
 
 use crate::{
-    local_topics::kill,
     sim_cluster::simulate,
-    support::{NODES, calm, contents, create, partition_at, produce, receive, start},
+    support::{NODES, calm, contents, create, kill, partition_at, produce, receive, start},
 };
 
 /// Sends each partition its number.

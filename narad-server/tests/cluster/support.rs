@@ -68,6 +68,13 @@ pub(crate) async fn start_patient(mut cluster: SimCluster) -> SimCluster {
     cluster
 }
 
+/// Kills `node`, ends its lease, and waits until the other nodes serve its shards.
+pub(crate) async fn kill(cluster: &mut SimCluster, node: &str) {
+    cluster.kill(node);
+    cluster.etcd.expire(node);
+    cluster.settle().await;
+}
+
 /// Keeps the first message of each partition of `node` in the produce log, until the faults of its disk are cleared.
 pub(crate) fn hold_first_messages(cluster: &SimCluster, node: &str) {
     cluster.disks[node].inject(Fault::fail(CallKind::CreateDir, Failure::Io).named("unreported").onwards());

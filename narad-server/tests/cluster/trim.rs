@@ -4,10 +4,10 @@ use narad_server::broker::PartitionId;
 use serde_json::json;
 
 use crate::{
-    local_topics::{kill, local_at, until_no_moves},
+    local_topics::{local_at, until_no_moves},
     restores::{back_up, restore},
     sim_cluster::{SimCluster, simulate},
-    support::{NODES, calm, contents, create, move_to, partition_at, produce, receive, start},
+    support::{NODES, calm, contents, create, kill, move_to, partition_at, produce, receive, start},
 };
 
 /// Sends the numbers from 0 to 4.
