@@ -337,7 +337,7 @@ mod tests {
             fs::write(&key, pair.serialize_pem()).unwrap();
             SystemTime::from(params.not_after)
         };
-        let expired = issue(1960, 1999);
+        let expired = issue(1970, 1999);
         let mut http = Http::default();
         (http.tls_cert_file, http.tls_key_file) = (Some(cert.clone()), Some(key.clone()));
         let tls = Tls::load(&http).unwrap().unwrap();

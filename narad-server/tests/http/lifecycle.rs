@@ -27,7 +27,7 @@ async fn a_restart_keeps_topics_messages_and_acks() {
     let second = narad.get("/v1/topics/t/consume?wait=10s").await.is(200).json();
     assert_eq!(second["payload"], "two");
     narad.get("/v1/topics/t/consume").await.is(204);
-    narad.post(&format!("/v1/topics/t/ack?receipt_handle={handle}"), "").await.error(410);
+    narad.settle("t", &first, "").await.error(410);
     narad.stop().await;
 }
 
