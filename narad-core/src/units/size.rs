@@ -28,7 +28,8 @@ pub enum SizeError {
 /// `500.000` is malformed, because its point may separate thousands. So is `0.5`, which lacks its unit. A size that is
 /// too large has its own error.
 pub fn parse(text: &str) -> Result<u64, SizeError> {
-    let ByteSize(bytes) = text.parse().map_err(|_| SizeError::Malformed)?;
+    // Documents put a no-break space before a unit.
+    let ByteSize(bytes) = text.replace(char::is_whitespace, " ").parse().map_err(|_| SizeError::Malformed)?;
     let has_point_in_bytes =
         text.contains('.') && !text.contains(|c: char| c.is_alphabetic() && !"bB".contains(c));
     // 0 often means "no limit", so nothing else may be rounded to it.
@@ -120,6 +121,7 @@ mod tests {
             ("512", 512),
             ("512B", 512),
             ("64KiB", 65_536),
+            ("10\u{a0}GB", 10_000_000_000),
             ("64 MiB", 64 << 20),
             ("1.5MiB", 3 << 19),
             ("1kB", 1000),

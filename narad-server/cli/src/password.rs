@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     error::CliError,
-    lines::{decoded, input_error},
+    lines::{check_utf16, decoded, input_error},
     terminal::stdin_is_terminal,
 };
 
@@ -121,7 +121,9 @@ pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
         let mut lines =
             read.get(start..).unwrap_or_default().split(|byte| *byte == b'\r').map(text::trim_line);
         if let Some(line) = lines.find(|line| !line.trim_ascii().is_empty()) {
-            text::decode(&read).map_err(|source| input_error(path, source))?;
+            text::decode(&read)
+                .and_then(|_| check_utf16(line))
+                .map_err(|source| input_error(path, source))?;
             return Ok(Secret::from(line.to_vec()));
         }
     }

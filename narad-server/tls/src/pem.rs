@@ -24,7 +24,7 @@ const USUAL_FILE_BYTES: usize = 64 << 10;
 /// Reads a PEM file, also one with a byte order mark, which may name UTF-16.
 ///
 /// # Errors
-/// The file cannot be read, or has more than 4 MiB.
+/// The file cannot be read, has a zero byte, or has more than 4 MiB.
 pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
     // A buffer that grows would leave copies of a key in memory.
     let mut saved = Zeroizing::new(Vec::with_capacity(USUAL_FILE_BYTES));
@@ -33,10 +33,14 @@ pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
         let reason = format!("it has more than {MAX_FILE_BYTES} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
-    let mut pem = encoding_rs::UTF_8.decode(&saved).0.into_owned();
-    // In files that were joined, a mark would hide the next certificate.
-    pem.retain(|character| character != '\u{feff}');
-    Ok(pem.into_bytes())
+    let text = encoding_rs::UTF_8.decode(&saved).0;
+    if text.contains('\0') {
+        let reason = "it has a zero byte, so it is neither UTF-8 nor UTF-16 with a byte order mark: save it as PEM in UTF-8";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+    }
+    // The parser would pass over a certificate that is indented, or that was joined to another file.
+    let lines = text.split(['\n', '\u{feff}']).map(str::trim).collect::<Vec<_>>();
+    Ok(Zeroizing::new(lines.join("\n")).replace("----------BEGIN", "-----\n-----BEGIN").into_bytes())
 }
 
 /// Returns the cause if `pem` has a key with a passphrase.
@@ -92,4 +96,23 @@ pub fn authorities(pem: &[u8]) -> Result<RootCertStore, String> {
         roots.add(certificate).map_err(|error| error.to_string())?;
     }
     Ok(roots)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_certificate_of_a_bundle_is_passed_over() {
+        let one = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+        let count = |saved: String| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, saved).unwrap();
+            read_pem(file.path()).map(|pem| certificates(&pem).unwrap().len())
+        };
+        for between in ["\n", "\r\n", "", "\n  ", "\u{feff}"] {
+            assert_eq!(count(format!("{one}{between}{one}\n")).unwrap(), 2, "{between:?}");
+        }
+        assert!(count(format!("{one}\n-\0-\0")).unwrap_err().to_string().contains("UTF-16"));
+    }
 }

@@ -80,7 +80,8 @@ impl KeyRing {
 
     pub(crate) fn from_text(text: &str) -> Result<Self, KeyProblem> {
         let (mut keys, mut active) = (BTreeMap::new(), None);
-        for (index, line) in text.lines().enumerate() {
+        // A carriage return alone ends a line too.
+        for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
             // `$(cat FILE)` puts the byte order mark of a file into a variable.
             let line = line.trim_start_matches('\u{feff}').trim();
             if line.starts_with('#') {

@@ -129,6 +129,8 @@ enum Ends {
     Raw,
     /// With this byte, in text.
     Text(u8),
+    /// The same in text that was UTF-16. The decoder has put U+FFFD where it was damaged.
+    Utf16(u8),
 }
 
 /// Returns the input without a byte order mark. If that names UTF-16, the result is UTF-8.
@@ -137,14 +139,28 @@ pub(crate) fn decoded(input: impl Read) -> impl BufRead {
     BufReader::with_capacity(64 << 10, decoder)
 }
 
+/// Fails if [`decoded`] has replaced a damaged character in `line`.
+pub(crate) fn check_utf16(line: &[u8]) -> io::Result<()> {
+    if str::from_utf8(line).is_ok_and(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "its UTF-16 has an invalid or incomplete character",
+        ));
+    }
+    Ok(())
+}
+
 /// Returns the input as UTF-8, and how its lines end. Classic Mac OS ends them with a carriage return alone. In a text
 /// that has newlines, one inside a line belongs to the message.
 fn open_text(input: impl Read + 'static) -> io::Result<(Box<dyn BufRead>, Ends)> {
+    let mut input = BufReader::new(input);
+    // These bytes begin the marks of UTF-16, and are never in UTF-8.
+    let ends = if matches!(input.fill_buf()?, [0xFE | 0xFF, ..]) { Ends::Utf16 } else { Ends::Text };
     let mut input = decoded(input);
     let mut first = Vec::new();
     input.by_ref().take(MAX_MESSAGE as u64 + AROUND_LINE).read_until(b'\n', &mut first)?;
     let end = if !first.ends_with(b"\n") && first.contains(&b'\r') { b'\r' } else { b'\n' };
-    Ok((Box::new(io::Cursor::new(first).chain(input)), Ends::Text(end)))
+    Ok((Box::new(io::Cursor::new(first).chain(input)), ends(end)))
 }
 
 /// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most: a longer
@@ -155,7 +171,7 @@ fn read_line(
     ends: Ends,
     spool: &mut Spool,
 ) -> io::Result<Option<ReadLine>> {
-    let end = if let Ends::Text(end) = ends { end } else { b'\n' };
+    let end = if let Ends::Text(end) | Ends::Utf16(end) = ends { end } else { b'\n' };
     let mut read = Vec::new();
     let mut start = input.by_ref().take(limit as u64 + AROUND_LINE);
     if start.read_until(end, &mut read)? == 0 {
@@ -170,6 +186,9 @@ fn read_line(
     if !raw && line.contains(&0) {
         let reason = "a line has a zero byte, as UTF-16 without a byte order mark has: save it as UTF-8, or keep its bytes with --raw";
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+    }
+    if matches!(ends, Ends::Utf16(_)) {
+        check_utf16(line)?;
     }
     Ok(Some(if line.len() > limit {
         spool.add(line)?;
@@ -234,6 +253,18 @@ mod tests {
             [next(), next(), next()],
             [ReadLine::Whole(b"abc".to_vec()), ReadLine::TooLong(16), ReadLine::Whole(b"x".to_vec())]
         );
+    }
+
+    #[test]
+    fn damaged_utf16_is_refused_and_a_replacement_character_in_utf8_is_not() {
+        let first = |saved: &'static [u8]| {
+            let (mut input, ends) = open_text(saved).unwrap();
+            read_line(&mut input, 9, ends, &mut Spool::beside(None))
+        };
+        for damaged in [&b"\xFF\xFEa\0\0\xD8b\0\n\0"[..], b"\xFF\xFEa\0b"] {
+            assert!(first(damaged).unwrap_err().to_string().contains("UTF-16"));
+        }
+        assert_eq!(first("\u{fffd}".as_bytes()).unwrap(), Some(ReadLine::Whole("\u{fffd}".into())));
     }
 
     #[test]

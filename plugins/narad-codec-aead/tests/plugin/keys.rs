@@ -142,7 +142,8 @@ fn a_key_for_new_frames_must_be_there() {
 fn a_key_file_is_read_however_it_was_saved() {
     let text = format!("\u{feff}{ONE}\r\n\r\n{TWO}\r\n");
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for saved in [text.as_bytes(), &utf16] {
+    let with_cr = format!("{ONE}\n# rotated\r{TWO}\r");
+    for saved in [text.as_bytes(), &utf16, with_cr.as_bytes()] {
         let (_dir, path) = file(saved, 0o600);
         assert_eq!(KeyRing::from_file(&path).unwrap().ids().collect::<Vec<_>>(), [1, 2]);
     }
