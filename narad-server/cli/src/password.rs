@@ -105,7 +105,8 @@ pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
         Box::new(fs::File::open(path).map_err(|source| input_error(path, source))?)
     };
     let name = if from_stdin { "standard input".to_owned() } else { path.display().to_string() };
-    let mut input = decoded(input).take(MAX_LINE + 1);
+    let (input, is_utf16) = decoded(input).map_err(|source| input_error(path, source))?;
+    let mut input = input.take(MAX_LINE + 1);
     let mut read = Zeroizing::new(Vec::new());
     loop {
         let start = read.len();

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs_io::DecodeReaderBytes;
 use narad_core::internal::text;
 use tokio::sync::mpsc;
 
@@ -133,10 +133,14 @@ enum Ends {
     Utf16(u8),
 }
 
-/// Returns the input without a byte order mark. If that names UTF-16, the result is UTF-8.
-pub(crate) fn decoded(input: impl Read) -> impl BufRead {
-    let decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
-    BufReader::with_capacity(64 << 10, decoder)
+/// Returns the input as UTF-8, and whether it was UTF-16 with a byte order mark.
+pub(crate) fn decoded(input: impl Read + 'static) -> io::Result<(Box<dyn BufRead>, bool)> {
+    let mut input = BufReader::with_capacity(64 << 10, input);
+    // These bytes are never in UTF-8. The decoder would wait for three, which the first line of a pipe may not have.
+    if !matches!(input.fill_buf()?, [0xFE | 0xFF, ..]) {
+        return Ok((Box::new(input), false));
+    }
+    Ok((Box::new(BufReader::new(DecodeReaderBytes::new(input))), true))
 }
 
 /// Fails if [`decoded`] has replaced a damaged character in `line`.
@@ -153,14 +157,14 @@ pub(crate) fn check_utf16(line: &[u8]) -> io::Result<()> {
 /// Returns the input as UTF-8, and how its lines end. Classic Mac OS ends them with a carriage return alone. In a text
 /// that has newlines, one inside a line belongs to the message.
 fn open_text(input: impl Read + 'static) -> io::Result<(Box<dyn BufRead>, Ends)> {
-    let mut input = BufReader::new(input);
-    // These bytes begin the marks of UTF-16, and are never in UTF-8.
-    let ends = if matches!(input.fill_buf()?, [0xFE | 0xFF, ..]) { Ends::Utf16 } else { Ends::Text };
-    let mut input = decoded(input);
+    let (mut input, is_utf16) = decoded(input)?;
     let mut first = Vec::new();
     input.by_ref().take(MAX_MESSAGE as u64 + AROUND_LINE).read_until(b'\n', &mut first)?;
     let end = if !first.ends_with(b"\n") && first.contains(&b'\r') { b'\r' } else { b'\n' };
-    Ok((Box::new(io::Cursor::new(first).chain(input)), ends(end)))
+    Ok((
+        Box::new(io::Cursor::new(first).chain(input)),
+        if is_utf16 { Ends::Utf16(end) } else { Ends::Text(end) },
+    ))
 }
 
 /// Returns the next line without its line end, or `None` at the end. Keeps about `limit` bytes at most: a longer
