@@ -22,7 +22,7 @@ const DATES: [Range<i64>; 3] =
 pub enum TimeError {
     /// The text is neither a number nor a date with a time of day and a time zone.
     #[error(
-        "not a time from 1970 on, with its time of day and time zone; write it as 2026-01-31T09:00:00Z, 2026-01-31T10:00:00+01:00 (%2B01:00 in a URL), or in Unix milliseconds"
+        "not a time from 1970 on, with its time of day and time zone; write it as 2026-01-31T09:00:00Z, 2026-01-31T10:00:00+01:00, or in Unix milliseconds"
     )]
     Malformed,
     /// The number is a Unix time in seconds.
@@ -41,9 +41,11 @@ pub enum TimeError {
 /// # Errors
 /// `Malformed`, and those of [`check`].
 pub fn parse(text: &str) -> Result<i64, TimeError> {
-    let unix_ms = match text.trim().parse() {
+    // A URL turns the plus of an offset into a space.
+    let text = if text.contains('T') { text.trim().replace(' ', "+") } else { text.trim().to_owned() };
+    let unix_ms = match text.parse() {
         Ok(number) => check(number)?,
-        Err(_) => text.trim().parse::<Timestamp>().map_err(|_| TimeError::Malformed)?.as_millisecond(),
+        Err(_) => text.parse::<Timestamp>().map_err(|_| TimeError::Malformed)?.as_millisecond(),
     };
     if unix_ms >= 0 { Ok(unix_ms) } else { Err(TimeError::Malformed) }
 }
@@ -78,6 +80,7 @@ mod tests {
             "2023-11-14T22:14Z",
             "2023-11-14T22:14:00-00:00",
             "2023-11-14T23:14:00+01:00",
+            "2023-11-14T23:14:00 01:00",
             "2023-11-14 23:14:00+0100",
             "2023-11-14 23:14:00+01",
             "2023-11-14T23:14:00,000000000+01:00",
@@ -97,7 +100,6 @@ mod tests {
             "946684800.5",
             "2023-11-14T22:14:00",
             "2023-11-14",
-            "2023-11-14T23:14:00 01:00",
             "",
             "-1",
             "1.5",

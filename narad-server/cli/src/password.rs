@@ -122,9 +122,8 @@ pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
         let mut lines =
             read.get(start..).unwrap_or_default().split(|byte| *byte == b'\r').map(text::trim_line);
         if let Some(line) = lines.find(|line| !line.trim_ascii().is_empty()) {
-            text::decode(&read)
-                .and_then(|_| check_utf16(line))
-                .map_err(|source| input_error(path, source))?;
+            let checked = if is_utf16 { check_utf16(line) } else { Ok(()) };
+            checked.and(text::decode(&read)).map_err(|source| input_error(path, source))?;
             return Ok(Secret::from(line.to_vec()));
         }
     }

@@ -62,7 +62,7 @@ fn cp_52_the_condition_follows_a_partition_that_moves() {
         let cluster = start(calm()).await;
         let session = cluster.session("a");
         let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-        let caught = cluster.snares.set(Point::Before("append_at"));
+        let caught = cluster.snares.set(Point::Before("expected"));
         let overtake = async {
             let _held = caught.await;
             move_to(&cluster, "t", partition, "c").await;

@@ -166,7 +166,7 @@ fn cl_19_requests_for_the_old_shard_follow_the_partition() {
         let receipt = consumer.consume(request(PATIENCE)).await.unwrap()[0].receipt;
 
         let (store, settle) =
-            (cluster.snares.set(Point::Before("parcels")), cluster.snares.set(Point::Before("receipts")));
+            (cluster.snares.set(Point::Before("parcels")), cluster.snares.set(Point::Before("settle")));
         let overtake = async {
             let _held = tokio::join!(store, settle);
             move_to(&cluster, "t", partition, "c").await;

@@ -255,7 +255,7 @@ async fn waits_are_read_clamped_and_ended_by_a_message() {
     let clamped = narad.get("/v1/topics/t/consume?wait=1m30s").await.is(204);
     assert!(start.elapsed() >= Duration::from_millis(200) && start.elapsed() < Duration::from_secs(5));
     assert_eq!(clamped.headers["x-narad-wait-clamped"], "200ms");
-    for wait in ["5", "", "x", "1y", "99999999999h", "1s&wait=1s"] {
+    for wait in ["5", "", "x", "1x", "99999999999h", "1s&wait=1s"] {
         narad.get(&format!("/v1/topics/t/consume?wait={wait}")).await.error(400);
     }
     for query in ["max=0", "max=101", "max=x", "partition=3", "partition=x", "partition=4294967296"] {

@@ -125,12 +125,12 @@ impl Drop for Store {
     }
 }
 
-/// Finds ports that are free, and free 10,000 above too.
+/// Finds ports that are free, and free 10,000 above too. Linux gives neither to a client while the store is down.
 fn free_ports() -> [u16; 4] {
     let mut held = Vec::new();
     while held.len() < 4 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port() % 20_000 + 20_000;
+        let port = listener.local_addr().unwrap().port() % 10_000 + 12_000;
         let pair = (TcpListener::bind(("127.0.0.1", port)), TcpListener::bind(("127.0.0.1", port + 10_000)));
         if let (Ok(one), Ok(other)) = pair {
             held.push((port, one, other));
