@@ -187,6 +187,11 @@ impl Machine {
             patience.wait("the bucket does not answer").await;
         }
         if let Some(cluster) = &self.cluster {
+            // A node that stopped now would give up on its bucket, and its last acks would be lost as in a crash.
+            let disks = || cluster.nodes.values().flat_map(|one| one.node.disks()());
+            while disks().any(|disk| disk.figures().away_for >= Duration::from_secs(1)) {
+                patience.wait("the bucket does not answer a node").await;
+            }
             cluster.settle().await;
         }
     }

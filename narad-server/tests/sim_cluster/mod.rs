@@ -70,7 +70,7 @@ pub(crate) struct SimNode {
     pub(crate) to_etcd: Cable,
     pub(crate) to_nodes: Cable,
     pub(crate) to_bucket: ToBucket,
-    node: Node,
+    pub(crate) node: Node,
 }
 
 /// Returns the folder of a backup on `disk`.
