@@ -30,7 +30,7 @@ const MAX_ZEROS: usize = 8;
 /// The size of the smallest record in a frame: length prefix, version, key length, commit time.
 const MIN_RECORD: usize = 4 + 1 + 1 + 8;
 
-/// An intact frame, as docs/reference/format.md defines it.
+/// An intact frame, as docs/internals/damage.md defines it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Intact {
     /// Where it starts.

@@ -1,6 +1,6 @@
 //! Finds the real frames of a segment file after the first damage.
 //!
-//! The rule is "Where the next frame is" in docs/reference/format.md. A damaged frame is trusted as little as possible: its
+//! The rule is in docs/internals/damage.md. A damaged frame is trusted as little as possible: its
 //! header can only show which bytes are its payload.
 //!
 //! Time is linear in the length of the file, whatever the content. Memory grows with the number of damaged places, not

@@ -1,4 +1,4 @@
-//! The test oracle: checks how the engine handles a damaged segment, based on docs/reference/format.md alone.
+//! The test oracle: checks how the engine handles a damaged segment, based on docs/internals/damage.md alone.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
