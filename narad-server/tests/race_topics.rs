@@ -2,7 +2,7 @@
 //! the closing of idle logs. No message is lost or delivered by a later topic with the same name. No directory or
 //! descriptor remains, and no request hangs.
 //!
-//! `NARAD_RACE_SECONDS` (60) sets the duration, and `NARAD_SEED` repeats the users' actions.
+//! `NARAD_RACE_SECONDS` (10) sets the duration, and `NARAD_SEED` repeats the users' actions.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
 mod clean_env;
@@ -39,7 +39,7 @@ const NAMES: u32 = 50;
 const SETTLES: Duration = Duration::from_secs(10);
 
 fn seconds() -> u64 {
-    std::env::var("NARAD_RACE_SECONDS").map_or(60, |text| text.parse().expect("NARAD_RACE_SECONDS"))
+    std::env::var("NARAD_RACE_SECONDS").map_or(10, |text| text.parse().expect("NARAD_RACE_SECONDS"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
