@@ -87,7 +87,7 @@ fn certificates_and_keys_are_read_however_they_were_saved_and_an_unusable_key_sa
     let joined = format!("\u{feff}{cert}\u{feff}{key}");
     assert_eq!(load(joined.as_bytes(), joined.as_bytes()), Ok(true));
     let indented = format!("  {cert}{key}").replace('\n', "\n  ");
-    assert!(load(indented.as_bytes(), key.as_bytes()).unwrap_err().contains("no certificate in PEM form"));
+    assert_eq!(load(indented.as_bytes(), indented.as_bytes()), Ok(true));
     for (label, headers, cause) in [
         ("ENCRYPTED PRIVATE KEY", "", "passphrase"),
         ("EC PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", "passphrase"),
