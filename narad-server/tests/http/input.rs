@@ -75,7 +75,6 @@ async fn a_time_may_have_an_offset_and_is_never_read_as_seconds() {
     narad.get("/v1/topics/t/offsets?partition=0&time=2023-11-14T17:13:20-05:00").await.is(200);
     for refused in [
         group("c", json!(1_700_000_000)).await,
-        group("c", json!(1_700_000_000.5)).await,
         narad.get("/v1/topics/t/consume?group=c&start=1700000000").await,
         narad.get("/v1/topics/t/offsets?partition=0&time=1700000000").await,
         narad.post("/v1/topics/t/produce?deliver_at=1700000000", "x").await,
@@ -83,6 +82,7 @@ async fn a_time_may_have_an_offset_and_is_never_read_as_seconds() {
     ] {
         assert!(refused.error(400).contains("looks like seconds"), "{refused:?}");
     }
+    assert!(group("c", json!(1_700_000_000.5)).await.error(400).contains("Unix milliseconds"));
     for (time, cause) in [
         (1_700_000_000_000_000_u64, "microseconds"),
         (1_700_000_000_000_000_000, "nanoseconds"),
