@@ -34,6 +34,8 @@ class Group:
     protocol: str
     read: set[int] = dataclasses.field(default_factory=set)
     committed: dict[int, int] = dataclasses.field(default_factory=dict)
+    # The ids of the members that have got a partition.
+    assigned: set[int] = dataclasses.field(default_factory=set)
 
     def has_committed(self, count: int) -> bool:
         """Returns true if the commits cover the first `count` records."""
@@ -64,6 +66,8 @@ class Member:
 
     def on_assign(self, _: Any, partitions: list[Any]) -> None:
         self.floors |= {one.partition: self.group.committed.get(one.partition, 0) for one in partitions}
+        if partitions:
+            self.group.assigned.add(id(self))
 
     def on_revoke(self, _: Any, partitions: list[Any]) -> None:
         for one in partitions:
@@ -139,7 +143,9 @@ class KafkaLoad:
     def write(self) -> None:
         while not self.has_enough.wait(self.pause):
             self.producer.poll(0)
-            self.send(1)
+            # At a rebalance, librdkafka can look up the start of a partition again while it hands out the first record.
+            if all(len(group.assigned) == MEMBERS for group in self.groups):
+                self.send(1)
         while self.producer.flush(0.5) and not self.is_stopped.is_set():
             pass
 
