@@ -20,6 +20,7 @@ use super::{
     served::Served,
 };
 use crate::{
+    BrokerError,
     cluster::{Cluster, View},
     link::Link,
     shard::{Common, Hosted, Metadata, Role, Shard},
@@ -187,5 +188,13 @@ impl Shards {
             .map(|member| Arc::clone(&member.id))
             .filter(|id| **id != *self.node_id())
             .collect()
+    }
+
+    pub(crate) fn set_upper(&self, upper: Weak<dyn Upper>) {
+        _ = self.upper.set(upper);
+    }
+
+    pub(super) fn upper(&self) -> Result<Arc<dyn Upper>, BrokerError> {
+        self.upper.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)
     }
 }

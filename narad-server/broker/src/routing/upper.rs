@@ -1,12 +1,12 @@
 //! Lets a call reach the layers above `routing`.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::{
-    Served, Shards,
+    Served,
     calls::{restores::RestoreReport, totals::TopicTotals},
 };
 use crate::BrokerError;
@@ -25,14 +25,4 @@ pub(crate) trait Upper: Send + Sync {
 
     /// Returns what this node has counted of each topic.
     fn totals(&self) -> BoxFuture<'_, Vec<TopicTotals>>;
-}
-
-impl Shards {
-    pub(crate) fn set_upper(&self, upper: Weak<dyn Upper>) {
-        _ = self.upper.set(upper);
-    }
-
-    pub(super) fn upper(&self) -> Result<Arc<dyn Upper>, BrokerError> {
-        self.upper.get().and_then(Weak::upgrade).ok_or(BrokerError::ShuttingDown)
-    }
 }
