@@ -21,7 +21,7 @@ pub(crate) enum KeyHash {
 impl KeyHash {
     /// All hashes, the likeliest first, for keys that came as messages.
     pub(super) const OF_MESSAGES: [Self; 4] = [Self::Narad, Self::Murmur2, Self::Crc32, Self::Fnv1a];
-    /// The same for keys that came in batches of records.
+    /// All hashes, the likeliest first, for keys that came in batches of records.
     pub(super) const OF_RECORDS: [Self; 4] = [Self::Murmur2, Self::Crc32, Self::Fnv1a, Self::Narad];
 
     /// Returns the partition of `key` among `partitions`.

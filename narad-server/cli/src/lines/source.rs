@@ -129,7 +129,7 @@ enum Ends {
     Raw,
     /// With this byte, in text.
     Text(u8),
-    /// The same in text that was UTF-16. The decoder has put U+FFFD where it was damaged.
+    /// With this byte, in text that was UTF-16. The decoder has put U+FFFD where it was damaged.
     Utf16(u8),
 }
 
