@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyper::{Method, StatusCode, header::RETRY_AFTER};
+use hyper::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use url::Url;
 
 use super::{
     ClientError, Secret, TlsFiles,
-    http::{self, Connections, Connector, Failure, Request, Response, Success},
+    http::{self, Connections, Connector, Request, Response, Success},
     model::{Attach, Children, Directories, Group, Groups, Schemas, Topic, TopicPage},
 };
 
@@ -225,7 +225,7 @@ impl Client {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
-        let request = Request::new(&self.connections, method, url, self.timeout);
+        let request = Request::new(method, url, self.timeout);
         match &self.credentials {
             Some(Credentials::Password(user, password)) => {
                 let password = password.expose_text().ok_or(ClientError::PasswordBytes)?;
@@ -236,42 +236,8 @@ impl Client {
         }
     }
 
-    /// Returns the answer if it has the status that the broker gives to such a request. The caller checks the body.
-    pub(super) async fn send(&self, request: Request) -> Result<Response> {
-        let success = request.success;
-        self.checked(success, request.send().await)
-    }
-
-    /// Returns the answer if it is the broker's `success`.
-    pub(super) fn checked(
-        &self,
-        success: Success,
-        answer: std::result::Result<Response, Failure>,
-    ) -> Result<Response> {
-        let response = answer.map_err(|failure| self.failed(failure))?;
-        let status = response.status;
-        if status.is_success() {
-            return self.check_success(success, status, &response.body, &response.path).map(|()| response);
-        }
-        let retry_after = response
-            .headers
-            .get(RETRY_AFTER)
-            .and_then(|value| value.to_str().ok()?.trim().parse().ok())
-            .map(Duration::from_secs);
-        Err(refusal(status, &response.body, retry_after))
-    }
-
     pub(super) async fn json<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
         self.parse(self.send(request).await?)
-    }
-
-    /// Returns an error unless an answer from 200 to 299 is the `expected` one.
-    fn check_success(&self, expected: Success, status: StatusCode, body: &[u8], asked: &str) -> Result<()> {
-        if expected.allows(status, body) {
-            return Ok(());
-        }
-        let reason = format!("a broker does not answer this with {status} and {} bytes", body.len());
-        Err(self.not_understood(asked.to_owned(), reason))
     }
 
     fn parse<T: DeserializeOwned>(&self, response: Response) -> Result<T> {
@@ -284,17 +250,6 @@ impl Client {
         match String::from_utf8(body.into()) {
             Ok(text) => Ok((text, path)),
             Err(_) => Err(self.not_understood(path, "it is not UTF-8".into())),
-        }
-    }
-
-    fn failed(&self, failure: Failure) -> ClientError {
-        let server = self.name();
-        match failure {
-            Failure::Invalid(reason) => ClientError::Request(reason),
-            Failure::Unreachable(reason) => ClientError::Unreachable { server, reason },
-            Failure::Untrusted(reason) => ClientError::Untrusted { server, reason },
-            Failure::TlsHandshake(reason) => ClientError::TlsHandshake { server, reason },
-            Failure::Lost(reason) => ClientError::Lost { server, reason },
         }
     }
 

@@ -13,7 +13,7 @@ use hyper::{
     HeaderMap, Method, StatusCode,
     body::Incoming,
     client::conn::http1::SendRequest,
-    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, USER_AGENT},
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT},
 };
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -23,12 +23,13 @@ use hyper_util::{
 use narad_tls::innermost;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use serde::Serialize;
-use tokio::time::{error::Elapsed, timeout};
+use tokio::time::timeout;
 use url::{Position, Url};
 
-use super::{ClientError, Secret};
+use super::{Client, ClientError, Secret, api::refusal};
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const TIMED_OUT: &str = "timed out";
 
 pub(super) type Connector = HttpsConnector<HttpConnector>;
 pub(super) type Connections = legacy::Client<Connector, Full<Bytes>>;
@@ -46,21 +47,6 @@ pub(super) fn connector(tls: ClientConfig) -> Connector {
 /// Creates a pool of connections.
 pub(super) fn connections(connector: Connector) -> Connections {
     legacy::Client::builder(TokioExecutor::new()).build(connector)
-}
-
-/// Why a request got no response.
-#[derive(Debug)]
-pub(super) enum Failure {
-    /// The request cannot be sent to any server.
-    Invalid(String),
-    /// There is no connection.
-    Unreachable(String),
-    /// The certificate of the server is not trusted.
-    Untrusted(String),
-    /// The server refuses the TLS connection.
-    TlsHandshake(String),
-    /// The connection ended before the answer.
-    Lost(String),
 }
 
 /// How the broker answers a request that has succeeded. Any other success comes from something else, such as a proxy
@@ -85,7 +71,7 @@ impl Success {
     /// The answer to a consume.
     pub(super) const MESSAGES: Self = Self::Either(&Self::OK, &Self::NO_CONTENT);
 
-    pub(super) fn allows(self, status: StatusCode, body: &[u8]) -> bool {
+    fn allows(self, status: StatusCode, body: &[u8]) -> bool {
         match self {
             Self::Body(expected) => status == expected && !body.is_empty(),
             Self::Empty(expected) => status == expected && body.is_empty(),
@@ -94,23 +80,21 @@ impl Success {
     }
 }
 
-/// A request that is being built. A part that is not valid is reported by [`send`](Self::send).
+/// A request that is being built. A part that is not valid is reported by [`Client::send`].
 #[derive(Debug, Clone)]
 pub(super) struct Request {
-    connections: Connections,
     method: Method,
     url: Url,
     headers: HeaderMap,
     body: Result<Bytes, String>,
     time: Duration,
-    pub(super) success: Success,
+    success: Success,
 }
 
-/// A complete answer.
+/// A complete answer to a request that has succeeded.
 #[derive(Debug)]
 pub(super) struct Response {
     pub(super) status: StatusCode,
-    pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
     /// The path that was asked for.
     pub(super) path: String,
@@ -120,11 +104,11 @@ pub(super) struct Response {
 
 impl Request {
     /// Begins a request whose answer must begin within `time`, and must not pause for longer.
-    pub(super) fn new(connections: &Connections, method: Method, url: Url, time: Duration) -> Self {
+    pub(super) fn new(method: Method, url: Url, time: Duration) -> Self {
         let agent = HeaderValue::from_static(concat!("narad/", env!("CARGO_PKG_VERSION")));
         let headers = HeaderMap::from_iter([(USER_AGENT, agent)]);
         let success = if method == Method::DELETE { Success::NO_CONTENT } else { Success::OK };
-        Self { connections: connections.clone(), method, url, headers, body: Ok(Bytes::new()), time, success }
+        Self { method, url, headers, body: Ok(Bytes::new()), time, success }
     }
 
     /// Names the broker's answer, if that is not 200 with a body, or 204 to a `DELETE`.
@@ -191,72 +175,92 @@ impl Request {
         &self.url
     }
 
-    /// Sends the request over the pool, and waits for the complete answer.
-    pub(super) async fn send(self) -> Result<Response, Failure> {
-        let request = self.to(self.url.as_str())?;
-        let answer = timeout(self.time, self.connections.request(request)).await.map_err(timed_out)?;
-        self.complete(answer.map_err(|error| failure(&error, error.is_connect()))?).await
+    fn to(&self, target: &str) -> Result<hyper::Request<Full<Bytes>>, ClientError> {
+        let mut request = hyper::Request::new(Full::new(self.body.clone().map_err(ClientError::Request)?));
+        *request.method_mut() = self.method.clone();
+        *request.uri_mut() = target.parse().map_err(|error| ClientError::Request(format!("{error}")))?;
+        *request.headers_mut() = self.headers.clone();
+        Ok(request)
+    }
+}
+
+impl Client {
+    /// Sends a request over the pool. Returns the answer if it has the status that the broker gives to such a request.
+    /// The caller checks the body.
+    pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
+        let sent = self.connections.request(request.to(request.url.as_str())?);
+        let answer = timeout(request.time, sent).await.map_err(|_| self.lost(TIMED_OUT))?;
+        self.complete(&request, answer.map_err(|error| self.failure(&error, error.is_connect()))?).await
     }
 
     /// Like [`send`](Self::send), over this connection.
     pub(super) async fn send_over(
         &self,
+        request: &Request,
         connection: &mut SendRequest<Full<Bytes>>,
-    ) -> Result<Response, Failure> {
-        let mut request = self.to(&self.url[Position::BeforePath..Position::AfterQuery])?;
-        request.headers_mut().extend(self.url.authority().parse().map(|host| (HOST, host)));
-        let answer = timeout(self.time, connection.send_request(request)).await.map_err(timed_out)?;
-        self.complete(answer.map_err(|error| failure(&error, false))?).await
+    ) -> Result<Response, ClientError> {
+        let mut message = request.to(&request.url[Position::BeforePath..Position::AfterQuery])?;
+        message.headers_mut().extend(request.url.authority().parse().map(|host| (HOST, host)));
+        let sent = connection.send_request(message);
+        let answer = timeout(request.time, sent).await.map_err(|_| self.lost(TIMED_OUT))?;
+        self.complete(request, answer.map_err(|error| self.failure(&error, false))?).await
     }
 
-    fn to(&self, target: &str) -> Result<hyper::Request<Full<Bytes>>, Failure> {
-        let mut request = hyper::Request::new(Full::new(self.body.clone().map_err(Failure::Invalid)?));
-        *request.method_mut() = self.method.clone();
-        *request.uri_mut() = target.parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
-        *request.headers_mut() = self.headers.clone();
-        Ok(request)
-    }
-
-    async fn complete(&self, answer: hyper::Response<Incoming>) -> Result<Response, Failure> {
+    /// Reads the whole answer, and returns it if it is the success that `request` expects.
+    async fn complete(
+        &self,
+        request: &Request,
+        answer: hyper::Response<Incoming>,
+    ) -> Result<Response, ClientError> {
         let (head, body) = answer.into_parts();
+        let status = head.status;
         let began = Instant::now();
-        let body = match download(body, self.time).await {
-            // The status says enough.
-            Err(_) if !head.status.is_success() => Bytes::new(),
-            body => body?,
-        };
-        let path = self.url.path().to_owned();
-        Ok(Response { status: head.status, headers: head.headers, body, path, began })
-    }
-}
-
-/// Reads a whole body. Fails if nothing arrives for `silence`.
-async fn download(mut body: Incoming, silence: Duration) -> Result<Bytes, Failure> {
-    let mut parts = Vec::new();
-    while let Some(frame) = timeout(silence, body.frame()).await.map_err(timed_out)? {
-        parts.extend(frame.map_err(|error| Failure::Lost(innermost(&error).to_string()))?.into_data());
-    }
-    Ok(parts.concat().into())
-}
-
-fn timed_out(_: Elapsed) -> Failure {
-    Failure::Lost("timed out".to_owned())
-}
-
-/// Classifies an error of a connection. `connecting` says that nothing was sent yet.
-pub(super) fn failure(error: &(dyn Error + 'static), connecting: bool) -> Failure {
-    let cause = innermost(error);
-    match cause.downcast_ref() {
-        // rustls would show this reason in its debug form.
-        Some(rustls::Error::InvalidCertificate(CertificateError::Other(reason))) => {
-            Failure::Untrusted(reason.to_string())
+        let body = self.download(body, request.time).await;
+        if !status.is_success() {
+            let seconds =
+                head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
+            // If the body is lost, the status says enough.
+            return Err(refusal(status, &body.unwrap_or_default(), seconds.map(Duration::from_secs)));
         }
-        Some(rustls::Error::InvalidCertificate(_)) => Failure::Untrusted(cause.to_string()),
-        Some(rustls::Error::AlertReceived(alert)) if !may_pass(*alert) => {
-            Failure::TlsHandshake(cause.to_string())
+        let body = body?;
+        let path = request.url.path().to_owned();
+        if !request.success.allows(status, &body) {
+            let reason = format!("a broker does not answer this with {status} and {} bytes", body.len());
+            return Err(self.not_understood(path, reason));
         }
-        _ if connecting => Failure::Unreachable(cause.to_string()),
-        _ => Failure::Lost(cause.to_string()),
+        Ok(Response { status, body, path, began })
+    }
+
+    /// Reads a whole body. Fails if nothing arrives for `silence`.
+    async fn download(&self, mut body: Incoming, silence: Duration) -> Result<Bytes, ClientError> {
+        let mut parts = Vec::new();
+        while let Some(frame) = timeout(silence, body.frame()).await.map_err(|_| self.lost(TIMED_OUT))? {
+            parts.extend(frame.map_err(|error| self.lost(innermost(&error)))?.into_data());
+        }
+        Ok(parts.concat().into())
+    }
+
+    fn lost(&self, reason: impl Display) -> ClientError {
+        ClientError::Lost { server: self.name(), reason: reason.to_string() }
+    }
+
+    /// Classifies an error of a connection. `connecting` says that nothing was sent yet.
+    pub(super) fn failure(&self, error: &(dyn Error + 'static), connecting: bool) -> ClientError {
+        let cause = innermost(error);
+        let server = self.name();
+        let reason = cause.to_string();
+        match cause.downcast_ref() {
+            // rustls would show this reason in its debug form.
+            Some(rustls::Error::InvalidCertificate(CertificateError::Other(other))) => {
+                ClientError::Untrusted { server, reason: other.to_string() }
+            }
+            Some(rustls::Error::InvalidCertificate(_)) => ClientError::Untrusted { server, reason },
+            Some(rustls::Error::AlertReceived(alert)) if !may_pass(*alert) => {
+                ClientError::TlsHandshake { server, reason }
+            }
+            _ if connecting => ClientError::Unreachable { server, reason },
+            _ => ClientError::Lost { server, reason },
+        }
     }
 }
 

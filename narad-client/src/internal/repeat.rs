@@ -12,9 +12,9 @@ use tokio::time::timeout;
 use tower_service::Service;
 
 use super::{
-    Client, Group, Leased, Poll, Result, Settle, Target,
+    Client, ClientError, Group, Leased, Poll, Result, Settle, Target,
     batch::Batch,
-    http::{CONNECT_TIMEOUT, Failure, Request, Response, failure},
+    http::{CONNECT_TIMEOUT, Request, Response},
     messages::Settled,
 };
 
@@ -82,10 +82,6 @@ impl<'a> Repeater<'a> {
     }
 
     async fn call(&mut self, request: &Request) -> Result<Response> {
-        self.client.checked(request.success, self.exchange(request).await)
-    }
-
-    async fn exchange(&mut self, request: &Request) -> std::result::Result<Response, Failure> {
         let mut connection = match self.connection.take() {
             Some(mut open) => open.ready().await.ok().map(|()| open),
             None => None,
@@ -94,20 +90,24 @@ impl<'a> Repeater<'a> {
             Some(open) => open,
             closed => closed.insert(Box::pin(connect(self.client)).await?),
         };
-        let answer = request.send_over(open).await?;
-        self.connection = connection;
-        Ok(answer)
+        let answer = self.client.send_over(request, open).await;
+        // A refusal leaves the connection usable.
+        if !answer.as_ref().is_err_and(ClientError::is_lost) {
+            self.connection = connection;
+        }
+        answer
     }
 }
 
-async fn connect(client: &Client) -> std::result::Result<Connection, Failure> {
-    let server: Uri = client.name().parse().map_err(|error| Failure::Invalid(format!("{error}")))?;
+async fn connect(client: &Client) -> Result<Connection> {
+    let server: Uri = client.name().parse().map_err(|error| ClientError::Request(format!("{error}")))?;
     let mut connector = client.connector.clone();
-    poll_fn(|context| connector.poll_ready(context)).await.map_err(|error| failure(&*error, true))?;
-    let stream =
-        timeout(CONNECT_TIMEOUT, connector.call(server)).await.map_err(|error| failure(&error, true))?;
-    let stream = stream.map_err(|error| failure(&*error, true))?;
-    let (connection, driver) = handshake(stream).await.map_err(|error| failure(&error, true))?;
+    poll_fn(|context| connector.poll_ready(context)).await.map_err(|error| client.failure(&*error, true))?;
+    let stream = timeout(CONNECT_TIMEOUT, connector.call(server))
+        .await
+        .map_err(|error| client.failure(&error, true))?;
+    let stream = stream.map_err(|error| client.failure(&*error, true))?;
+    let (connection, driver) = handshake(stream).await.map_err(|error| client.failure(&error, true))?;
     tokio::spawn(driver);
     Ok(connection)
 }
