@@ -2,23 +2,13 @@
 
 use hyper::Method;
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::json;
 
 use super::{
     Client, ClientError, Credentials, Result, Secret,
     http::Success,
     model::{Grant, User},
 };
-
-#[derive(Serialize)]
-struct NewUser<'a> {
-    username: &'a str,
-    password: &'a str,
-    grants: &'a [Grant],
-    /// Omitted if empty, because brokers that predate limits reject the field.
-    #[serde(skip_serializing_if = "Map::is_empty")]
-    limits: Map<String, Value>,
-}
 
 #[derive(Serialize)]
 struct NewPassword<'a> {
@@ -36,11 +26,8 @@ impl Client {
         grants: &[Grant],
         limits: &impl Serialize,
     ) -> Result<User> {
-        let limits = match serde_json::to_value(limits) {
-            Ok(Value::Object(limits)) => limits,
-            _ => Map::new(),
-        };
-        let new = NewUser { username: name, password: text(password)?, grants, limits };
+        let new =
+            json!({ "username": name, "password": text(password)?, "grants": grants, "limits": limits });
         self.json(self.request(Method::POST, &["users"])?.json(&new).expecting(Success::CREATED)).await
     }
 
@@ -56,7 +43,7 @@ impl Client {
 
     /// Replaces all grants of a user.
     pub async fn set_grants(&self, name: &str, grants: &[Grant]) -> Result<User> {
-        let body = serde_json::json!({ "grants": grants });
+        let body = json!({ "grants": grants });
         self.json(self.request(Method::PUT, &["users", name, "grants"])?.json(&body)).await
     }
 
