@@ -74,10 +74,10 @@ impl<'a> Comparison<'a> {
                 }
                 Ok(())
             }
-            "patternProperties" => {
-                for (pattern, part) in value.as_object().into_iter().flatten() {
-                    let before = entry(had, keyword, pattern).unwrap_or(&ANYTHING);
-                    self.covers(before, part, &format!("{here}/{}", escaped(pattern)), false)?;
+            "patternProperties" | "dependentSchemas" => {
+                for (key, part) in value.as_object().into_iter().flatten() {
+                    let before = entry(had, keyword, key).unwrap_or(&ANYTHING);
+                    self.covers(before, part, &format!("{here}/{}", escaped(key)), false)?;
                 }
                 Ok(())
             }
@@ -91,13 +91,6 @@ impl<'a> Comparison<'a> {
                 }
             }
             "dependentRequired" => dependent_required(value, had, &here),
-            "dependentSchemas" => {
-                for (name, part) in value.as_object().into_iter().flatten() {
-                    let before = entry(had, keyword, name).unwrap_or(&ANYTHING);
-                    self.covers(before, part, &format!("{here}/{}", escaped(name)), false)?;
-                }
-                Ok(())
-            }
             _ => self.unevaluated(value, had, wanted, &here),
         }
     }
