@@ -62,11 +62,8 @@ pub(super) async fn run(command: KeyCommand, client: &Client, out: &mut Output) 
         KeyCommand::Ls { user } => list(&client.access_keys(&user).await?, out)?,
         KeyCommand::Rm { user, id } => {
             client.delete_access_key(&user, &id).await?;
-            if out.is_json() {
-                out.object(&json!({ "username": user, "access_key_id": id, "deleted": true }))?;
-            } else {
-                out.line(format_args!("deleted access key {id} of {user}"))?;
-            }
+            let object = json!({ "username": user, "access_key_id": id, "deleted": true });
+            out.result(&object, format_args!("deleted access key {id} of {user}"))?;
         }
     }
     Ok(Outcome::Complete)

@@ -125,21 +125,19 @@ pub(super) async fn run(
             if let Some(reason) = client.try_drain(&node).await?.reasons.pop() {
                 return Err(CliError::Other(reason.message.into()));
             }
-            say(
-                out,
-                format!("node {node} can be drained"),
-                json!({ "node": node, "would_decommission": true }),
-            )?;
+            let object = json!({ "node": node, "would_decommission": true });
+            out.result(&object, format!("node {node} can be drained"))?;
         }
         ClusterCommand::Drain { node, cancel: true, .. } => {
             client.set_draining(&node, false).await?;
-            say(out, format!("node {node} takes shards again"), json!({ "node": node, "draining": false }))?;
+            let object = json!({ "node": node, "draining": false });
+            out.result(&object, format!("node {node} takes shards again"))?;
         }
         ClusterCommand::Drain { node, .. } => {
             client.set_draining(&node, true).await?;
             wait_for(client, |shard| shard.owner_node.as_ref() != Some(&node)).await?;
             local_partitions::wait_for_drain(client, &node).await?;
-            say(out, format!("node {node} owns no shards"), json!({ "node": node, "draining": true }))?;
+            out.result(&json!({ "node": node, "draining": true }), format!("node {node} owns no shards"))?;
         }
         ClusterCommand::Forget { node, accept_loss } => {
             local_partitions::forget(client, out, &node, accept_loss).await?;
@@ -152,24 +150,25 @@ pub(super) async fn run(
             let is_own = |one: &PartitionMove| topic.as_ref().is_none_or(|topic| *topic == one.topic);
             let count = client.spread(topic.as_deref()).await?.into_iter().filter(is_own).count();
             wait_for_moves(client, is_own).await?;
-            say(out, format!("the partitions are spread; moves: {count}"), json!({ "moves": count }))?;
+            out.result(&json!({ "moves": count }), format!("the partitions are spread; moves: {count}"))?;
         }
         ClusterCommand::Move { topic, partition, shard: Some(shard), .. } => {
             client.move_partition(&topic, partition, shard).await?;
             wait_for_moves(client, |one| one.topic == topic && one.partition == partition).await?;
             let object = json!({ "topic": topic, "partition": partition, "shard": shard });
-            say(out, format!("shard {shard} has partition {partition} of {topic}"), object)?;
+            out.result(&object, format!("shard {shard} has partition {partition} of {topic}"))?;
         }
         ClusterCommand::Move { topic, partition, to, shard: None } => {
             let to = to.ok_or_else(|| CliError::Other("give --to or --shard".into()))?;
             let Some(moved) = client.begin_move(&topic, partition, &to).await? else {
                 wait_for_moves(client, |one| one.topic == topic && one.partition == partition).await?;
                 let object = json!({ "topic": topic, "partition": partition, "owner_node": to });
-                say(out, format!("node {to} has partition {partition} of {topic}"), object)?;
+                out.result(&object, format!("node {to} has partition {partition} of {topic}"))?;
                 return Ok(Outcome::Complete);
             };
             wait_for(client, |shard| shard.shard != moved || shard.owner_node.as_ref() == Some(&to)).await?;
-            say(out, format!("node {to} owns shard {moved}"), json!({ "shard": moved, "owner_node": to }))?;
+            let object = json!({ "shard": moved, "owner_node": to });
+            out.result(&object, format!("node {to} owns shard {moved}"))?;
         }
     }
     Ok(Outcome::Complete)
@@ -224,10 +223,6 @@ fn list<T: serde::Serialize, const N: usize>(
         return items.iter().try_for_each(|item| out.object(item));
     }
     out.line(table(names, numeric, &items.iter().map(row).collect::<Vec<_>>()))
-}
-
-fn say(out: &mut Output, text: String, object: serde_json::Value) -> std::io::Result<()> {
-    if out.is_json() { out.object(&object) } else { out.line(text) }
 }
 
 /// Waits until each shard `is_right`.

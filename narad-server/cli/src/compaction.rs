@@ -60,10 +60,7 @@ pub(super) async fn run(
 }
 
 fn show(what: &str, done: &Compacted, out: &mut Output) -> Result<(), CliError> {
-    if out.is_json() {
-        return Ok(out.object(done)?);
-    }
     let freed = human_bytes(done.replaced_bytes.saturating_sub(done.written_bytes));
-    Ok(out
-        .line(format_args!("{what}: {} removed, {freed} freed", counted(done.removed_messages, "message")))?)
+    let text = format!("{what}: {} removed, {freed} freed", counted(done.removed_messages, "message"));
+    Ok(out.result(done, text)?)
 }

@@ -73,14 +73,14 @@ pub(super) fn run(command: CtxCommand, target: &Target, out: &mut Output) -> Res
             } else {
                 format!("not selected: `narad ctx select {name}` does")
             };
-            done(out, &told, &format!("{done_what} {name}: {shown} ({use_it})"))?;
+            out.result(&told, format!("{done_what} {name}: {shown} ({use_it})"))?;
         }
         CtxCommand::Ls => list(&contexts, out)?,
         CtxCommand::Select { name } => {
             contexts.get(&name)?;
             contexts.selected = Some(name.clone());
             contexts.save()?;
-            done(out, &json!({ "context": name, "selected": true }), &format!("selected {name}"))?;
+            out.result(&json!({ "context": name, "selected": true }), format!("selected {name}"))?;
         }
         CtxCommand::Rm { name } => {
             contexts.get(&name)?;
@@ -93,7 +93,7 @@ pub(super) fn run(command: CtxCommand, target: &Target, out: &mut Output) -> Res
                 String::new()
             };
             let told = json!({ "context": name, "removed": true, "was_selected": was_selected });
-            done(out, &told, &format!("forgot {name}{from_now}"))?;
+            out.result(&told, format!("forgot {name}{from_now}"))?;
         }
     }
     Ok(Outcome::Complete)
@@ -126,11 +126,6 @@ fn context(args: &AddArgs, target: &Target) -> Result<Context, CliError> {
         _ => None,
     };
     Ok(Context { server, user, password, token: None, ca_file: tls.ca, client_cert: tls.client })
-}
-
-fn done(out: &mut Output, told: &serde_json::Value, text: &str) -> Result<(), CliError> {
-    let told = if out.is_json() { out.object(told) } else { out.line(text) };
-    Ok(told?)
 }
 
 fn list(contexts: &Contexts, out: &mut Output) -> Result<(), CliError> {

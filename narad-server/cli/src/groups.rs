@@ -77,10 +77,8 @@ async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), Cl
 
 async fn remove(topic: &str, group: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
     client.delete_group(topic, group).await?;
-    if out.is_json() {
-        return Ok(out.object(&json!({ "topic": topic, "group": group, "deleted": true }))?);
-    }
-    Ok(out.line(format_args!("deleted the group {group} of {topic}"))?)
+    let object = json!({ "topic": topic, "group": group, "deleted": true });
+    Ok(out.result(&object, format_args!("deleted the group {group} of {topic}"))?)
 }
 
 async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {

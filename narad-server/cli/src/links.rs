@@ -53,18 +53,13 @@ pub(super) async fn run(command: LinkCommand, client: &Client, out: &mut Output)
         LinkCommand::Attach(AttachArgs { parent, child, delay }) => {
             let link = Attach { child: child.clone(), delay_ms: millis(delay) };
             let topic = client.attach(&parent, &link).await?;
-            if out.is_json() {
-                return Ok(out.object(&topic)?);
-            }
-            let after = after(link.delay_ms);
-            Ok(out.line(format_args!("attached {child} to {parent}: messages are copied {after}"))?)
+            let text = format!("attached {child} to {parent}: messages are copied {}", after(link.delay_ms));
+            Ok(out.result(&topic, text)?)
         }
         LinkCommand::Detach { parent, child } => {
             client.detach(&parent, &child).await?;
-            if out.is_json() {
-                return Ok(out.object(&json!({ "parent": parent, "child": child, "detached": true }))?);
-            }
-            Ok(out.line(format_args!("detached {child} from {parent}"))?)
+            let object = json!({ "parent": parent, "child": child, "detached": true });
+            Ok(out.result(&object, format_args!("detached {child} from {parent}"))?)
         }
         LinkCommand::Children { parent } => children(&parent, client, out).await,
     }

@@ -67,6 +67,11 @@ impl Output {
         self.json_text(&json)
     }
 
+    /// Writes a result in the output's format: `object` as JSON, or `text` for people.
+    pub(crate) fn result(&mut self, object: &impl Serialize, text: impl Display) -> io::Result<()> {
+        if self.is_json() { self.object(object) } else { self.line(text) }
+    }
+
     /// Writes valid JSON. On a terminal, control characters become JSON escapes, which does not change its value.
     pub(crate) fn json_text(&mut self, json: &str) -> io::Result<()> {
         if self.terminal {

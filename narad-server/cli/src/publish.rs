@@ -146,11 +146,8 @@ pub(super) async fn run(args: PubArgs, client: &Client, out: &mut Output) -> Res
     let call =
         |client: Client, key: String| async move { client.produce(target, &key, message.clone()).await };
     produce::once(client, retry, args.idempotency_key.as_deref(), pending(), call).await.0?;
-    if out.is_json() {
-        out.object(&json!({ "topic": target.topic, "accepted": 1, "bytes": bytes }))?;
-    } else {
-        out.line(format_args!("accepted, {}", counted(bytes as u64, "byte")))?;
-    }
+    let object = json!({ "topic": target.topic, "accepted": 1, "bytes": bytes });
+    out.result(&object, format_args!("accepted, {}", counted(bytes as u64, "byte")))?;
     Ok(Outcome::Complete)
 }
 
@@ -167,12 +164,10 @@ async fn append(
     let call = |client: Client, _| async move { client.append(&target.topic, offset, body.clone()).await };
     produce::once(client, retry, None, pending(), call).await.0?;
     let bytes = message.len();
-    if out.is_json() {
-        let Target { topic, partition, .. } = target;
-        out.object(&json!({ "topic": topic, "accepted": 1, "bytes": bytes, "partition": partition, "offset": offset }))?;
-    } else {
-        out.line(format_args!("accepted at offset {offset}, {}", counted(bytes as u64, "byte")))?;
-    }
+    let Target { topic, partition, .. } = target;
+    let object =
+        json!({ "topic": topic, "accepted": 1, "bytes": bytes, "partition": partition, "offset": offset });
+    out.result(&object, format_args!("accepted at offset {offset}, {}", counted(bytes as u64, "byte")))?;
     Ok(Outcome::Complete)
 }
 

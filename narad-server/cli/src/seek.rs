@@ -63,13 +63,9 @@ pub(super) async fn run(command: SeekCommand, client: &Client, out: &mut Output)
         SeekCommand::Seek(args) => seek(args, client, out).await,
         SeekCommand::Purge { topic, dry_run } => {
             let deleted = client.purge(&topic, dry_run).await?;
-            if out.is_json() {
-                return Ok(
-                    out.object(&json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": deleted }))?
-                );
-            }
+            let object = json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": deleted });
             let verb = if dry_run { "would delete" } else { "deleted" };
-            Ok(out.line(format_args!("{verb} {} of {topic}", counted(deleted, "message")))?)
+            Ok(out.result(&object, format_args!("{verb} {} of {topic}", counted(deleted, "message")))?)
         }
     }
 }
@@ -85,17 +81,15 @@ async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), C
         message.extend(hint(client, &topic, group).await);
     }
     let sought = sought?;
-    if out.is_json() {
-        return Ok(out.object(&sought)?);
-    }
     let verb = if dry_run { "would move" } else { "moved" };
     let group = group.map_or_else(|| "the default group".to_owned(), |name| format!("the group {name}"));
-    Ok(out.line(format_args!(
+    let text = format!(
         "{verb} {group} of {topic}: {} to skip, {} to repeat, {} to end",
         counted(sought.skipped_messages, "message"),
         sought.repeated_messages,
         counted(sought.ended_leases, "lease"),
-    ))?)
+    );
+    Ok(out.result(&sought, text)?)
 }
 
 /// Says what the user may have meant by a `group` that does not exist.

@@ -62,11 +62,8 @@ pub(super) async fn run(
         TokenCommand::Ls { user } => list(&client.tokens(&user).await?, out)?,
         TokenCommand::Rm { user, id } => {
             client.delete_token(&user, &id).await?;
-            if out.is_json() {
-                out.object(&json!({ "username": user, "id": id, "deleted": true }))?;
-            } else {
-                out.line(format_args!("deleted token {id} of {user}"))?;
-            }
+            let object = json!({ "username": user, "id": id, "deleted": true });
+            out.result(&object, format_args!("deleted token {id} of {user}"))?;
         }
     }
     Ok(Outcome::Complete)

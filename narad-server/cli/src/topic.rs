@@ -259,11 +259,7 @@ pub(super) async fn run(
         }
         TopicCommand::Rm { topic, force: _ } => {
             client.delete_topic(&topic).await?;
-            if out.is_json() {
-                out.object(&json!({ "topic": topic, "deleted": true }))?;
-            } else {
-                out.line(format_args!("deleted {topic}"))?;
-            }
+            out.result(&json!({ "topic": topic, "deleted": true }), format_args!("deleted {topic}"))?;
         }
         TopicCommand::Schema(args) => schema::show(&args, client, out).await?,
         TopicCommand::Link(command) => links::run(command, client, out).await?,

@@ -25,10 +25,7 @@ pub struct TrimArgs {
 pub(super) async fn run(args: TrimArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {
     let TrimArgs { topic, partition, before } = args;
     let oldest = client.trim(&topic, partition, before).await?;
-    if out.is_json() {
-        out.object(&json!({ "topic": topic, "partition": partition, "oldest_offset": oldest }))?;
-    } else {
-        out.line(format_args!("partition {partition} of {topic} begins at offset {oldest}"))?;
-    }
+    let object = json!({ "topic": topic, "partition": partition, "oldest_offset": oldest });
+    out.result(&object, format_args!("partition {partition} of {topic} begins at offset {oldest}"))?;
     Ok(())
 }

@@ -136,18 +136,12 @@ pub(super) async fn run(
 }
 
 fn confirm(name: &str, done: &str, out: &mut Output) -> Result<(), CliError> {
-    if out.is_json() {
-        return Ok(out.object(&json!({ "username": name, done: true }))?);
-    }
-    Ok(out.line(format_args!("{done} {name}"))?)
+    Ok(out.result(&json!({ "username": name, done: true }), format_args!("{done} {name}"))?)
 }
 
 fn show(user: &User, done: &str, out: &mut Output) -> Result<(), CliError> {
-    if out.is_json() {
-        return Ok(out.object(user)?);
-    }
     let limits = limits_text(user).map_or_else(String::new, |limits| format!("; at most {limits}"));
-    Ok(out.line(format_args!("{done} {}: {}{limits}", user.username, grants_text(user)))?)
+    Ok(out.result(user, format_args!("{done} {}: {}{limits}", user.username, grants_text(user)))?)
 }
 
 fn list(users: &[User], out: &mut Output) -> Result<(), CliError> {
