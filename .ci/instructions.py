@@ -5,7 +5,6 @@ The count must not depend on the speed or the load of the machine. So this shuts
 - The start. callgrind writes its count at each `accept4`, so a new connection ends a run, and one process makes all runs. The
   result is the difference between a run with one message and a run with none.
 - Races. The next request is sent only when all threads of the broker sleep. So the consumer always waits before its message comes.
-- The time limit of a direct commit. Every message goes through the produce log, as it does under load.
 - The number of cores. The broker gets one.
 - Timers, and work that happens once in many messages. They only add instructions, so each function counts with its cheapest run.
 """
@@ -29,7 +28,6 @@ from typing import Any
 ROUNDS = 14
 SECONDS_AT_MOST = 600
 SETTINGS = {
-    "NARAD_STORAGE_DIRECT_PRODUCE": "false",
     "NARAD_STORAGE_CONSUMER_OFFSET_COMMIT_INTERVAL_MS": "60000",
 }
 TOPIC = "/v1/topics/counted"

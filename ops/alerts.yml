@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no messages"
-          description: "The disk is full, or the produce log cannot be written. /readyz names the error."
+          description: "The disk is full, or the journal cannot be written. /readyz names the error."
       - alert: NaradDiskAlmostFull
         expr: narad_data_dir_available_bytes < 2 * 1024 * 1024 * 1024
         for: 5m
@@ -33,13 +33,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: one fsync in a hundred takes more than 250 ms"
-          description: "A produce waits for one fsync, a delivery for another."
+          description: "Each produce waits for one fsync."
       - alert: NaradBacklogGrows
-        expr: narad_ingress_dispatch_backlog_records > 10000 and deriv(narad_ingress_dispatch_backlog_records[10m]) > 0
+        expr: narad_ingress_dispatch_backlog_records > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: acknowledged messages do not reach their partitions"
+          summary: "{{ $labels.instance }}: the journal keeps messages for a stuck partition"
           description: "A partition fails; /readyz names it."
       - alert: NaradConsumersBehind
         expr: narad_oldest_unconsumed_message_age_seconds > 3600

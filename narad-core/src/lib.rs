@@ -25,7 +25,7 @@
 )]
 #![cfg_attr(
     feature = "engine",
-    doc = "| [`log`] | a partition: open and recover, append, commit, read, retain, compact, close |"
+    doc = "| [`log`] | a partition: open and recover, append, commit, read, retain, compact, close; the journal that many share |"
 )]
 #![cfg_attr(
     feature = "engine",

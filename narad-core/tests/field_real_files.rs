@@ -19,7 +19,7 @@ use narad_core::{
     disk::{Disk, OpenMode, OsDisk},
     format::{Batch, Offset},
     identity::Incarnation,
-    log::Log,
+    log::{JournalOptions, Log},
     runtime::Runtime,
     store::{Store, StoreOptions},
 };
@@ -28,6 +28,12 @@ use store_support::{p, position, topic};
 
 fn open(dir: &Path) -> Result<Store, Error> {
     Store::open(&Runtime::default(), dir, StoreOptions::with_metadata())
+}
+
+fn open_with_journal(dir: &Path) -> Result<Store, Error> {
+    let mut options = StoreOptions::with_metadata();
+    options.journal = Some(JournalOptions::default());
+    Store::open(&Runtime::default(), dir, options)
 }
 
 /// Runs `work`, and fails if it hangs. Nothing here takes long.
@@ -205,21 +211,20 @@ fn a_linked_data_directory_works_and_is_deleted_from_in_place() {
 
 #[test]
 fn a_link_in_place_of_the_stores_own_directories_is_refused_at_start() {
-    for name in ["topics", "meta", "ingress", "ingress/produce"] {
+    for name in ["topics", "meta", "ingress", "journal"] {
         let dir = tempfile::tempdir().unwrap();
         let (data, outside) = (dir.path().join("data"), dir.path().join("outside"));
-        fs::create_dir_all(data.join("ingress")).unwrap();
+        fs::create_dir(&data).unwrap();
         fs::create_dir(&outside).unwrap();
         let link = data.join(name);
-        let _ = fs::remove_dir(&link);
         symlink(&outside, &link).unwrap();
-        match open(&data) {
+        match open_with_journal(&data) {
             Err(Error::Unusable { path, .. }) => assert_eq!(path, link),
             other => panic!("{name}: {other:?}"),
         }
         assert_eq!(walk(&outside).len(), 0, "{name}");
         fs::remove_file(&link).unwrap();
-        open(&data).unwrap().close().unwrap();
+        open_with_journal(&data).unwrap().close().unwrap();
     }
 }
 
@@ -288,8 +293,8 @@ fn a_linked_file_of_a_partition_leads_no_write_out() {
 fn a_lost_and_found_on_every_level_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     used(dir.path(), "orders");
-    let levels =
-        ["", "meta", "ingress", "ingress/produce", "topics", "topics/orders", "topics/orders/p00000"];
+    open_with_journal(dir.path()).unwrap().close().unwrap();
+    let levels = ["", "meta", "ingress", "journal", "topics", "topics/orders", "topics/orders/p00000"];
     for level in levels {
         for name in ["lost+found", ".snapshot"] {
             let foreign = dir.path().join(level).join(name);
@@ -302,6 +307,7 @@ fn a_lost_and_found_on_every_level_is_left_alone() {
     let log = store.log(&topic("orders", 1), p(0)).unwrap();
     commit(&log, "new");
     assert_eq!(payloads(&log), ["kept", "new"]);
+    assert!(store.old_produce_logs().unwrap().is_empty());
     store.close().unwrap();
     for level in levels {
         for name in ["lost+found/#12345", ".snapshot/#12345", ".DS_Store"] {

@@ -53,6 +53,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Returns true if `answer` has its whole body: a JSON object, or none.
+fn is_whole(answer: &[u8]) -> bool {
+    answer.trim_ascii_end().ends_with(b"}")
+        || answer.ends_with(b"\r\n\r\n") && String::from_utf8_lossy(answer).contains("content-length: 0\r\n")
+}
+
 /// Produces one message after the other. Returns the connection, and how many messages were accepted.
 async fn produce(mut stream: Box<dyn Stream>, until: Instant) -> io::Result<(Box<dyn Stream>, u64)> {
     let request = format!(
@@ -64,7 +70,7 @@ async fn produce(mut stream: Box<dyn Stream>, until: Instant) -> io::Result<(Box
         stream.write_all(request.as_bytes()).await?;
         stream.flush().await?;
         answer.clear();
-        stream.read_buf(&mut answer).await?;
+        while !is_whole(&answer) && stream.read_buf(&mut answer).await? > 0 {}
         if !answer.starts_with(b"HTTP/1.1 202") {
             return Err(io::Error::other(String::from_utf8_lossy(&answer)));
         }

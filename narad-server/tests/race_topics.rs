@@ -84,7 +84,7 @@ async fn everything_settles(broker: &Broker, dir: &Path) {
         if backlog == 0 {
             break;
         }
-        assert!(begin.elapsed() < SETTLES, "the dispatcher is stuck on {backlog} messages");
+        assert!(begin.elapsed() < SETTLES, "the journal keeps {backlog} messages of stuck partitions");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     until_none("directories are left", SETTLES, || entries(dir)).await;

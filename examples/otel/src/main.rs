@@ -30,8 +30,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ..config::Overrides::default()
     };
     let (mut config, _) = config::load(&overrides, [])?;
-    // Without this, a lone message on an idle broker would skip the produce log.
-    config.storage.direct_produce = false;
     config.telemetry.otlp_endpoint = Some(format!("http://{}", receiver.addr));
     config.telemetry.otlp_protocol = Some(config::OtlpProtocol::Grpc);
 

@@ -1,6 +1,7 @@
 //! Sends requests over HTTP and HTTPS. Connects directly and ignores proxy environment variables.
 
 use std::{
+    collections::BTreeMap,
     error::Error,
     fmt::Display,
     time::{Duration, Instant},
@@ -22,7 +23,7 @@ use hyper_util::{
 };
 use narad_tls::innermost;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
-use serde::Serialize;
+use serde::{Serialize, de::IgnoredAny};
 use tokio::time::timeout;
 use url::{Position, Url};
 
@@ -57,6 +58,8 @@ pub(super) enum Success {
     Body(StatusCode),
     /// This status, without a body.
     Empty(StatusCode),
+    /// A 202 with the place of a message. A broker that does not name it sends `{}` or no body.
+    Stored,
     /// One of two answers.
     Either(&'static Self, &'static Self),
 }
@@ -66,8 +69,6 @@ impl Success {
     pub(super) const CREATED: Self = Self::Body(StatusCode::CREATED);
     pub(super) const ACCEPTED: Self = Self::Body(StatusCode::ACCEPTED);
     pub(super) const NO_CONTENT: Self = Self::Empty(StatusCode::NO_CONTENT);
-    /// The answer to the produce of one message.
-    pub(super) const STORED: Self = Self::Empty(StatusCode::ACCEPTED);
     /// The answer to a consume.
     pub(super) const MESSAGES: Self = Self::Either(&Self::OK, &Self::NO_CONTENT);
 
@@ -75,6 +76,12 @@ impl Success {
         match self {
             Self::Body(expected) => status == expected && !body.is_empty(),
             Self::Empty(expected) => status == expected && body.is_empty(),
+            Self::Stored => {
+                let is_place =
+                    |fields: BTreeMap<&str, IgnoredAny>| fields.is_empty() || fields.contains_key("offset");
+                status == StatusCode::ACCEPTED
+                    && (body.is_empty() || serde_json::from_slice(body).is_ok_and(is_place))
+            }
             Self::Either(one, other) => one.allows(status, body) || other.allows(status, body),
         }
     }

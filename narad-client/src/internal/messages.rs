@@ -124,7 +124,7 @@ impl Client {
         for (name, value) in &target.headers {
             request = request.header(&format!("Narad-Header-{name}"), value);
         }
-        Ok(request.body(payload).expecting(Success::STORED))
+        Ok(request.body(payload).expecting(Success::Stored))
     }
 
     /// Returns an error unless the answer to a batch says that all its `messages` were accepted.

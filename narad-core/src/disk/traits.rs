@@ -127,11 +127,6 @@ pub trait Replica: Debug + Send + Sync {
     /// Waits until the replica has everything that was done before this call.
     fn settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>>;
 
-    /// Like [`settled`](Self::settled), but need only wait for the segments of logs, as far as they were synced.
-    fn commits_settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
-        self.settled()
-    }
-
     /// Returns how long the replica has been unresponsive, or zero if it is responding.
     fn away_for(&self) -> Duration;
 
@@ -200,6 +195,12 @@ pub trait File: Debug + Send + Sync {
 
     /// Makes content and length durable.
     fn sync_data(&self) -> io::Result<()>;
+
+    /// Like [`sync_data`](Self::sync_data), but a disk that keeps all changes in order may return at once: whatever a
+    /// crash keeps of later changes, it keeps this file too.
+    fn sync_in_order(&self) -> io::Result<()> {
+        self.sync_data()
+    }
 
     /// Sets the length. Bytes beyond it are removed, and new bytes read as zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;

@@ -8,6 +8,9 @@ use super::{
     },
 };
 
+/// All that comes before the payload if the key is empty.
+const WITHOUT_KEY: [u8; LEN_PREFIX + 2 + TIME_LEN] = [0, 0, 0, 0, RECORD_VERSION, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+
 /// Records to be written together, stored in the form that they have inside a frame.
 ///
 /// Adding a record copies its key and payload once, and allocates nothing beyond the buffer. The engine fills in the
@@ -62,10 +65,6 @@ impl Batch {
     /// Adds a record with a key and a payload. A record that is too large for a frame is accepted here. The log refuses
     /// it with [`Error::RecordTooLarge`](crate::Error::RecordTooLarge) before it writes anything.
     pub fn push(&mut self, key: &[u8], payload: &[u8]) {
-        /// All that comes before the payload if the key is empty.
-        const WITHOUT_KEY: [u8; LEN_PREFIX + 2 + TIME_LEN] =
-            [0, 0, 0, 0, RECORD_VERSION, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-
         let start = self.raw.len();
         if key.is_empty() {
             self.raw.extend_from_slice(&WITHOUT_KEY);
@@ -90,6 +89,20 @@ impl Batch {
         self.raw.extend_from_slice(&[0; LEN_PREFIX]);
         parts.write(&mut self.raw);
         self.end_record(start);
+    }
+
+    /// Adds a record without a key, whose payload `write` appends.
+    pub(crate) fn push_with(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.raw.len();
+        self.raw.extend_from_slice(&WITHOUT_KEY);
+        write(&mut self.raw);
+        self.end_record(start);
+    }
+
+    /// Appends `count` records that were in a frame before, with their commit times.
+    pub(crate) fn extend_stored(&mut self, count: u32, raw: &[u8]) {
+        self.raw.extend_from_slice(raw);
+        self.count = self.count.saturating_add(count);
     }
 
     /// Fills in the length of the record at `start`, which is complete now, and counts it.

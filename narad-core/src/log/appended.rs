@@ -11,7 +11,7 @@ impl Log {
     pub fn commit_appended(&self, appended: &Appended) -> Result<()> {
         self.0.check_kept(appended)?;
         if self.high_watermark() < appended.offsets.end {
-            self.0.commit(Batch::new(), None)?;
+            self.commit(Batch::new())?;
         }
         self.0.check_kept(appended)
     }

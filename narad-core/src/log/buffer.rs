@@ -1,6 +1,10 @@
 //! The in-memory buffer for appended records that are not durable yet.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{
+    ops::{Range, RangeInclusive},
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{
     error::{Error, Result},
@@ -68,6 +72,8 @@ pub(super) enum Gate {
 pub(super) struct Drained {
     pub(super) base: Offset,
     pub(super) batch: Batch,
+    /// The commit times of records from a tail. Other records get theirs now.
+    pub(super) times: Option<RangeInclusive<i64>>,
 }
 
 impl Buffer {
@@ -148,7 +154,7 @@ impl Buffer {
             }
         };
         self.since = None;
-        Ok(Drained { base, batch })
+        Ok(Drained { base, batch, times: None })
     }
 
     /// Puts back records that could not be encoded, in front of those appended since.
@@ -178,6 +184,6 @@ impl Buffer {
     }
 }
 
-fn past_the_end() -> Error {
+pub(super) fn past_the_end() -> Error {
     Error::InvalidArgument { name: "batch", reason: "the partition has no offsets left".to_owned() }
 }

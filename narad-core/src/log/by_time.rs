@@ -144,7 +144,9 @@ impl Inner {
         if by_hint && let Some(time) = segment.hinted_first_commit(&**self.runtime.disk()) {
             return Ok(Some(time));
         }
-        segment.first_commit(self.read_context(&self.codecs())).map_err(|error| {
+        let first = segment.first_commit(self.read_context(&self.codecs()));
+        self.rest(segment);
+        first.map_err(|error| {
             if self.view.read().position(segment).is_none() {
                 self.gone(segment.base())
             } else {

@@ -2,10 +2,11 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use super::{Inner, buffer::Gate};
+use super::{Inner, Journal, buffer::Gate};
 use crate::{
     disk::{Disk, File, lock_dir},
     error::{Error, Result},
+    sync::atomic::Ordering,
 };
 
 /// Locks `dir`. Returns `None` if the disk has no locks.
@@ -27,14 +28,22 @@ pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Option<Box<dyn File>>>
 ///
 /// Shared by the handles of the log, and by its commits that have not answered yet.
 #[derive(Debug)]
-pub(super) struct Claim(pub(super) Arc<Inner>);
+pub(super) struct Claim {
+    pub(super) log: Arc<Inner>,
+    /// Keeps the log's journal open.
+    pub(super) journal: Option<Journal>,
+}
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        if let Some(member) = &self.log.member {
+            // The journal flushes the tail, unless another open takes it first.
+            return member.tail.is_closed.store(true, Ordering::SeqCst);
+        }
         // If a write is in progress, the lock lasts until its worker drops the log.
-        if let Some(_writer) = self.0.writer.try_lock() {
-            self.0.buffer.lock().set_gate(Gate::Closed);
-            self.0.dir_lock.lock().take();
+        if let Some(_writer) = self.log.writer.try_lock() {
+            self.log.buffer.lock().set_gate(Gate::Closed);
+            self.log.dir_lock.lock().take();
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Inner, Log};
+use super::{Inner, Log, detached::encode_detached};
 use crate::{
     error::Result,
+    format::Batch,
     metrics::Metrics,
     plugin::{Codec, CodecSet},
 };
@@ -47,6 +48,9 @@ impl Log {
     /// Replaces the codec for frames begun from now on. Older frames stay readable if their codec is in `readable`, to
     /// which `codec` is always added. Never blocks on file I/O.
     ///
+    /// Records that only a journal has keep the codec of their commit. They get the new one if it has the same number, or
+    /// if theirs fails. Encrypted records never get a codec that does not encrypt.
+    ///
     /// # Errors
     /// `InvalidArgument` when two codecs have the same number; nothing changes then.
     pub fn set_codec(&self, codec: Arc<dyn Codec>, readable: CodecSet) -> Result<()> {
@@ -57,6 +61,20 @@ impl Log {
 }
 
 impl Inner {
+    /// Returns the current codecs, if the one for new frames encrypts.
+    pub(super) fn codecs_if_encrypting(&self) -> Option<Arc<Codecs>> {
+        let codecs = self.codecs.read();
+        codecs.given.encrypts().then(|| Arc::clone(&codecs))
+    }
+
+    /// Returns the codec for the frame of records that were committed under `former`.
+    pub(super) fn codec_after(&self, former: Arc<dyn Codec>, batch: &Batch) -> Arc<dyn Codec> {
+        let current = Arc::clone(&self.codecs().writing);
+        let would_expose = former.encrypts() && !current.encrypts();
+        let works = || encode_detached(&*former, &self.options.identity, batch).is_ok();
+        if would_expose || (former.number() != current.number() && works()) { former } else { current }
+    }
+
     /// The current codecs.
     pub(super) fn codecs(&self) -> Arc<Codecs> {
         Arc::clone(&self.codecs.read())

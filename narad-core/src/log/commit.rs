@@ -2,7 +2,6 @@
 //! leaves nothing behind.
 
 use std::{
-    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
@@ -14,18 +13,17 @@ use tracing::Span;
 use super::{
     Inner,
     buffer::{Drained, Gate},
-    claim::Claim,
-    commit_observer::CommitObserver,
-    group_commit::{Leading, Next, Outcome, QueuedCommit, Turn, callers},
+    group_commit::{Leading, Next, Offsets, Outcome},
     group_delay::{GroupDelay, TOO_LONG},
     observe::record_batch_size,
-    writer::{Failure, Writer},
+    parts::Queued,
+    writer::{Failure, WriteContext, Writer},
 };
 use crate::{
+    disk::File,
     error::{Error, Result},
     format::{Batch, Offset},
-    plugin::{CommitWait, EndedCycle, NextCommit, WakeReason},
-    runtime::promise,
+    plugin::{Codec, CommitWait, EndedCycle, NextCommit, WakeReason},
     segment::DecodedFrame,
     sync::{MutexGuard, atomic::Ordering, thread},
     trace::step,
@@ -33,25 +31,22 @@ use crate::{
 
 /// Frames up to this many uncompressed bytes enter the cache as they are written.
 const CACHED_ON_WRITE: usize = 1 << 20;
-/// A batch of at least this many records is stamped in the caller's thread, whose core has them in its cache. The worker
-/// would miss its cache for each record. It stamps them again only if the time differs or the commit has other records.
-const STAMPED_EARLY: usize = 256;
 
 /// The result of a successful cycle.
-struct Committed {
+pub(super) struct Committed {
     /// One for each member.
-    outcomes: Outcomes,
-    /// True if the high watermark moved.
-    advanced: bool,
+    pub(super) outcomes: Outcomes,
+    /// The logs whose high watermark has moved.
+    pub(super) advanced: SmallVec<[Arc<Inner>; 1]>,
 }
 
-type Outcomes = SmallVec<[Outcome; 1]>;
+pub(super) type Outcomes = SmallVec<[Outcome; 1]>;
 
 /// A finished cycle whose members have not received their outcome yet.
 struct Cycle {
-    outcomes: SmallVec<[(QueuedCommit, Outcome); 1]>,
-    /// True if the high watermark moved.
-    advanced: bool,
+    members: Vec<Queued>,
+    outcomes: Outcomes,
+    advanced: SmallVec<[Arc<Inner>; 1]>,
     span: Span,
 }
 
@@ -65,72 +60,48 @@ struct Start {
 
 impl Default for Cycle {
     fn default() -> Self {
-        Self { outcomes: SmallVec::new(), advanced: false, span: Span::none() }
+        Self { members: Vec::new(), outcomes: SmallVec::new(), advanced: SmallVec::new(), span: Span::none() }
     }
 }
 
 impl Cycle {
     /// Sends every member its outcome.
     fn answer(self) {
-        for (member, outcome) in self.outcomes {
-            member.finish(outcome);
+        let Self { members, outcomes, .. } = self;
+        let journal = members.first().filter(|_| members.len() > 1).and_then(|first| first.work.journal());
+        let answer_with = journal.and_then(|journal| journal.options.answer_with.clone());
+        let answer_with = answer_with.filter(|_| !members.iter().any(Queued::is_blocking));
+        let answer =
+            || members.into_iter().zip(outcomes).for_each(|(member, outcome)| member.finish(outcome));
+        match answer_with {
+            Some(answer_with) => _ = catch_unwind(AssertUnwindSafe(|| answer_with(Box::new(answer)))),
+            None => answer(),
         }
     }
 }
 
 impl Inner {
-    /// Commits in the caller's thread.
-    pub(super) fn commit(
-        self: &Arc<Self>,
-        batch: Batch,
-        observer: Option<Arc<dyn CommitObserver>>,
-    ) -> Result<Range<Offset>> {
-        self.check_commit(&batch)?;
-        let (slot, turn) = self.group_commit.enter_blocking(batch, observer);
-        match turn {
-            Turn::Done(outcome) => outcome,
-            Turn::Lead => {
-                let lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
-                let start = self.wait_for_others(&mut GroupDelay::default());
-                let cycle = self.run_cycle(self.group_commit.take(), start);
-                self.link_waiting(&cycle.span, start.at);
-                let advanced = cycle.advanced;
-                cycle.answer();
-                drop(lead);
-                if advanced {
-                    self.announce(WakeReason::Committed);
-                }
-                slot.outcome()
-            }
+    /// Queues a commit for the log's own cycle.
+    pub(super) fn enqueue(self: &Arc<Self>, commit: Queued) {
+        self.lead_if(self.group_commit.enter(commit));
+    }
+
+    pub(super) fn lead_if(self: &Arc<Self>, next: Next) {
+        if next == Next::Worker {
+            self.lead_on_worker();
         }
     }
 
-    /// Commits on a worker of the pool. If the future is dropped before its cycle has started, the batch is left out.
-    pub(super) fn commit_async(
-        self: &Arc<Self>,
-        mut batch: Batch,
-        observer: Option<Arc<dyn CommitObserver>>,
-        claim: Option<Arc<Claim>>,
-    ) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
-        if batch.len() >= STAMPED_EARLY {
-            batch.stamp(self.runtime.clock().unix_ms());
-        }
-        let entered = self.check_commit(&batch).map(|()| {
-            let (deliver, outcome) = promise();
-            if self.group_commit.enter(batch, observer, deliver) == Next::Worker {
-                self.lead_on_worker();
-            }
-            outcome
-        });
-        async move {
-            let _claim = claim;
-            entered?.await.unwrap_or(Err(Error::Closed))
-        }
-    }
-
-    fn check_commit(&self, batch: &Batch) -> Result<()> {
-        batch.check_size()?;
-        self.buffer.lock().check_open()
+    /// Leads a cycle in the thread of a caller that was asked to.
+    pub(super) fn lead_one_cycle(self: &Arc<Self>) {
+        let lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
+        let start = self.wait_for_others(&mut GroupDelay::default());
+        let mut cycle = self.run_cycle(self.group_commit.take(), start);
+        self.link_waiting(&cycle.span, start.at);
+        let advanced = std::mem::take(&mut cycle.advanced);
+        cycle.answer();
+        drop(lead);
+        advanced.iter().for_each(|log| log.announce(WakeReason::Committed));
     }
 
     /// Makes a worker lead until the queue is empty, unless a thread has taken the lead before it begins.
@@ -144,14 +115,14 @@ impl Inner {
             loop {
                 let start = log.wait_for_others(&mut group_delay);
                 let members = log.group_commit.take();
-                group_delay.record(callers(&members), members.len());
+                group_delay.callers = members.len();
                 let cycle =
                     catch_unwind(AssertUnwindSafe(|| log.run_cycle(members, start))).unwrap_or_default();
                 let drained = log.group_commit.is_drained();
-                if cycle.advanced {
+                for advanced in &cycle.advanced {
                     // A panic, for example in a subscriber's waker, must not leave the lead taken.
                     let _span = cycle.span.enter();
-                    _ = catch_unwind(AssertUnwindSafe(|| log.announce(WakeReason::Committed)));
+                    _ = catch_unwind(AssertUnwindSafe(|| advanced.announce(WakeReason::Committed)));
                 }
                 log.link_waiting(&cycle.span, start.at);
                 // Announce first: consumers that wait for the records start before the producers that sent them.
@@ -170,7 +141,6 @@ impl Inner {
         let regroup = self.regroup.lock().wait(now);
         let commit = NextCommit {
             regroup,
-            is_bundled: group_delay.is_bundled,
             fsyncs: self.runtime.fsyncs(),
             ..NextCommit::new(now, group_delay.callers)
         };
@@ -190,91 +160,125 @@ impl Inner {
 
     /// Runs one cycle. If it fails, all its members share the error. The caller announces a moved high watermark
     /// after it has given up the lead, because a subscriber may commit in turn.
-    fn run_cycle(&self, mut members: Vec<QueuedCommit>, Start { at: began, waited }: Start) -> Cycle {
+    fn run_cycle(self: &Arc<Self>, mut members: Vec<Queued>, Start { at: began, waited }: Start) -> Cycle {
         if members.is_empty() {
             return Cycle::default();
         }
         let span = self.commit_span(&members, waited).entered();
-        let mut batches: SmallVec<[Batch; 1]> =
-            members.iter_mut().map(|member| std::mem::take(&mut member.batch)).collect();
-        let bytes = batches.iter().map(Batch::size).sum();
+        let bytes = members.iter().map(|member| member.bytes).sum();
+        let journal = members.iter().find_map(|member| member.work.journal()).cloned();
         *self.cycle_since.lock() = Some(began);
-        let cycle = catch_unwind(AssertUnwindSafe(|| self.cycle(&mut batches, &members)));
+        let cycle = catch_unwind(AssertUnwindSafe(|| match &journal {
+            Some(journal) => journal.cycle(&mut members),
+            None => self.cycle(&mut members),
+        }));
         *self.cycle_since.lock() = None;
         let (at, queued) = (self.runtime.clock().monotonic(), self.group_commit.waiting());
         let took = at.saturating_sub(began);
-        self.regroup.lock().record(EndedCycle { at, took, bytes, members: callers(&members), queued });
-        let outcome =
-            cycle.unwrap_or_else(|_| Err(self.poison(Error::Internal { what: "a commit panicked" })));
-        match outcome {
-            Ok(Committed { outcomes, advanced }) => {
-                for (member, outcome) in members.iter().zip(&outcomes) {
-                    match (&member.observer, outcome) {
-                        (Some(observer), Ok(offsets)) => observer.committed(offsets.clone()),
-                        (Some(observer), Err(_)) => observer.failed(),
-                        (None, _) => {}
-                    }
-                }
-                Cycle { outcomes: members.into_iter().zip(outcomes).collect(), advanced, span: span.exit() }
-            }
-            Err(error) => {
-                members.iter().flat_map(|member| &member.observer).for_each(|observer| observer.failed());
-                let outcomes = members.into_iter().map(|member| (member, Err(error.clone()))).collect();
-                Cycle { outcomes, advanced: false, span: span.exit() }
-            }
+        self.regroup.lock().record(EndedCycle { at, took, bytes, members: members.len(), queued });
+        let outcome = cycle.unwrap_or_else(|_| {
+            let error = self.poison(Error::Internal { what: "a commit panicked" });
+            journal.iter().for_each(|journal| journal.note_write(Err(&error)));
+            Err(error)
+        });
+        let Committed { outcomes, advanced } = outcome.unwrap_or_else(|error| Committed {
+            outcomes: members.iter().map(|_| Err(error.clone())).collect(),
+            advanced: SmallVec::new(),
+        });
+        let span = span.exit();
+        if let Some(journal) = journal {
+            advanced.iter().for_each(Self::flush_if_full);
+            journal.checkpoint_if_due();
+        } else if self.member.is_some() {
+            self.writer.try_lock().iter_mut().for_each(|writer| self.rest_files(writer));
+            // A subscriber may commit before the members have their answers.
+            members.iter_mut().for_each(|member| member.work.parts.clear());
         }
+        Cycle { members, outcomes, advanced, span }
+    }
+
+    /// Takes the lock of the writer. A trace shows the wait.
+    pub(super) fn lock_writer(&self) -> MutexGuard<'_, Writer> {
+        self.writer.try_lock().unwrap_or_else(|| step("log.wait").in_scope(|| self.writer.lock()))
     }
 
     /// Writes and commits everything appended so far, followed by the batches of `members`.
-    fn cycle(&self, batches: &mut [Batch], members: &[QueuedCommit]) -> Result<Committed> {
-        let wait = || step("log.wait").in_scope(|| self.writer.lock());
-        let mut writer = self.writer.try_lock().unwrap_or_else(wait);
+    fn cycle(self: &Arc<Self>, members: &mut [Queued]) -> Result<Committed> {
+        let mut writer = self.lock_writer();
+        self.flush_with(&mut writer, Offset::MAX)?;
         let (drained, outcomes) = {
             let mut buffer = self.buffer.lock();
             buffer.check_open()?;
-            let outcomes = place(buffer.next(), batches, members);
-            (buffer.drain(batches)?, outcomes)
+            let (mut batches, outcomes) = place(buffer.next(), members);
+            (buffer.drain(&mut batches)?, outcomes)
         };
         // After a conflict, the caller must be able to read up to the offset that it was told.
         let must_reveal = || drained.base > self.high_watermark() && outcomes.iter().any(Result::is_err);
         if drained.batch.is_empty() && !writer.has_pending() && !must_reveal() {
             // Nothing was appended: records hidden since the last close stay hidden.
-            return Ok(Committed { outcomes, advanced: false });
+            return Ok(Committed { outcomes, advanced: SmallVec::new() });
         }
-        for (member, outcome) in members.iter().zip(&outcomes) {
-            if let (Some(observer), Ok(offsets)) = (&member.observer, outcome) {
-                observer.begins(offsets.start);
-            }
-        }
-        let end = drained.base.saturating_add(drained.batch.len() as u64);
         record_batch_size(drained.batch.len());
-        let outcome = match self.make_durable(&mut writer, drained) {
-            Ok(()) => {
-                self.advance(&mut writer, end);
-                Ok(Committed { outcomes, advanced: true })
-            }
-            Err(failure) => Err(self.abandon(&mut writer, failure)),
-        };
+        let stored = self.store(&mut writer, drained);
+        if let Some(member) = &self.member {
+            member.tail.newest_ms.fetch_max(writer.newest_ms, Ordering::Relaxed);
+        }
         self.settle_debts();
-        outcome
+        stored.map(|()| Committed { outcomes, advanced: [Arc::clone(self)].into() })
     }
 
-    fn make_durable(&self, writer: &mut Writer, drained: Drained) -> Result<(), Failure> {
+    /// Makes records durable in the active segment, and visible. After a failure, nothing of them is left.
+    pub(super) fn store(&self, writer: &mut Writer, drained: Drained) -> Result<()> {
+        self.store_as(writer, drained, None)
+    }
+
+    /// Like [`store`](Self::store). `codec` takes the place of the log's own.
+    pub(super) fn store_as(
+        &self,
+        writer: &mut Writer,
+        drained: Drained,
+        codec: Option<&dyn Codec>,
+    ) -> Result<()> {
+        let end = drained.base.saturating_add(drained.batch.len() as u64);
+        self.make_durable(writer, drained, codec).map_err(|failure| self.abandon(writer, failure))?;
+        self.advance(writer, end);
+        Ok(())
+    }
+
+    fn make_durable(
+        &self,
+        writer: &mut Writer,
+        drained: Drained,
+        codec: Option<&dyn Codec>,
+    ) -> Result<(), Failure> {
         let _turn = self.runtime.read_throttle().commit();
         let codecs = self.codecs();
-        let context = self.write_context(&codecs);
+        let mut context = self.write_context(&codecs);
+        if let Some(codec) = codec {
+            context.codec = codec;
+        }
+        let times = drained.times.clone();
         if !drained.batch.is_empty() {
             self.ensure_segment(writer, drained.base).map_err(Failure::Clean)?;
             let (base, records) = (drained.base, drained.batch.len() as u64);
-            let batch = writer.encode(drained, context).map_err(|(error, _)| Failure::Clean(error))?;
+            let batch = writer.encode(drained, context).map_err(|failed| Failure::Clean(failed.0))?;
             writer.count_unsynced(records);
             self.cache_written(base, batch);
         }
         // Release the watermark before the write. After a crash between the two, a stale watermark would hide the new
         // records until the next commit exposed them. A replica also relies on this order: it waits only for the write.
         writer.watermark.release(context.disk).map_err(Failure::Clean)?;
-        self.write(writer, context)?;
-        self.sync(writer).map_err(Failure::Poison)?;
+        if let Some(times) = times {
+            // The journal has promised these records, and retention goes by the times of that.
+            self.write(writer, WriteContext { now_ms: *times.start(), ..context })?;
+            writer.active.iter_mut().for_each(|active| active.last_write_ms = *times.end());
+            let is_ordered = self.member.as_ref().is_some_and(|member| member.journal.is_replicated);
+            self.sync_by(writer, if is_ordered { File::sync_in_order } else { File::sync_data })
+                .map_err(Failure::Poison)?;
+        } else {
+            self.write(writer, context)?;
+            self.sync(writer).map_err(Failure::Poison)?;
+        }
         step("verify").in_scope(|| writer.verify(context.disk)).map_err(Failure::Clean)?;
         tracing::trace!("verify");
         Ok(())
@@ -294,9 +298,9 @@ impl Inner {
     }
 
     /// Removes everything that a failed commit left, and returns the error for its callers.
-    fn abandon(&self, writer: &mut MutexGuard<'_, Writer>, failure: Failure) -> Error {
-        let high_watermark = self.high_watermark();
-        self.runtime.cache().cut_from(self.cache_id.get(), high_watermark);
+    fn abandon(&self, writer: &mut Writer, failure: Failure) -> Error {
+        let end = self.stored_end();
+        self.runtime.cache().cut_from(self.cache_id.get(), end);
         let error = match failure {
             Failure::Clean(error) => error,
             Failure::Poison(error) => {
@@ -305,9 +309,9 @@ impl Inner {
             }
         };
         let disk = &**self.runtime.disk();
-        match writer.discard(disk, high_watermark, self.next_at_open.max(high_watermark)) {
+        match writer.discard(disk, end, self.next_at_open.max(end)) {
             Ok(next) => {
-                self.buffer.lock().discard(next, high_watermark);
+                self.buffer.lock().discard(next, end);
                 tracing::warn!(log = %self.options.identity, %error, %next, "a commit failed and left nothing behind");
                 self.runtime.metrics().error("storage", "commit");
                 error
@@ -326,8 +330,8 @@ impl Inner {
         self.runtime.metrics().error("storage", "fsync_poisoned");
         let error = Error::Poisoned { source: Arc::new(source) };
         let mut buffer = self.buffer.lock();
-        let high_watermark = self.high_watermark();
-        buffer.discard(high_watermark, high_watermark);
+        let end = self.stored_end();
+        buffer.discard(end, end);
         if !matches!(buffer.gate(), Gate::Closed) {
             buffer.set_gate(Gate::Poisoned(error.clone()));
         }
@@ -348,16 +352,19 @@ impl Inner {
     }
 }
 
-/// Returns the offsets of batches that follow each other from `next` on. Empties a batch that expects another offset.
-fn place(mut next: Offset, batches: &mut [Batch], members: &[QueuedCommit]) -> Outcomes {
-    let place = |(batch, member): (&mut Batch, &QueuedCommit)| {
-        if let Some(expected) = member.expected.filter(|expected| *expected != next) {
-            *batch = Batch::new();
+/// Takes the batches out of `members`, and returns their offsets from `next` on. Leaves out a batch that expects another.
+fn place(mut next: Offset, members: &mut [Queued]) -> (SmallVec<[Batch; 1]>, Outcomes) {
+    let mut batches = SmallVec::new();
+    let place = |member: &mut Queued| {
+        let Some(part) = member.work.parts.first_mut() else { return Ok(Offsets::new()) };
+        if let Some(expected) = part.expected.filter(|expected| *expected != next) {
             return Err(Error::Conflict { expected, next });
         }
         let start = next;
-        next = start.saturating_add(batch.len() as u64);
-        Ok(start..next)
+        next = start.saturating_add(part.batch.len() as u64);
+        batches.push(std::mem::take(&mut part.batch));
+        Ok([start..next].into())
     };
-    batches.iter_mut().zip(members).map(place).collect()
+    let outcomes = members.iter_mut().map(place).collect();
+    (batches, outcomes)
 }

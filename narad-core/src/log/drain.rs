@@ -10,9 +10,10 @@ use std::{
 use super::{
     Inner,
     buffer::DRAIN_INTERVAL,
-    writer::{Failure, Writer},
+    writer::{Failure, SyncCall, Writer},
 };
 use crate::{
+    disk::File,
     error::{Error, Result},
     format::Batch,
     plugin::{SyncDecision, Synced},
@@ -32,6 +33,10 @@ impl Due for Inner {
 impl Inner {
     /// Puts records into memory, and makes sure that they are drained in time.
     pub(super) fn append(self: &Arc<Self>, batch: &Batch) -> Result<super::Appended> {
+        if self.member.is_some() {
+            let reason = "a log with a journal takes only commits".to_owned();
+            return Err(Error::InvalidArgument { name: "append", reason });
+        }
         let now = self.runtime.clock().monotonic();
         let (appended, full) = {
             let mut buffer = self.buffer.lock();
@@ -119,7 +124,10 @@ impl Inner {
             let drained = self.buffer.lock().drain(&mut [])?;
             let records = drained.batch.len() as u64;
             let encoded = match self.ensure_segment(writer, drained.base) {
-                Ok(()) => writer.encode(drained, self.write_context(&self.codecs())).map(drop),
+                Ok(()) => writer
+                    .encode(drained, self.write_context(&self.codecs()))
+                    .map(drop)
+                    .map_err(|failed| *failed),
                 Err(error) => Err((error, drained)),
             };
             if let Err((error, drained)) = encoded {
@@ -144,13 +152,18 @@ impl Inner {
     /// Makes everything written durable, counts the fsync and reports its duration to the policy. On an error, the
     /// caller must poison the log.
     pub(super) fn sync(&self, writer: &mut Writer) -> Result<()> {
+        self.sync_by(writer, File::sync_data)
+    }
+
+    /// Like [`sync`](Self::sync), with another method of the file.
+    pub(super) fn sync_by(&self, writer: &mut Writer, sync: SyncCall) -> Result<()> {
         if !writer.owes_sync() {
             return Ok(());
         }
         let (clock, policy) = (self.runtime.clock(), &self.options.sync);
         let began = clock.monotonic();
         let unsynced = writer.unsynced(began);
-        let outcome = step("fsync").in_scope(|| writer.sync());
+        let outcome = step("fsync").in_scope(|| writer.sync(sync));
         let took = clock.monotonic().saturating_sub(began);
         self.count_sync(took);
         outcome?;

@@ -5,35 +5,36 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use smallvec::SmallVec;
 use tracing::Span;
 
-use super::commit_observer::CommitObserver;
 use crate::{
     error::{Error, Result},
-    format::{Batch, Offset},
-    runtime::Deliver,
+    format::Offset,
+    runtime::{Deliver, Promise, promise},
     sync::{Condvar, Mutex},
 };
 
 /// Batches are combined up to this size. They become one frame, which is read whole and should fit in the cache.
 const CYCLE_BYTES: usize = 8 << 20;
 
-/// The outcome of a committed batch.
-pub(super) type Outcome = Result<Range<Offset>>;
+/// The offsets of each part of a commit.
+pub type Offsets = SmallVec<[Range<Offset>; 1]>;
 
-/// The queue of waiting batches, and the leader state.
-#[derive(Debug, Default)]
-pub(super) struct GroupCommit {
-    queue: Mutex<Queue>,
+/// The outcome of a commit.
+pub(super) type Outcome = Result<Offsets>;
+
+/// The queue of waiting commits, and the leader state. `W` is what a cycle needs of a commit.
+#[derive(Debug)]
+pub(super) struct GroupCommit<W> {
+    queue: Mutex<Queue<W>>,
     /// Wakes a leader that waits for more batches.
     gathered: Condvar,
 }
 
-#[derive(Debug, Default)]
-struct Queue {
-    waiting: Vec<QueuedCommit>,
-    /// How many callers wait for these batches.
-    callers: usize,
+#[derive(Debug)]
+struct Queue<W> {
+    waiting: Vec<QueuedCommit<W>>,
     lead: Lead,
     /// The number of callers that ends the leader's wait, while it waits for some.
     enough: Option<usize>,
@@ -41,11 +42,17 @@ struct Queue {
     has_rest: bool,
 }
 
+impl<W> Default for GroupCommit<W> {
+    fn default() -> Self {
+        let queue = Queue { waiting: Vec::new(), lead: Lead::Free, enough: None, has_rest: false };
+        Self { queue: Mutex::new(queue), gathered: Condvar::new() }
+    }
+}
+
 /// The leader state for the next cycle.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lead {
     /// No leader is needed: the queue is empty.
-    #[default]
     Free,
     /// A worker was asked to lead but has not started. A thread that arrives meanwhile leads instead, because it may be
     /// running on the worker that was asked.
@@ -54,36 +61,45 @@ enum Lead {
     Taken,
 }
 
-/// A batch in a cycle, and the caller that waits for its outcome.
+/// A commit, and the caller that waits for its outcome.
 #[derive(Debug)]
-pub(super) struct QueuedCommit {
-    pub(super) batch: Batch,
-    /// The caller's span, unless the observer has the spans.
-    span: Span,
-    /// Receives the batch's offsets.
-    pub(super) observer: Option<Arc<dyn CommitObserver>>,
-    /// See [`CommitObserver::expects`].
-    pub(super) expected: Option<Offset>,
-    callers: usize,
+pub(super) struct QueuedCommit<W> {
+    pub(super) work: W,
+    /// The size of its batches.
+    pub(super) bytes: usize,
+    /// The caller's span.
+    pub(super) span: Span,
+    /// False if it runs even after its future was dropped.
+    pub(super) may_withdraw: bool,
     waiter: Waiter,
 }
 
-/// Returns how many callers wait for `members`.
-pub(super) fn callers(members: &[QueuedCommit]) -> usize {
-    members.iter().map(|member| member.callers).sum()
-}
-
+/// A caller that waits for an outcome.
 #[derive(Debug)]
-enum Waiter {
+pub(super) enum Waiter {
     /// A blocked thread, which can be asked to lead.
     Thread(BlockedCaller),
     /// A future, whose cycle a worker leads.
     Future(Deliver<Outcome>),
 }
 
+impl Waiter {
+    /// Also returns the slot on which the thread waits.
+    pub(super) fn thread() -> (Self, Arc<CallerSlot>) {
+        let slot = Arc::new(CallerSlot::default());
+        (Self::Thread(BlockedCaller(Some(Arc::clone(&slot)))), slot)
+    }
+
+    /// Also returns the future.
+    pub(super) fn future() -> (Self, Promise<Outcome>) {
+        let (deliver, outcome) = promise();
+        (Self::Future(deliver), outcome)
+    }
+}
+
 /// A blocked caller that has not received its outcome. It receives one even if the leader panics.
 #[derive(Debug)]
-struct BlockedCaller(Option<Arc<CallerSlot>>);
+pub(super) struct BlockedCaller(Option<Arc<CallerSlot>>);
 
 impl BlockedCaller {
     fn finish(mut self, outcome: Outcome) {
@@ -115,13 +131,13 @@ enum Call {
 }
 
 /// A guard that a blocked caller holds while it leads one cycle. Dropping it gives up the lead, even in a panic.
-pub(super) struct Leading<'a, F: FnMut()> {
-    pub(super) group_commit: &'a GroupCommit,
+pub(super) struct Leading<'a, W, F: FnMut()> {
+    pub(super) group_commit: &'a GroupCommit<W>,
     /// Makes a worker lead.
     pub(super) ask_worker: F,
 }
 
-impl<F: FnMut()> Drop for Leading<'_, F> {
+impl<W, F: FnMut()> Drop for Leading<'_, W, F> {
     fn drop(&mut self) {
         if self.group_commit.hand_over() == Next::Worker {
             (self.ask_worker)();
@@ -129,8 +145,8 @@ impl<F: FnMut()> Drop for Leading<'_, F> {
     }
 }
 
-/// The result of handing over the lead.
-#[derive(Debug, PartialEq, Eq)]
+/// Who leads next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Next {
     /// No further leader is needed: the queue is empty, or a blocked caller was asked.
     Settled,
@@ -138,50 +154,37 @@ pub(super) enum Next {
     Worker,
 }
 
-/// What a blocked caller does next.
-pub(super) enum Turn {
-    /// It leads a cycle that contains its own batch.
-    Lead,
-    /// Another leader has finished its batch.
-    Done(Outcome),
-}
-
-impl QueuedCommit {
-    fn new(batch: Batch, observer: Option<Arc<dyn CommitObserver>>, waiter: Waiter) -> Self {
-        let callers = observer.as_ref().map_or(1, |observer| observer.callers());
-        let expected = observer.as_ref().and_then(|observer| observer.expects());
-        let has_spans = observer.as_ref().is_some_and(|observer| observer.spans().is_some());
-        let span = if has_spans { Span::none() } else { Span::current() };
-        Self { batch, span, observer, expected, callers, waiter }
+impl<W> QueuedCommit<W> {
+    pub(super) fn new(work: W, bytes: usize, waiter: Waiter) -> Self {
+        Self { work, bytes, span: Span::current(), may_withdraw: true, waiter }
     }
 
-    /// Returns the spans of the callers that wait for the batch.
-    pub(super) fn spans(&self) -> impl Iterator<Item = &Span> + Clone {
-        let observed = self.observer.as_ref().and_then(|observer| observer.spans()).unwrap_or_default();
-        observed.iter().chain(Some(&self.span).filter(|span| !span.is_disabled()))
+    /// Returns true if a thread waits for it.
+    pub(super) fn is_blocking(&self) -> bool {
+        matches!(self.waiter, Waiter::Thread(_))
     }
 
-    /// Sends the outcome to the waiting caller.
+    /// Sends the outcome to the waiting caller. Its next commit no longer meets this one.
     pub(super) fn finish(self, outcome: Outcome) {
+        drop(self.work);
         match self.waiter {
             Waiter::Thread(caller) => caller.finish(outcome),
             Waiter::Future(deliver) => deliver.deliver(outcome),
         }
     }
 
-    fn is_abandoned(&self) -> bool {
-        matches!(&self.waiter, Waiter::Future(deliver) if deliver.is_abandoned())
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.may_withdraw && matches!(&self.waiter, Waiter::Future(deliver) if deliver.is_abandoned())
     }
 }
 
-impl Queue {
+impl<W> Queue<W> {
     /// Before the queue grows, takes out the batches whose caller has gone. They would pile up while a commit hangs.
-    fn make_room(&mut self) -> Vec<QueuedCommit> {
+    fn make_room(&mut self) -> Vec<QueuedCommit<W>> {
         if self.waiting.len() < self.waiting.capacity() {
             return Vec::new();
         }
         let abandoned = self.waiting.extract_if(.., |member| member.is_abandoned()).collect();
-        self.callers = callers(&self.waiting);
         // This keeps the searches rare.
         self.waiting.reserve(self.waiting.len());
         abandoned
@@ -191,10 +194,10 @@ impl Queue {
     fn cycle_len(&self) -> usize {
         let mut bytes = 0;
         let fitting = self.waiting.iter().take_while(|member| {
-            bytes += member.batch.size();
+            bytes += member.bytes;
             bytes <= CYCLE_BYTES
         });
-        let first_thread = self.waiting.iter().position(|member| matches!(member.waiter, Waiter::Thread(_)));
+        let first_thread = self.waiting.iter().position(QueuedCommit::is_blocking);
         fitting.count().max(first_thread.unwrap_or(0) + 1).min(self.waiting.len())
     }
 }
@@ -215,73 +218,46 @@ impl CallerSlot {
         }
     }
 
-    /// Returns the outcome of a cycle that this caller led itself.
-    pub(super) fn outcome(&self) -> Outcome {
-        match self.call.lock().take() {
-            Some(Call::Done(outcome)) => outcome,
-            // A leader finishes every member of its cycle, itself included.
-            Some(Call::Lead) | None => Err(Error::Closed),
+    /// Blocks until the commit is done. Calls `lead` if this thread is asked to lead a cycle.
+    pub(super) fn outcome(&self, mut lead: impl FnMut()) -> Outcome {
+        loop {
+            match self.wait() {
+                Call::Lead => lead(),
+                Call::Done(outcome) => return outcome,
+            }
         }
     }
 }
 
-impl GroupCommit {
-    /// Queues a thread's batch, and blocks until the batch is done or the thread must lead.
-    pub(super) fn enter_blocking(
-        &self,
-        batch: Batch,
-        observer: Option<Arc<dyn CommitObserver>>,
-    ) -> (Arc<CallerSlot>, Turn) {
-        let slot = Arc::new(CallerSlot::default());
-        {
-            let mut queue = self.queue.lock();
-            let waiter = Waiter::Thread(BlockedCaller(Some(Arc::clone(&slot))));
-            self.push(&mut queue, QueuedCommit::new(batch, observer, waiter));
-            if queue.lead != Lead::Taken {
-                queue.lead = Lead::Taken;
-                return (slot, Turn::Lead);
-            }
-        }
-        match slot.wait() {
-            Call::Lead => (slot, Turn::Lead),
-            Call::Done(outcome) => (slot, Turn::Done(outcome)),
-        }
-    }
-
-    /// Queues a future's batch. Returns true if a worker must lead.
-    pub(super) fn enter(
-        &self,
-        batch: Batch,
-        observer: Option<Arc<dyn CommitObserver>>,
-        deliver: Deliver<Outcome>,
-    ) -> Next {
+impl<W> GroupCommit<W> {
+    /// Queues a commit. Its thread is asked to lead, unless another one does.
+    pub(super) fn enter(&self, member: QueuedCommit<W>) -> Next {
         let mut queue = self.queue.lock();
         let abandoned = queue.make_room();
-        self.push(&mut queue, QueuedCommit::new(batch, observer, Waiter::Future(deliver)));
-        let next = if queue.lead == Lead::Free {
-            queue.lead = Lead::Asked;
-            Next::Worker
-        } else {
-            Next::Settled
-        };
-        // The drop of an observer may call the log.
+        let mut next = Next::Settled;
+        match (&member.waiter, queue.lead) {
+            (Waiter::Thread(caller), Lead::Free | Lead::Asked) => {
+                queue.lead = Lead::Taken;
+                caller.0.iter().for_each(|slot| slot.call(Call::Lead));
+            }
+            (Waiter::Future(_), Lead::Free) => (queue.lead, next) = (Lead::Asked, Next::Worker),
+            _ => {}
+        }
+        queue.waiting.push(member);
+        let callers = queue.waiting.len();
+        if queue.enough.take_if(|enough| callers >= *enough).is_some() {
+            self.gathered.notify_one();
+        }
+        // The drop of a commit may call the log.
         drop(queue);
         drop(abandoned);
         next
     }
 
-    fn push(&self, queue: &mut Queue, member: QueuedCommit) {
-        queue.callers += member.callers;
-        queue.waiting.push(member);
-        if queue.enough.take_if(|enough| queue.callers >= *enough).is_some() {
-            self.gathered.notify_one();
-        }
-    }
-
     /// Blocks for `time`, or until `enough` callers are queued. Only the leader calls it.
     pub(super) fn gather(&self, time: Duration, enough: Option<usize>) {
         let mut queue = self.queue.lock();
-        if !queue.has_rest && enough.is_none_or(|enough| queue.callers < enough) {
+        if !queue.has_rest && enough.is_none_or(|enough| queue.waiting.len() < enough) {
             queue.enough = enough;
             self.gathered.wait_for(&mut queue, time);
             queue.enough = None;
@@ -299,12 +275,11 @@ impl GroupCommit {
     }
 
     /// Takes the batches of a cycle, except those whose caller has gone. Only the leader calls it.
-    pub(super) fn take(&self) -> Vec<QueuedCommit> {
+    pub(super) fn take(&self) -> Vec<QueuedCommit<W>> {
         let mut members = {
             let queue = &mut *self.queue.lock();
             let rest = queue.waiting.split_off(queue.cycle_len());
             queue.has_rest = !rest.is_empty();
-            queue.callers = callers(&rest);
             std::mem::replace(&mut queue.waiting, rest)
         };
         members.retain(|member| !member.is_abandoned());
@@ -313,14 +288,22 @@ impl GroupCommit {
 
     /// How many callers are queued.
     pub(super) fn waiting(&self) -> usize {
-        self.queue.lock().callers
+        self.queue.lock().waiting.len()
     }
 
     /// Links the spans of the queued callers to the span of the commit that they have waited for.
     pub(super) fn link_waiting(&self, commit: &Span) {
         // Linking takes time, and no producer can enter while the queue is locked.
-        let spans: Vec<Span> =
-            self.queue.lock().waiting.iter().flat_map(QueuedCommit::spans).cloned().collect();
+        let spans: Vec<Span> = {
+            let queue = self.queue.lock();
+            queue
+                .waiting
+                .iter()
+                .map(|member| &member.span)
+                .filter(|span| !span.is_disabled())
+                .cloned()
+                .collect()
+        };
         for span in spans {
             span.follows_from(commit);
         }
@@ -360,26 +343,25 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::runtime::promise;
 
-    fn mib(count: usize) -> Batch {
-        Batch::of(b"", &vec![0; count << 20])
+    fn mib(count: usize, waiter: Waiter) -> QueuedCommit<()> {
+        QueuedCommit::new((), count << 20, waiter)
     }
 
     /// Returns a queue with futures of these sizes in MiB, and what keeps them from being abandoned.
-    fn queued(sizes: &[usize]) -> (GroupCommit, impl Sized + use<>) {
+    fn queued(sizes: &[usize]) -> (GroupCommit<()>, impl Sized + use<>) {
         let commits = GroupCommit::default();
         let enter = |&size| {
-            let (deliver, outcome) = promise();
-            commits.enter(mib(size), None, deliver);
+            let (waiter, outcome) = Waiter::future();
+            commits.enter(mib(size, waiter));
             outcome
         };
         let outcomes: Vec<_> = sizes.iter().map(enter).collect();
         (commits, outcomes)
     }
 
-    fn take(commits: &GroupCommit) -> Vec<usize> {
-        commits.take().iter().map(|member| member.batch.size() >> 20).collect()
+    fn take(commits: &GroupCommit<()>) -> Vec<usize> {
+        commits.take().iter().map(|member| member.bytes >> 20).collect()
     }
 
     #[test]
@@ -395,7 +377,9 @@ mod tests {
     #[test]
     fn cm_04_a_thread_that_leads_is_in_its_own_cycle() {
         let (commits, _outcomes) = queued(&[5, 6]);
-        assert!(matches!(commits.enter_blocking(mib(1), None), (_, Turn::Lead)));
+        let (waiter, slot) = Waiter::thread();
+        commits.enter(mib(1, waiter));
+        assert!(matches!(slot.wait(), Call::Lead));
         assert_eq!(take(&commits), [5, 6, 1]);
     }
 

@@ -17,18 +17,11 @@ const REST: u32 = 64;
 pub(super) struct GroupDelay {
     /// The callers of the last cycle.
     pub(super) callers: usize,
-    /// True if some of them shared a batch.
-    pub(super) is_bundled: bool,
     /// Cycles left in which the leader does not yield.
     rest: u32,
 }
 
 impl GroupDelay {
-    /// Records the size of a cycle.
-    pub(super) fn record(&mut self, callers: usize, batches: usize) {
-        (self.callers, self.is_bundled) = (callers, callers > batches);
-    }
-
     /// Yields until `is_enough`, up to a limit. `waited` returns the time since the wait began, which
     /// `is_enough` gets too.
     pub(super) fn wait_for_more(
@@ -88,9 +81,9 @@ mod tests {
     fn it_steps_back_for_half_of_those_who_came_before_and_for_few_not_at_all() {
         let mut group_delay = GroupDelay::default();
         assert_eq!(steps(&mut group_delay, SHORT, 1), 0, "the last cycle had no members");
-        group_delay.record(ENOUGH - 1, ENOUGH - 1);
+        group_delay.callers = ENOUGH - 1;
         assert_eq!(steps(&mut group_delay, SHORT, 1), 0);
-        group_delay.record(20, 20);
+        group_delay.callers = 20;
         assert_eq!(steps(&mut group_delay, SHORT, 1), 10);
         assert_eq!(steps(&mut group_delay, SHORT, 10), 1);
         assert_eq!(steps(&mut group_delay, SHORT, 0), STEPS, "no further caller arrives");
@@ -98,8 +91,7 @@ mod tests {
 
     #[test]
     fn where_a_step_takes_too_long_it_takes_none_for_a_while() {
-        let mut group_delay = GroupDelay::default();
-        group_delay.record(20, 20);
+        let mut group_delay = GroupDelay { callers: 20, rest: 0 };
         assert_eq!(steps(&mut group_delay, TOO_LONG * 2, 1), 1);
         for cycle in 0..REST {
             assert_eq!(steps(&mut group_delay, SHORT, 1), 0, "cycle {cycle}");

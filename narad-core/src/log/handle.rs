@@ -19,6 +19,8 @@ use super::{
     cuts::Cuts,
     group_commit::GroupCommit,
     hot::HotSet,
+    journal::Member,
+    parts::{Commit, only},
     read::AtDamage,
     unreadable::Reported,
     view::{Times, View},
@@ -70,7 +72,9 @@ pub(super) struct Inner {
     /// The offset of the next record at open.
     pub(super) next_at_open: Offset,
     pub(super) buffer: Mutex<Buffer>,
-    pub(super) group_commit: GroupCommit,
+    pub(super) group_commit: GroupCommit<Commit>,
+    /// Set if the log has a journal.
+    pub(super) member: Option<Member>,
     pub(super) writer: Mutex<Writer>,
     pub(super) view: RwLock<View>,
     pub(super) hot: HotSet,
@@ -126,10 +130,14 @@ impl Log {
     /// `Locked` while another log or a store has the directory, in this process or another.
     /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
     /// the largest offset, `InvalidArgument` when two codecs have the same number, or for `may_truncate` with
-    /// `compaction` or on a log that was compacted.
-    pub fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Self> {
-        let log = Inner::open(runtime, dir, options)?;
-        let claim = log.options.lock_dir.then(|| Arc::new(Claim(Arc::clone(&log))));
+    /// `compaction` or on a log that was compacted. `Unusable` without a journal, if the log had one and was not closed.
+    /// `UnknownCodec` or `Lacking` if its entries in the journal need a missing codec or key; they wait then.
+    pub fn open(runtime: &Runtime, dir: &Path, mut options: LogOptions) -> Result<Self> {
+        let journal = options.journal.take();
+        let member = journal.as_ref().map(|journal| journal.shared().admit(&options.identity)).transpose()?;
+        let log = Inner::open(runtime, dir, options, member)?;
+        let needs_claim = log.options.lock_dir || journal.is_some();
+        let claim = needs_claim.then(|| Arc::new(Claim { log: Arc::clone(&log), journal }));
         Ok(Self(log, claim))
     }
 
@@ -149,6 +157,7 @@ impl Log {
     ///
     /// # Errors
     /// `RecordTooLarge`, `BufferFull` while too many earlier appends wait for the disk, `Closed`, `Poisoned`.
+    /// `InvalidArgument` with a journal.
     pub fn append(&self, batch: &Batch) -> Result<Appended> {
         self.0.append(batch)
     }
@@ -160,15 +169,17 @@ impl Log {
     /// # Errors
     /// After `DiskFull`, `Io`, `Plugin` (the codec) or `RecordTooLarge`, nothing of the batch is left, and the next
     /// append gets its offset: committing the batch again stores it once. After `Poisoned`, the log accepts no records
-    /// until it is reopened, and the failed batch may then come back as a duplicate.
+    /// until it is reopened, and the failed batch may then come back as a duplicate. With a journal, also
+    /// its [`failure`](Self::failure), and `BufferFull` if a checkpoint has made no room within 2 s.
     pub fn commit(&self, batch: Batch) -> Result<Range<Offset>> {
-        self.0.commit(batch, None)
+        Commit::of(self, batch, None).run().map(only)
     }
 
     /// Like [`commit`](Self::commit), on the runtime's workers. The call itself queues the batch. Dropping the future
     /// before its cycle has started removes the batch; after that, the batch is committed anyway.
     pub fn commit_async(&self, batch: Batch) -> impl Future<Output = Result<Range<Offset>>> + Send + use<> {
-        self.commit_observed_async(batch, None)
+        let commit = Commit::of(self, batch, None).start();
+        async { commit.await.map(only) }
     }
 
     /// Reads one record.
@@ -298,7 +309,8 @@ impl Log {
 
     /// The offset of the next record that is appended.
     pub fn next_offset(&self) -> Offset {
-        self.0.buffer.lock().next()
+        let next = self.0.buffer.lock().next();
+        next.max(self.high_watermark())
     }
 
     /// Statistics of the log. Touches no file.
@@ -360,10 +372,9 @@ impl Log {
         matches!(self.0.buffer.lock().gate(), Gate::Poisoned(_))
     }
 
-    /// How long the running commit has taken, or `None` if there is none. Use it to detect a hung disk.
+    /// How long the running commit or flush has taken, or `None` if there is none. Use it to detect a hung disk.
     pub fn committing_for(&self) -> Option<Duration> {
-        let since = (*self.0.cycle_since.lock())?;
-        Some(self.0.runtime.clock().monotonic().saturating_sub(since))
+        self.0.committing_for()
     }
 
     /// Returns true if the log was closed.
@@ -438,8 +449,10 @@ impl Inner {
                 Gate::Poisoned(error) => Some(error.clone()),
                 Gate::Open | Gate::Closed => None,
             };
-            (buffer.next(), poisoned)
+            (buffer.next().max(self.high_watermark()), poisoned)
         };
+        let tail = self.member.as_ref().map(|member| member.tail.records.lock());
+        let (tail_bytes, tail_ms) = tail.map_or((0, None), |tail| (tail.bytes() as u64, tail.first_ms()));
         let view = self.view.read();
         let oldest_segment_ms = view.segments.front().and_then(|entry| match entry.times {
             Times::Known { first, .. } => Some(first),
@@ -451,8 +464,8 @@ impl Inner {
             oldest: view.oldest(),
             next,
             high_watermark: self.high_watermark(),
-            bytes: view.segments.iter().map(|entry| entry.segment.len()).sum(),
-            oldest_segment_ms,
+            bytes: view.segments.iter().map(|entry| entry.segment.len()).sum::<u64>() + tail_bytes,
+            oldest_segment_ms: oldest_segment_ms.or(tail_ms),
             poisoned,
             lost_at_open: self.lost_at_open,
         }

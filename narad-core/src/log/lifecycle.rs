@@ -12,6 +12,7 @@ use super::{
     group_commit::GroupCommit,
     hot::HotSet,
     indexes::remove_index,
+    journal::Member,
     notify::{announcements, is_silent},
     observe::{Recovering, open_span},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
@@ -22,7 +23,7 @@ use super::{
     writer::{Failure, Writer},
 };
 use crate::{
-    disk::{Disk, OpenMode},
+    disk::{Disk, OpenMode, check_unlocked},
     error::{Error, Result},
     format::Offset,
     plugin::WakeReason,
@@ -36,7 +37,13 @@ use crate::{
 
 impl Inner {
     /// Opens the partition in `dir` and recovers from a crash.
-    pub(super) fn open(runtime: &Runtime, dir: &Path, options: LogOptions) -> Result<Arc<Self>> {
+    pub(super) fn open(
+        runtime: &Runtime,
+        dir: &Path,
+        mut options: LogOptions,
+        member: Option<Member>,
+    ) -> Result<Arc<Self>> {
+        options.prepare_segments &= member.is_none();
         let codecs = Codecs::new(Arc::clone(&options.codec), options.readable.clone(), runtime.metrics())?;
         let compaction = Compaction::new(&options)?;
         let is_silent = is_silent(&*options.wake);
@@ -45,10 +52,19 @@ impl Inner {
         let _entered = span.enter();
         let disk = &**runtime.disk();
         ensure_dir(disk, dir)?;
-        let dir_lock = if options.lock_dir { claim::lock(disk, dir)? } else { None };
+        let dir_lock = match (options.lock_dir, &member) {
+            (false, _) => None,
+            (true, Some(_)) => check_unlocked(disk, dir).map(|()| None)?,
+            (true, None) => claim::lock(disk, dir)?,
+        };
         let context = ReadContext { disk, codecs: &codecs.readable, log: &options.identity };
         let look = || survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()));
         let mut survey = look()?;
+        if member.is_none() && survey.is_journaled {
+            let reason =
+                "it was not closed, and its newest records are in a journal: open it with that".to_owned();
+            return Err(Error::Unusable { path: dir.to_owned(), reason });
+        }
         if options.may_truncate
             && (survey.has_marks || survey.sealed.iter().any(|file| file.rewritten.is_some()))
         {
@@ -91,10 +107,12 @@ impl Inner {
             has_copies |= active.torn_bytes() > 0;
             tail::cut(disk, active)?;
         }
-        let boundary = survey.high_watermark();
+        // The entries of a journal follow all frames, so no record stays hidden.
+        let boundary = if member.is_some() { survey.next } else { survey.high_watermark() };
         let lost_at_open = survey.committed.since(survey.next);
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
-        let mut writer = Writer::new(WatermarkFile::new(disk, dir), floor, options.prepare_segments);
+        let mut writer =
+            Writer::new(WatermarkFile::new(disk, dir, member.is_some()), floor, options.prepare_segments);
         // A power loss must not take back what is visible now, or after the next commit.
         if needs_sync
             && survey.active.is_none()
@@ -113,7 +131,8 @@ impl Inner {
             runtime: runtime.clone(),
             dir: dir.to_owned(),
             cache_id: CurrentId::new(runtime.cache()),
-            group: Arc::clone(&options.identity.name),
+            group: Arc::clone(options.group.as_ref().unwrap_or(&options.identity.name)),
+            member,
             retention: RwLock::new(Arc::clone(&options.retention)),
             partitions: AtomicU32::new(options.partitions),
             segment_bytes: AtomicU64::new(options.segment_bytes),
@@ -154,6 +173,7 @@ impl Inner {
         if is_damaged && let Err(error) = log.roll(&mut log.writer.lock(), next) {
             tracing::warn!(log = %log.options.identity, %error, "could not start a new segment after a damaged one; the next commit tries again");
         }
+        log.replay()?;
         recovered.report(&log.metrics, &span);
         Ok(log)
     }
@@ -179,7 +199,7 @@ impl Inner {
             Gate::Closed => return Err(Error::Closed),
             Gate::Poisoned(_) => {}
         }
-        let boundary = self.high_watermark();
+        let boundary = self.stored_end();
         let mut found = self.survey()?;
         if found.active.is_none() && found.next > boundary {
             // An empty file left by a failed roll makes the last written segment look sealed. The old writer still has
@@ -219,13 +239,37 @@ impl Inner {
 
     /// Drains, syncs, writes the exact boundary and closes every file. The log is closed even if a step fails.
     pub(super) fn close(&self) -> Result<()> {
+        if let Some(member) = &self.member {
+            member.leave();
+            // The flush reports a log that stays poisoned.
+            _ = self.reopen();
+        }
         let mut writer = self.writer.lock();
         if matches!(self.buffer.lock().gate(), Gate::Closed) {
             return Ok(());
         }
-        let closed = self.close_files(&mut writer);
+        let closed = match self.leave_journal(&mut writer) {
+            Ok(()) => self.close_files(&mut writer),
+            Err(error) if self.failure().is_some() => {
+                Err(error).inspect_err(|_| self.cut_unknown_tail(&mut writer))
+            }
+            Err(error) => Err(error),
+        };
         self.shut(writer);
         closed
+    }
+
+    /// Makes the log's files whole, so that it needs its journal no more.
+    fn leave_journal(&self, writer: &mut Writer) -> Result<()> {
+        self.flush_with(writer, Offset::MAX)?;
+        match self.member.as_ref().filter(|_| self.options.may_truncate) {
+            // An open without the journal may cut the log. A closed journal has made its checkpoint.
+            Some(member) => match member.journal.reset(&self.options.identity) {
+                Err(Error::Closed) => Ok(()),
+                outcome => outcome,
+            },
+            None => Ok(()),
+        }
     }
 
     /// Closes the log without touching a file.
@@ -243,6 +287,10 @@ impl Inner {
         self.settle_debts();
         self.hot.clear();
         self.runtime.cache().forget(self.cache_id.get());
+        if let Some(member) = &self.member {
+            member.leave();
+            member.journal.farewell(self);
+        }
         self.announce(WakeReason::Closed);
     }
 
@@ -297,8 +345,8 @@ impl Inner {
     /// The next open would find them in the page cache and show them, and a power loss would remove them again. Does
     /// not write the watermark.
     fn cut_unknown_tail(&self, writer: &mut Writer) {
-        let high_watermark = self.high_watermark();
-        if let Err(error) = writer.discard(&**self.runtime.disk(), high_watermark, high_watermark) {
+        let end = self.stored_end();
+        if let Err(error) = writer.discard(&**self.runtime.disk(), end, end) {
             tracing::warn!(log = %self.options.identity, %error, "what a failed fsync left behind could not be cut at close");
         }
     }
@@ -308,7 +356,7 @@ impl Inner {
         let context = self.write_context(&codecs);
         if !drained.batch.is_empty() {
             self.ensure_segment(writer, drained.base).map_err(Failure::Clean)?;
-            writer.encode(drained, context).map_err(|(error, _)| Failure::Clean(error))?;
+            writer.encode(drained, context).map_err(|failed| Failure::Clean(failed.0))?;
         }
         self.write(writer, context)
     }

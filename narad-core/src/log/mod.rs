@@ -23,9 +23,9 @@ mod by_time;
 mod claim;
 mod codecs;
 mod commit;
-mod commit_observer;
 mod compaction;
 mod cuts;
+pub(crate) mod detached;
 mod drain;
 pub(crate) mod files;
 mod follow;
@@ -35,6 +35,7 @@ mod handle;
 mod hot;
 mod indexes;
 pub(crate) mod inspect;
+mod journal;
 mod lifecycle;
 mod listing;
 #[cfg(all(test, feature = "shuttle"))]
@@ -42,6 +43,7 @@ mod models;
 mod notify;
 mod observe;
 mod options;
+mod parts;
 mod peek;
 mod preallocate;
 mod read;
@@ -70,6 +72,7 @@ pub use self::{
     compaction::Compacted,
     follow::Follow,
     handle::Log,
+    journal::{Journal, JournalOptions},
     options::{LogOptions, SEGMENT_BYTES},
     records::Records,
     results::{LogStats, ReadBatch, Salvaged},
@@ -86,8 +89,10 @@ pub(crate) use self::{
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
     pub use super::{
-        commit_observer::CommitObserver,
+        group_commit::Offsets,
+        journal::{JournalEntry, journal_entries},
         notify::Subscription,
+        parts::Commit,
         peek::{ClosedStats, peek, peek_segments},
         results::Appended,
         retain::Swept,

@@ -8,7 +8,7 @@ use tracing::{Span, field::Empty};
 
 use super::{
     Inner, Swept,
-    group_commit::QueuedCommit,
+    parts::Queued,
     recover::Survey,
     writer::{Failure, WriteContext, Writer},
 };
@@ -67,8 +67,8 @@ impl Inner {
     ///
     /// It is a child of the first traced caller's span, so the sampler keeps it. If it has several callers, it is linked
     /// with them in both directions.
-    pub(super) fn commit_span(&self, members: &[QueuedCommit], waited: Duration) -> Span {
-        let callers = members.iter().flat_map(QueuedCommit::spans);
+    pub(super) fn commit_span(&self, members: &[Queued], waited: Duration) -> Span {
+        let callers = members.iter().map(|member| &member.span).filter(|span| !span.is_disabled());
         let is_shared = callers.clone().nth(1).is_some();
         let parent = callers.clone().next().and_then(Span::id);
         let waited_ns = (waited >= QUICK).then(|| int(waited.as_nanos()));

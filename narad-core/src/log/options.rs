@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use super::Journal;
 use crate::{
+    format::Offset,
     identity::LogIdentity,
     metrics::Metrics,
     plugin::{
@@ -47,6 +49,14 @@ pub struct LogOptions {
     /// 1 MiB per log. The zeros are cut when the segment is sealed, and when the log is idle or closed. After a
     /// crash, any engine of this format can open the file.
     pub prepare_segments: bool,
+    /// The journal that makes the log's commits durable; `None` by default. Such a log takes no [`append`](super::Log::append),
+    /// preallocates nothing, and keeps no file open: the journal refuses a second log of its identity, in place of a lock.
+    /// A batch of 64 KiB or more goes straight to the log's segment, unless another commit of the log is on its way.
+    pub journal: Option<Journal>,
+    /// Where the log begins after an accepted loss. Earlier entries of its journal get new offsets.
+    pub(crate) begins_at: Offset,
+    /// The pool group of its work, if that is not its name.
+    pub(crate) group: Option<Arc<str>>,
 }
 
 impl LogOptions {
@@ -70,6 +80,9 @@ impl LogOptions {
             wake: Arc::new(SilentWake),
             segment_bytes: SEGMENT_BYTES,
             prepare_segments: true,
+            journal: None,
+            begins_at: Offset::ZERO,
+            group: None,
         }
     }
 }

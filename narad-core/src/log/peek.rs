@@ -65,16 +65,18 @@ pub fn peek(runtime: &Runtime, dir: &Path) -> Result<ClosedStats> {
     let oldest = segments.first().map_or(start, |segment| segment.base.max(start));
     let newest = segments.last().map_or(Offset::ZERO, |segment| segment.base);
     let holds_records = segments.iter().any(holds_records);
-    let stated = match watermark::read(disk, dir) {
+    let found = watermark::read(disk, dir);
+    let is_empty = !holds_records && found != Stated::Journaled;
+    let stated = match found {
         Stated::Boundary(Offset::ZERO) if holds_records => None,
         Stated::Boundary(boundary) => Some(boundary).filter(|boundary| *boundary >= oldest),
-        Stated::Missing | Stated::Empty | Stated::Nonsense => None,
+        Stated::Missing | Stated::Empty | Stated::Journaled | Stated::Nonsense => None,
     };
     Ok(ClosedStats {
         segments: segments.len(),
         oldest,
         // If there is no record, the boundary is the first offset of the newest segment.
-        high_watermark: stated.or((!holds_records).then_some(newest.max(start))),
+        high_watermark: stated.or(is_empty.then_some(newest.max(start))),
         bytes: segments.iter().map(|segment| segment.len).sum(),
         oldest_segment_ms: segments.first().map(|segment| segment.modified_ms),
         dir: dir.to_owned(),

@@ -7,7 +7,9 @@ use crate::{
     error::{Error, Result},
     format::{Offset, Record},
     runtime::Scan,
-    segment::{CacheId, DecodedFrame, Found, Joining, READ_CHUNK, ReadContext, ReadWindow, Unreadable},
+    segment::{
+        CacheId, DecodedFrame, Found, Joining, READ_CHUNK, ReadContext, ReadWindow, Segment, Unreadable,
+    },
     sync::atomic::Ordering,
 };
 
@@ -57,9 +59,13 @@ impl Inner {
         if let Err(error) = self.check_visible(offset) {
             return Some(Err(error));
         }
-        let frame = self.runtime.cache().get(self.cache_id.get(), offset)?;
+        let frame = self.frame_in_memory(self.cache_id.get(), offset)?;
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         Some(self.record(&frame, offset))
+    }
+
+    fn frame_in_memory(&self, id: CacheId, offset: Offset) -> Option<Arc<DecodedFrame>> {
+        self.frame_in_tail(offset).or_else(|| self.runtime.cache().get(id, offset))
     }
 
     pub(super) fn read_batch(
@@ -83,7 +89,7 @@ impl Inner {
         let goes_on = before.is_some_and(|before| self.runtime.cache().contains(self.cache_id.get(), before));
         match if goes_on { READ_AHEAD } else { records } {
             ..=1 => ReadWindow::new(chunk),
-            records => ReadWindow::onwards(chunk, Joining { records, below: self.high_watermark() }),
+            records => ReadWindow::onwards(chunk, Joining { records, below: self.stored_end() }),
         }
     }
 
@@ -101,7 +107,7 @@ impl Inner {
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         let mut is_whole = true;
         let gathered = self.gather(from, max_records, max_bytes, at_damage, |offset| {
-            let frame = self.runtime.cache().get(self.cache_id.get(), offset);
+            let frame = self.frame_in_memory(self.cache_id.get(), offset);
             is_whole = frame.is_some();
             Ok(frame.map(At::Frame))
         });
@@ -223,7 +229,7 @@ impl Inner {
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         loop {
             let id = self.cache_id.get();
-            if let Some(frame) = self.runtime.cache().get(id, offset) {
+            if let Some(frame) = self.frame_in_memory(id, offset) {
                 return Ok(At::Frame(frame));
             }
             let found = self.frame_in_file(id, wanted.clone(), window);
@@ -258,13 +264,22 @@ impl Inner {
         if !is_active {
             self.hot.touch(&segment, self.runtime.clock().monotonic());
         }
-        match segment.read(offset, part, self.read_context(&self.codecs()), window)? {
+        let found = segment.read(offset, part, self.read_context(&self.codecs()), window);
+        self.rest(&segment);
+        match found? {
             Found::Frame(frame) => Ok(At::Frame(Arc::new(frame))),
             // The records are intact: a reader that skipped them would miss them for good.
             Found::Lost(_, why @ Unreadable::MissingResource(..)) => Err(why.error(offset, segment.path())),
             Found::Lost(range, why) => {
                 Ok(At::Lost(range.end.max(offset.saturating_add(1)), why.error(offset, segment.path())))
             }
+        }
+    }
+
+    /// Closes a segment's descriptor after a read, if the log has a journal.
+    pub(super) fn rest(&self, segment: &Segment) {
+        if self.member.is_some() {
+            segment.try_release_file();
         }
     }
 

@@ -129,6 +129,8 @@ pub(super) struct Survey {
     pub(super) stated: Option<Offset>,
     /// The offset in `hwm`, even if the segments end before it. Zero if there is none.
     pub(super) committed: Offset,
+    /// True if `hwm` says that a journal may have newer records.
+    pub(super) is_journaled: bool,
     /// State files with invalid content; each was logged.
     pub(super) invalid_state_files: u64,
     /// Ranges of offsets lost to damage in the segments read; each was logged.
@@ -283,7 +285,8 @@ fn survey_segments(
         damages = damages.max(1);
         tracing::error!(dir = %dir.display(), %next, %committed, "the segments end before the high watermark; either messages are lost, or its file is damaged");
     }
-    let says_nothing = stated.is_none() && !matches!(found, Stated::Missing | Stated::Empty);
+    let says_nothing =
+        stated.is_none() && !matches!(found, Stated::Missing | Stated::Empty | Stated::Journaled);
     if says_nothing {
         tracing::warn!(dir = %dir.display(), ?found, "the high watermark file says nothing; taking the boundary from the records");
     }
@@ -304,6 +307,7 @@ fn survey_segments(
         last_frame: newest,
         stated,
         committed,
+        is_journaled: found == Stated::Journaled,
         invalid_state_files,
         damages,
         overtaken,
@@ -316,8 +320,17 @@ fn without_active(disk: &dyn Disk, dir: &Path, sealed: Vec<SegmentFile>, floors:
     let next = floors.next;
     tracing::error!(dir = %dir.display(), %next, "the newest segment is missing");
     let oldest = sealed.first().map_or(next, |segment| segment.base).max(floors.oldest);
-    let committed = watermark::read(disk, dir).committed();
-    Survey { sealed, oldest, next, committed, damages: 1, ..Survey::default() }
+    let found = watermark::read(disk, dir);
+    let is_journaled = found == Stated::Journaled;
+    Survey {
+        sealed,
+        oldest,
+        next,
+        committed: found.committed(),
+        is_journaled,
+        damages: 1,
+        ..Survey::default()
+    }
 }
 
 /// The last valid frame of a segment.
@@ -428,9 +441,11 @@ fn is_cut_short(file: &dyn File, place: Place, len: u64, committed: Offset) -> i
 /// consumers would treat new records as settled.
 fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
     let mut invalid_state_files = 0;
+    let mut is_journaled = false;
     let mut said = |name: &str, limit: usize, says: fn(&[u8]) -> Option<Option<Offset>>| {
         let path = dir.join(name);
         let content = small_file(disk, &path, limit)?;
+        is_journaled |= content.as_deref() == Some(watermark::JOURNALED);
         let said = content.as_deref().and_then(says);
         if said.is_none() && content.is_none_or(|bytes| !bytes.is_empty()) && disk.metadata(&path).is_ok() {
             invalid_state_files += 1;
@@ -438,7 +453,9 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
         }
         Ok::<_, Error>(said.flatten())
     };
-    let watermark = said(HWM, POSITION_LEN + 1, |bytes| decode_watermark(bytes).map(Some))?;
+    let watermark = said(HWM, POSITION_LEN + 1, |bytes| {
+        if bytes == watermark::JOURNALED { Some(None) } else { decode_watermark(bytes).map(Some) }
+    })?;
     let frontier = said(CONSUMER_OFFSET, POSITION_LEN + 1, decode_consumer_offset)?;
     let ahead = said(CONSUMER_AHEAD, 2 * AHEAD_SLOT_LEN, |bytes| {
         let slots = AheadSlots::decode(bytes);
@@ -449,7 +466,14 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
     if next > Offset::ZERO {
         tracing::warn!(dir = %dir.display(), %next, "no segment is left; offsets go on from what the state files imply");
     }
-    Ok(Survey { oldest: next, next, stated: Some(next), invalid_state_files, ..Survey::default() })
+    Ok(Survey {
+        oldest: next,
+        next,
+        stated: Some(next),
+        is_journaled,
+        invalid_state_files,
+        ..Survey::default()
+    })
 }
 
 /// Returns the content of a small file, or `None` if there is no regular file of that name.

@@ -61,7 +61,7 @@ pub struct LogStats {
     pub next: Offset,
     /// The exclusive upper bound of what can be read.
     pub high_watermark: Offset,
-    /// Bytes of all segment files.
+    /// Bytes of all segment files, and of the records that only a journal has.
     pub bytes: u64,
     /// First write of the oldest segment, Unix milliseconds.
     pub oldest_segment_ms: Option<i64>,

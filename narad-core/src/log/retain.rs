@@ -17,6 +17,9 @@ use crate::{
     sync::atomic::Ordering,
 };
 
+/// The reason for which a journal deletes its segments. No message is lost by that, so it does not count as retention.
+pub(super) const CHECKPOINT: &str = "checkpoint";
+
 /// What a sweep deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -45,12 +48,17 @@ impl Log {
         hold: Hold<'_>,
     ) -> Result<Swept> {
         let _shrinking = self.0.exclude_truncate();
+        // The journal reports a failure. Retention may free the room that the flush needs.
+        _ = self.flush();
         self.0.store_rebuilt_indexes();
         self.0.hot.trim(self.0.runtime.clock().monotonic());
         // A crash may have ended a trim early.
         self.0.detach_trimmed();
         let swept = self.0.detach_expired(frontier, wanted, hold);
         _ = self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
+        if self.0.member.is_some() {
+            self.release_files();
+        }
         swept
     }
 }
@@ -129,7 +137,9 @@ impl Inner {
         };
         self.hot.forget(Offset::ZERO..end);
         self.runtime.cache().cut_below(self.cache_id.get(), end);
-        self.runtime.metrics().deleted(&self.metrics, reason, swept.bytes, swept.records);
+        if reason != CHECKPOINT {
+            self.runtime.metrics().deleted(&self.metrics, reason, swept.bytes, swept.records);
+        }
         swept
     }
 

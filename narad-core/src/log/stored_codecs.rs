@@ -60,8 +60,8 @@ impl KnownCodecs {
 
 impl Log {
     /// Returns true if frames that are already encoded may still be written, or may come back after a crash. Waits for
-    /// a commit in progress.
+    /// a commit in progress, and flushes the tail.
     pub(crate) fn has_unsettled_frames(&self) -> bool {
-        self.0.writer.lock().has_pending() || self.is_poisoned()
+        self.flush().is_err() || self.0.writer.lock().has_pending() || self.is_poisoned()
     }
 }

@@ -28,8 +28,9 @@ impl Log {
         let log = &self.0;
         let _shrinking = log.exclude_truncate();
         if log.options.may_truncate && before > log.high_watermark() {
-            log.skip_to(before)?;
+            self.skip_to(before)?;
         }
+        log.flush_below(before.min(log.high_watermark()))?;
         log.with_paths(|| match log.high_watermark() {
             high_watermark if before > high_watermark => {
                 Err(Error::NotYet { offset: before, high_watermark })

@@ -9,6 +9,7 @@ use super::{
     Inner, Log,
     files::{passed_over_base, segment_base, unfinished_path},
     indexes::remove_index,
+    journal::Busy,
     replace::{NewFile, sync_dir},
     view::{Entry, Times},
     writer::Writer,
@@ -40,9 +41,10 @@ impl Log {
             return Err(refused("the log was not opened with `may_truncate`"));
         }
         let _shrinking = log.exclude_truncate();
-        log.commit(Batch::new(), None)?;
-        let mut writer = log.writer.lock();
-        log.buffer.lock().check_open()?;
+        let (_alone, mut writer) = self.between_commits()?;
+        if let Some(member) = log.member.as_ref().filter(|_| from < log.high_watermark()) {
+            member.journal.reset(&log.options.identity)?;
+        }
         let outcome =
             log.with_paths(|| Ok::<_, Error>(log.plan_cut(from)?.map(|cut| log.cut(&mut writer, cut))))?;
         outcome.unwrap_or(Ok(())).inspect_err(|_| log.shut(writer))
@@ -52,6 +54,43 @@ impl Log {
     pub fn truncate_async(&self, from: Offset) -> impl Future<Output = Result<()>> + Send + use<> {
         let log = self.clone();
         self.0.runtime.run(Arc::clone(&self.0.group), None, move || log.truncate(from))
+    }
+
+    /// Trims all records, and goes on at `next`, unless a commit has passed it meanwhile.
+    pub(super) fn skip_to(&self, next: Offset) -> Result<()> {
+        if next == Offset::MAX {
+            return Err(Error::InvalidArgument { name: "before", reason: "no offset follows it".to_owned() });
+        }
+        let log = &self.0;
+        let (_alone, mut writer) = self.between_commits()?;
+        let end = log.high_watermark();
+        if next <= end {
+            return Ok(());
+        }
+        let skipped = log.with_paths(|| {
+            writer.discard(&**log.runtime.disk(), end, end)?;
+            log.move_start(next)?;
+            log.roll(&mut writer, next)?;
+            log.high_watermark.store(next.get(), Ordering::Release);
+            log.buffer.lock().discard(next, end);
+            log.rest_files(&mut writer);
+            Ok(())
+        });
+        skipped.inspect_err(|_| log.shut(writer))
+    }
+
+    /// Takes the writer's lock when the segments have every record, and keeps the cycles of a journal away.
+    fn between_commits(&self) -> Result<(Option<Busy>, MutexGuard<'_, Writer>)> {
+        let log = &self.0;
+        let alone = log.exclude_cycles();
+        if alone.is_none() {
+            self.commit(Batch::new())?;
+        }
+        let mut writer = log.writer.lock();
+        log.buffer.lock().check_open()?;
+        log.flush_with(&mut writer, Offset::MAX)?;
+        log.rest_files(&mut writer);
+        Ok((alone, writer))
     }
 }
 
@@ -185,6 +224,7 @@ impl Inner {
         self.hot.forget(segment.base()..Offset::MAX);
         self.roll(writer, from)?;
         self.buffer.lock().discard(from, from);
+        self.rest_files(writer);
         Ok(())
     }
 
@@ -207,28 +247,5 @@ impl Inner {
             }
         }
         Ok(())
-    }
-
-    /// Trims all records, and goes on at `next`, unless a commit has passed it meanwhile.
-    pub(super) fn skip_to(self: &Arc<Self>, next: Offset) -> Result<()> {
-        if next == Offset::MAX {
-            return Err(Error::InvalidArgument { name: "before", reason: "no offset follows it".to_owned() });
-        }
-        self.commit(Batch::new(), None)?;
-        let mut writer = self.writer.lock();
-        self.buffer.lock().check_open()?;
-        let end = self.high_watermark();
-        if next <= end {
-            return Ok(());
-        }
-        let skipped = self.with_paths(|| {
-            writer.discard(&**self.runtime.disk(), end, end)?;
-            self.move_start(next)?;
-            self.roll(&mut writer, next)?;
-            self.high_watermark.store(next.get(), Ordering::Release);
-            self.buffer.lock().discard(next, end);
-            Ok(())
-        });
-        skipped.inspect_err(|_| self.shut(writer))
     }
 }

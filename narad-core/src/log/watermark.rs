@@ -1,7 +1,8 @@
 //! The `hwm` file, which holds the high watermark while the log is closed and is empty while it is open.
 //!
 //! An open log keeps its watermark in memory. If the file still held a watermark after a crash, it would hide
-//! acknowledged records. So the file is durably emptied before the first advance after an open.
+//! acknowledged records. So the file is durably emptied before the first advance after an open. A log with a journal writes a mark
+//! instead, which keeps an open without the journal out.
 
 use std::{
     io,
@@ -18,6 +19,9 @@ use crate::{
 /// One byte longer than a valid file, so that a longer file is noticed.
 const READ_LIMIT: usize = POSITION_LEN + 1;
 
+/// As long as a watermark, so that a write in place changes no length.
+pub(super) const JOURNALED: &[u8; POSITION_LEN] = b"in a journal";
+
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Stated {
@@ -25,6 +29,8 @@ pub(crate) enum Stated {
     Missing,
     /// The file is empty: the log was not closed.
     Empty,
+    /// The log was not closed, and a journal may have its newest records.
+    Journaled,
     /// A high watermark, as the format defines it.
     Boundary(Offset),
     /// Invalid content. It is ignored with a warning.
@@ -41,6 +47,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Stated {
     }
     match disk.read_small(&path, READ_LIMIT) {
         Ok(bytes) if bytes.is_empty() => Stated::Empty,
+        Ok(bytes) if bytes == JOURNALED => Stated::Journaled,
         Ok(bytes) => decode_watermark(&bytes).map_or(Stated::Nonsense, Stated::Boundary),
         Err(_) => Stated::Nonsense,
     }
@@ -68,6 +75,7 @@ impl Stated {
 pub(crate) struct WatermarkFile {
     path: PathBuf,
     state: State,
+    has_journal: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +84,7 @@ enum State {
     Stated,
     /// An attempt to empty it failed after the file was changed: a later fsync alone would prove nothing.
     Doubtful,
-    /// The file is durably empty or absent.
+    /// The file is durably empty or absent, or has the mark of a journal.
     Released,
     /// The path is not a regular file. It holds no watermark and cannot be written.
     Blocked,
@@ -84,10 +92,10 @@ enum State {
 
 impl WatermarkFile {
     /// Returns the file of the partition in `dir`.
-    pub(crate) fn new(disk: &dyn Disk, dir: &Path) -> Self {
+    pub(crate) fn new(disk: &dyn Disk, dir: &Path, has_journal: bool) -> Self {
         let path = dir.join(HWM);
         let state = match disk.metadata(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => State::Released,
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !has_journal => State::Released,
             Ok(metadata) if metadata.kind != FileKind::File => State::Blocked,
             // Another process emptied it, and its fsync may have failed or never happened.
             Ok(metadata) if metadata.len == 0 => State::Doubtful,
@@ -96,15 +104,22 @@ impl WatermarkFile {
         if state == State::Blocked {
             tracing::warn!(path = %path.display(), "not a regular file; the high watermark cannot be kept across a close");
         }
-        Self { path, state }
+        Self { path, state, has_journal }
     }
 
-    /// Durably empties the file, once after an open. Does nothing once it has succeeded.
+    /// Durably empties or marks the file, once after an open. Does nothing once it has succeeded.
     pub(crate) fn release(&mut self, disk: &dyn Disk) -> Result<()> {
         if matches!(self.state, State::Released | State::Blocked) {
             return Ok(());
         }
         let _step = crate::trace::step("fsync").entered();
+        if self.has_journal {
+            // The process that has left a mark may not have synced it.
+            self.state = State::Doubtful;
+            self.put(disk, JOURNALED)?;
+            self.state = State::Released;
+            return Ok(());
+        }
         let file = match disk.open(&self.path, OpenMode::ReadWrite) {
             Ok(file) => file,
             // There is no file to empty. Accept that only if the directory exists: a missing directory may come back
@@ -133,10 +148,13 @@ impl WatermarkFile {
 
     /// Durably writes the exact boundary, unless the file already holds it.
     pub(crate) fn write(&mut self, disk: &dyn Disk, boundary: Offset) -> Result<()> {
+        self.put(disk, &encode_watermark(boundary))
+    }
+
+    fn put(&mut self, disk: &dyn Disk, bytes: &[u8]) -> Result<()> {
         if self.state == State::Blocked {
             return Ok(());
         }
-        let bytes = encode_watermark(boundary);
         let (file, created) = match disk.open(&self.path, OpenMode::ReadWrite) {
             Ok(file) => (file, false),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -147,11 +165,11 @@ impl WatermarkFile {
         };
         let mut found = [0; READ_LIMIT];
         let len = file.read_full_at(&mut found, 0).map_err(|error| Error::io("read", &self.path, error))?;
-        if self.state == State::Stated && found.get(..len) == Some(&bytes[..]) {
+        if self.state == State::Stated && found.get(..len) == Some(bytes) {
             return Ok(());
         }
         self.state = State::Doubtful;
-        file.write_all_at(&bytes, 0).map_err(|(_, error)| Error::io("write", &self.path, error))?;
+        file.write_all_at(bytes, 0).map_err(|(_, error)| Error::io("write", &self.path, error))?;
         if len > bytes.len() {
             file.set_len(bytes.len() as u64).map_err(|error| Error::io("truncate", &self.path, error))?;
         }

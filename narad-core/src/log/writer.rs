@@ -29,6 +29,9 @@ static BUFFERS: Buffers = Buffers::new();
 /// The maximum uncompressed size of a frame, in bytes. `encode_run` splits a run whose encoded form is too large.
 const RAW_LIMIT: usize = MAX_FRAME_BYTES as usize;
 
+/// The method that syncs a file.
+pub(super) type SyncCall = fn(&(dyn File + 'static)) -> std::io::Result<()>;
+
 /// Why records could not be made durable, and whether the content of the file is still known.
 pub(super) enum Failure {
     /// The content is known: the tail is cut, and the log continues.
@@ -154,12 +157,15 @@ impl Writer {
         &mut self,
         mut drained: Drained,
         context: WriteContext<'_>,
-    ) -> Result<Batch, (Error, Drained)> {
+    ) -> Result<Batch, Box<(Error, Drained)>> {
         if self.unsynced.is_empty() {
             (self.unsynced, self.unsynced_start) = (BUFFERS.take(), self.end);
         }
-        self.newest_ms = self.newest_ms.max(context.now_ms);
-        drained.batch.stamp(self.newest_ms);
+        let last_ms = drained.times.as_ref().map_or(context.now_ms, |times| *times.end());
+        self.newest_ms = self.newest_ms.max(last_ms);
+        if drained.times.is_none() {
+            drained.batch.stamp(self.newest_ms);
+        }
         let (bytes_before, frames_before, end_before) = (self.unsynced.len(), self.pending.len(), self.end);
         let mut base = drained.base;
         for (count, raw) in drained.batch.runs(RAW_LIMIT) {
@@ -167,9 +173,12 @@ impl Writer {
                 self.unsynced.truncate(bytes_before);
                 self.pending.truncate(frames_before);
                 self.end = end_before;
-                return Err((error, drained));
+                return Err(Box::new((error, drained)));
             }
             base = base.saturating_add(u64::from(count));
+        }
+        if let Some((first, times)) = self.pending.get_mut(frames_before).zip(drained.times) {
+            first.commit_ms = *times.start();
         }
         Ok(drained.batch)
     }
@@ -248,12 +257,12 @@ impl Writer {
     }
 
     /// Makes everything written durable. On a failure, the caller must poison the log.
-    pub(super) fn sync(&mut self) -> Result<()> {
+    pub(super) fn sync(&mut self, sync: SyncCall) -> Result<()> {
         if self.unsynced.is_empty() {
             return Ok(());
         }
         let Some((active, file)) = self.active_file() else { return Ok(()) };
-        file.sync_data().map_err(|error| Error::io("fsync", &active.path, error))?;
+        sync(&**file).map_err(|error| Error::io("fsync", &active.path, error))?;
         if self.written == self.unsynced.len() {
             self.unsynced.clear();
             BUFFERS.give_back(std::mem::take(&mut self.unsynced));

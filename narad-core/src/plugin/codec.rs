@@ -35,7 +35,7 @@ impl<'a> FrameContext<'a> {
         Self { log, base_offset, count, uncompressed_len }
     }
 
-    /// Returns true for a record that waits outside of its topic's partitions, in the produce log.
+    /// Returns true for records that are encoded for a journal, before they have offsets.
     pub fn is_detached(&self) -> bool {
         self.log.partition == Self::DETACHED
     }
@@ -174,9 +174,9 @@ pub trait Codec: Debug + Send + Sync + 'static {
         Ok(out.into())
     }
 
-    /// Returns true if records cannot be read without a key that is not in the data directory. The broker then also
-    /// encodes the topic's messages in its produce log, which all topics share. A codec that wraps another returns true
-    /// if either of them encrypts. The broker encodes a produce of up to 2 KiB on an async thread, so that must be quick.
+    /// Returns true if records cannot be read without a key that is not in the data directory. The engine then also
+    /// encodes the log's records for its journal, which many logs share. That runs in the caller's thread, which can be
+    /// an async one, so it must be quick. A codec that wraps another returns true if either of them encrypts.
     fn encrypts(&self) -> bool {
         false
     }

@@ -61,29 +61,18 @@ impl Synced {
 pub struct NextCommit {
     /// The time of the monotonic clock. All logs of a runtime have the same clock.
     pub now: Duration,
-    /// How many shared the commit before, if it was just now. Otherwise 0. For a copy, it is also 0 for a moment after
-    /// a wait in which the producers fell silent, and if the crowd is that of other topics.
+    /// How many shared the commit before, if it was just now. Otherwise 0.
     pub crowd: usize,
-    /// True if a broker gathers messages for their partition. They are durable in its produce log, so only consumers
-    /// wait. The partition's log asks again before it syncs.
-    pub is_copy: bool,
-    /// How many fsyncs the runtime has begun so far, also for positions, metadata and directories. 0 for a copy.
+    /// How many fsyncs the runtime has begun so far, also for positions, metadata and directories.
     pub fsyncs: u64,
     /// The wait that keeps the callers together on a slow disk.
     pub(crate) regroup: Option<CommitWait>,
-    /// True if callers shared a batch in the commit before. Such callers gather before they reach the log.
-    pub(crate) is_bundled: bool,
 }
 
 impl NextCommit {
     /// Describes a commit of a log, which leads to one fsync.
     pub fn new(now: Duration, crowd: usize) -> Self {
-        Self { now, crowd, is_copy: false, fsyncs: 0, regroup: None, is_bundled: false }
-    }
-
-    /// Describes the copy of messages from a broker's produce log to their partition.
-    pub fn copy(now: Duration, crowd: usize) -> Self {
-        Self { is_copy: true, ..Self::new(now, crowd) }
+        Self { now, crowd, fsyncs: 0, regroup: None }
     }
 
     /// Sets the number of fsyncs so far.
@@ -99,7 +88,7 @@ impl NextCommit {
 pub struct CommitWait {
     /// The longest wait. More than [`LONGEST`](Self::LONGEST) counts as that.
     pub time: Duration,
-    /// The wait ends early when so many callers have come. A copy ends its wait when its batch is full.
+    /// The wait ends early when so many callers have come.
     pub enough: Option<usize>,
 }
 
@@ -121,16 +110,13 @@ impl CommitWait {
     ///
     /// - On a slow disk, a commit waits for the callers of the one before, unless such waits have been in vain. It
     ///   waits at most three quarters of a commit's time, and at most 50 ms.
-    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them. It skips this wait while a
-    ///   broker joins small requests into one batch.
-    /// - A copy waits 5 ms after any crowd.
+    /// - Otherwise, after a crowd of four or more, it waits up to 0.5 ms for half of them.
     pub fn usual(commit: &NextCommit) -> Self {
         if let Some(wait) = commit.regroup {
             return wait;
         }
-        match (commit.is_copy, commit.crowd) {
-            (true, 2..) => Self::of(Duration::from_millis(5)),
-            (false, 4..) if !commit.is_bundled => Self::until(commit.crowd / 2, Duration::from_micros(500)),
+        match commit.crowd {
+            4.. => Self::until(commit.crowd / 2, Duration::from_micros(500)),
             _ => Self::default(),
         }
     }

@@ -11,7 +11,7 @@ mod timer;
 
 pub use self::{handle::Runtime, options::RuntimeOptions};
 pub(crate) use self::{
-    promise::{Deliver, promise},
+    promise::{Deliver, Promise, promise},
     shares::Scan,
     timer::{Due, TimerEntry},
 };

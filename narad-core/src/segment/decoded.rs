@@ -87,6 +87,17 @@ impl DecodedFrame {
         Ok(Self { base, held: raw.len(), raw, records, covered: Box::default(), pos: None })
     }
 
+    /// Like [`new`](Self::new), for the bytes of a batch, which are valid.
+    pub(crate) fn of_batch(base: Offset, count: u32, raw: Bytes) -> Self {
+        let records = record_starts(&raw, count).unwrap_or_default();
+        Self { base, held: raw.len(), raw, records, covered: Box::default(), pos: None }
+    }
+
+    /// Returns its records as they are laid out in a frame.
+    pub(crate) fn raw(&self) -> &Bytes {
+        &self.raw
+    }
+
     /// Like [`new`](Self::new), for a frame that may be sparse.
     pub(super) fn of(header: &FrameHeader, raw: Bytes) -> Result<Self, Unreadable> {
         if !header.is_sparse() {

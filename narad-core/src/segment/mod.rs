@@ -35,6 +35,7 @@ pub(crate) use self::{
     encode::{EncodeError, encode_frame, mark_sparse, may_hold_frame},
     file::{Found, NewFrame, ReadContext, Segment, is_written},
     index::SparseIndex,
+    plain::Plain,
     reading::{Bounds, MAX_RECORDS_PER_BYTE},
     scan::{Place, Step, Walk},
     seek::index_path,

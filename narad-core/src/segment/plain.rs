@@ -9,7 +9,7 @@ use crate::{
 
 /// The format defines what codec 0 stores, so no plugin is needed to read it. The caller checks the length.
 #[derive(Debug)]
-pub(super) struct Plain;
+pub(crate) struct Plain;
 
 impl Codec for Plain {
     fn number(&self) -> CodecNumber {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Inner, TopicSpec};
-use crate::{Result, format::CodecNumber};
+use crate::{Result, format::CodecNumber, identity::LogIdentity};
 
 impl Inner {
     /// See [`Store::codecs_in_use`](super::Store::codecs_in_use).
@@ -12,6 +12,12 @@ impl Inner {
         let topic = self.topics.get_or_create(&spec.name)?;
         let mut all = BTreeSet::new();
         for partition in spec.partitions_here() {
+            let identity = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);
+            for journal in self.journals.iter().filter(|_| topic.find(spec.incarnation, partition).is_none())
+            {
+                let Some(codecs) = journal.codecs_of(&identity) else { return Ok(None) };
+                all.extend(codecs);
+            }
             let dir = match topic.find(spec.incarnation, partition) {
                 Some(open) if open.log.has_unsettled_frames() => return Ok(None),
                 Some(open) => open.log.dir().to_owned(),

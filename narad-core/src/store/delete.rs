@@ -22,6 +22,9 @@ impl Inner {
             let mut guarded = topic.directory.lock();
             self.forget_histories(name, id)?;
             topic.retire(id);
+            for journal in &self.journals {
+                journal.forget(|log| *log.name == *name && log.incarnation == Some(id));
+            }
             self.runtime.metrics().forget(name, id);
             guarded.look_again();
             match incarnation::stated_owner(disk, &self.layout.topic(name)?)? {

@@ -16,15 +16,15 @@ use parking_lot::Mutex;
 use super::{
     Ailment, ConsumerPosition, Followers, OpenFailure, PartitionStats, RecoveredPosition, StoreCounts,
     StoreOptions, TopicSpec, background::Background, cold_walk::ColdWalk, compactor::Compactor,
-    consumer_state::Committer, files, followers::FollowersSeat, layout::Layout, maintenance::Maintenance,
-    plugin_place::TopicPlugins, reaper::Reaper, topics::Topics,
+    consumer_state::Committer, files, followers::FollowersSeat, journals, layout::Layout,
+    maintenance::Maintenance, plugin_place::TopicPlugins, reaper::Reaper, topics::Topics,
 };
 use crate::{
     Error, Result,
     disk::{DiskExt, File, lock_dir},
     format::{CodecNumber, Offset},
     identity::{Incarnation, PartitionId},
-    log::Log,
+    log::{Journal, Log},
     plugin::{Codec, CodecSet, PluginPlace, RetentionPolicy},
     runtime::{Runtime, Scan},
 };
@@ -42,6 +42,7 @@ pub(super) struct Inner {
     pub(super) layout: Layout,
     pub(super) options: StoreOptions,
     pub(super) topics: Topics,
+    pub(super) journals: Vec<Journal>,
     pub(super) committer: Committer,
     pub(super) reaper: Reaper,
     pub(super) cold_walk: ColdWalk,
@@ -82,7 +83,7 @@ impl Store {
             |dir: &Path| disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error));
         create(data_dir)?;
         let lock = lock_dir(disk, data_dir)?;
-        for dir in [layout.topics(), layout.meta(), layout.produce_log_parent(), layout.produce_log()] {
+        for dir in [layout.topics(), layout.meta()] {
             create(&dir)?;
             // The lock covers what lies below this directory. A linked directory could belong to another store as well.
             files::require_directory(disk, &dir)?;
@@ -92,6 +93,7 @@ impl Store {
         let after = |interval: Duration| runtime.clock().monotonic().saturating_add(interval);
         let inner = Inner {
             runtime: runtime.clone(),
+            journals: journals::open(runtime, &layout, &options)?,
             layout,
             reaper: Reaper::new(after(options.sweep_interval)),
             cold_walk: ColdWalk::new(after(options.cold_walk.unwrap_or_default())),
@@ -110,6 +112,8 @@ impl Store {
         };
         inner.remove_leftovers()?;
         inner.load_histories()?;
+        inner.discard_deleted()?;
+        inner.committer.replay(&inner);
         let inner = Arc::new(inner);
         let spares: Weak<Inner> = Arc::downgrade(&inner);
         runtime.add_descriptor_holder(spares);
@@ -212,7 +216,7 @@ impl Store {
         log.read(offset).ok().map(|record| record.committed_at_ms)
     }
 
-    /// Returns the open logs that accept no messages now: poisoned ones, and those whose commit has run for `patience`.
+    /// Returns the open logs that accept no messages now: poisoned or stuck ones, and those whose commit has run for `patience`.
     /// Reads only memory, so it works while a disk hangs.
     pub fn ailments(&self, patience: Duration) -> Vec<(Arc<str>, PartitionId, Ailment)> {
         self.inner.ailments(patience)
@@ -375,17 +379,6 @@ impl Store {
         Arc::new(TopicPlugins::new(Arc::downgrade(&self.inner), topic.into(), incarnation))
     }
 
-    /// The directory of the broker's produce log.
-    pub fn produce_log_dir(&self) -> PathBuf {
-        self.inner.layout.produce_log()
-    }
-
-    /// The directory of the produce log for local-only topics, used when a [`Replica`](crate::disk::Replica) holds the
-    /// other topics.
-    pub fn local_produce_log_dir(&self) -> PathBuf {
-        self.inner.layout.local_produce_log()
-    }
-
     /// The directory of a topic, which need not exist. `name` is a valid topic name, or comes from
     /// [`directories`](Self::directories).
     pub fn topic_dir(&self, name: &str) -> PathBuf {
@@ -423,7 +416,8 @@ impl Store {
     /// Flushes every consumer position, closes every log, and releases the directory. Idempotent.
     ///
     /// # Errors
-    /// Returns the first failure. Everything else is closed anyway.
+    /// Returns the first failure. Everything else is closed anyway. A stuck log is no failure: its journal keeps the
+    /// records for the next open, and [`Journal::waiting`] names it.
     pub fn close(&self) -> Result<()> {
         let store = &self.inner;
         if store.closed.swap(true, Ordering::SeqCst) {
@@ -434,9 +428,10 @@ impl Store {
         // The first pass is brief, and writes to all open files. The second writes the rest, and syncs everything.
         _ = store.committer.pass(store, store.now(), false);
         let (_, positions) = store.committer.pass(store, store.now(), true);
-        let logs = store.close_all();
+        let logs = store.close_logs(&store.topics.all(), Inner::is_flushed).and(store.committer.close());
+        let journals = store.journals.iter().map(Journal::close).fold(Ok(()), Result::and);
         store.lock.lock().take();
-        logs.and(positions)
+        logs.and(journals).and(positions)
     }
 }
 

@@ -51,6 +51,7 @@ impl TopicFrames<'_> {
         let Self { store, spec } = *self;
         store.check_open()?;
         let topic = store.topics.get_or_create(&spec.name)?;
+        topic.find(spec.incarnation, partition).map_or(Ok(()), |open| open.log.flush())?;
         let paths = topic.directory.lock_partition(partition).existing(store, spec.incarnation)?;
         let Some(paths) = paths else { return Ok(()) };
         let log = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);

@@ -5,8 +5,10 @@
 //! <data>/LOCK
 //!        meta/                       the metastore
 //!        history/<name>/             which partitions were used, unless the caller keeps metadata
-//!        ingress/produce/            the produce log
-//!        ingress-local/              the produce log of topics that are not in the bucket, if there is one
+//!        journal/                    the journal, if the store has one; in it positions/, the log of consumer positions
+//!        journal-local/              the journal of topics that are not in the bucket, if there is one
+//!        ingress/produce             a plain file, at which releases without a journal stop
+//!        ingress/old-<n>/            the produce log of such a release, until it is empty; so is ingress-local/
 //!        topics/<name>/incarnation
 //!                      plugins/      one directory for each plugin that stores files
 //!                      p00003/       a log, and consumer.offset, consumer.ahead, consumer.details-<0 or 1>,
@@ -77,15 +79,31 @@ impl Layout {
         self.root.join("history")
     }
 
-    pub(super) fn produce_log_parent(&self) -> PathBuf {
+    pub(super) fn journal(&self) -> PathBuf {
+        self.root.join("journal")
+    }
+
+    pub(super) fn positions(&self) -> PathBuf {
+        self.journal().join("positions")
+    }
+
+    pub(super) fn local_journal(&self) -> PathBuf {
+        self.root.join("journal-local")
+    }
+
+    pub(super) fn ingress(&self) -> PathBuf {
         self.root.join("ingress")
     }
 
-    pub(super) fn produce_log(&self) -> PathBuf {
-        self.produce_log_parent().join("produce")
+    pub(super) fn fence(&self) -> PathBuf {
+        self.ingress().join("produce")
     }
 
-    pub(super) fn local_produce_log(&self) -> PathBuf {
+    pub(super) fn old_produce_log(&self, number: u32) -> PathBuf {
+        self.ingress().join(format!("old-{number}"))
+    }
+
+    pub(super) fn old_local_produce_log(&self) -> PathBuf {
         self.root.join("ingress-local")
     }
 
@@ -147,6 +165,11 @@ pub(super) fn is_of_the_machine(path: &Path) -> bool {
 /// readable.
 pub(super) fn is_of_the_file_system(entry: &str) -> bool {
     entry == "lost+found"
+}
+
+/// Returns the number of the old produce log with this name.
+pub(super) fn old_produce_log_number(entry: &str) -> Option<u32> {
+    entry.strip_prefix("old-")?.parse().ok()
 }
 
 /// Returns the topic of the quarantined directory with this name.

@@ -84,7 +84,12 @@ impl Inner {
     /// Opens the log in `dir`. The lock of the store keeps later writers out, but not one that came before the store.
     pub(super) fn open_partition(&self, dir: &Path, spec: &TopicSpec, partition: PartitionId) -> Result<Log> {
         check_unlocked(&**self.runtime.disk(), dir)?;
-        Log::open(&self.runtime, dir, spec.log_options(partition))
+        let mut options = spec.log_options(partition);
+        if let Some(topic) = self.topics.get(&spec.name) {
+            options.begins_at = topic.directory.remembered(spec.incarnation, partition).start;
+        }
+        options.journal = self.journal_for(dir, spec, &options)?;
+        Log::open(&self.runtime, dir, options)
     }
 
     pub(super) fn check_incarnation(&self, spec: &TopicSpec) -> Result<()> {
@@ -159,10 +164,12 @@ impl Inner {
         let mut found = Vec::new();
         for topic in topics {
             for open in topic.open_logs() {
-                let ailment = match open.log.stats().poisoned {
-                    Some(error) => Some(Ailment::Poisoned(error)),
-                    None => open.log.committing_for().filter(|time| *time >= patience).map(Ailment::Hangs),
-                };
+                let ailment =
+                    match (open.log.failure(), open.log.committing_for().filter(|time| *time >= patience)) {
+                        (Some(error @ Error::Poisoned { .. }), _) => Some(Ailment::Poisoned(error)),
+                        (_, Some(time)) => Some(Ailment::Hangs(time)),
+                        (failure, None) => failure.map(Ailment::Stuck),
+                    };
                 found.extend(ailment.map(|ailment| (topic.name().clone(), open.partition, ailment)));
             }
         }
@@ -170,8 +177,8 @@ impl Inner {
         found
     }
 
-    /// Closes every log, several at a time. Returns the first failure; each is logged.
-    pub(super) fn close_all(&self) -> Result<()> {
+    /// Closes the logs of `topics`, several at a time. Logs each failure, and returns the first of a log that `matters`.
+    pub(super) fn close_logs(&self, topics: &[Arc<Topic>], matters: fn(&Self, &Log) -> bool) -> Result<()> {
         let (clock, failure) = (&**self.runtime.clock(), OnceLock::new());
         let close = |topic: &Topic, partition| {
             let _guarded = topic.directory.lock_partition(partition);
@@ -181,12 +188,14 @@ impl Inner {
                 Err(error) => {
                     tracing::error!(topic = %topic.name(), %partition, %error, "could not close a partition");
                     self.count_error("close");
-                    _ = failure.set(error);
+                    if matters(self, &open.log) {
+                        _ = failure.set(error);
+                    }
                 }
             }
         };
         // Each topic has its own threads, so one that hangs keeps no other open.
-        side_by_side(clock, &self.topics.all(), MOST_AT_ONCE..=MOST_AT_ONCE, |topic| {
+        side_by_side(clock, topics, MOST_AT_ONCE..=MOST_AT_ONCE, |topic| {
             let partitions = topic.directory.used_partitions();
             side_by_side(clock, &partitions, 1..=MOST_SYNCING, |&partition| close(topic, partition));
             // Wait for work on the whole topic, such as a delete.

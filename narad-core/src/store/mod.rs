@@ -51,6 +51,7 @@ mod followers;
 mod handle;
 mod history;
 mod incarnation;
+mod journals;
 mod key_check;
 mod layout;
 mod logs;

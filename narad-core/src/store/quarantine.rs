@@ -17,6 +17,7 @@ use crate::{
     Error, Result,
     disk::{FileKind, if_there},
     identity::{Incarnation, PartitionId},
+    log::Journal,
 };
 
 /// The id for quarantined entries of unknown origin.
@@ -92,6 +93,8 @@ impl Store {
     /// # Errors
     /// `Unusable` when it belongs to another incarnation than `incarnation`, or when the topic already has a directory.
     pub fn adopt(&self, directory: &TopicDirectory, incarnation: Incarnation) -> Result<()> {
+        // A delete drops its entries only from memory, and this may bring its incarnation back.
+        self.inner.journals.iter().try_for_each(Journal::checkpoint)?;
         self.inner.adopt(directory, incarnation)
     }
 }
@@ -197,6 +200,8 @@ impl Inner {
 
     pub(super) fn adopt(&self, directory: &TopicDirectory, id: Incarnation) -> Result<()> {
         self.check_open()?;
+        // The journal may still have positions from before a delete, with higher sequences than these files.
+        self.committer.update_journal(self, id)?;
         let (disk, from) = (&**self.runtime.disk(), self.layout.entry(&directory.entry));
         let topic = self.topics.get_or_create(&directory.topic)?;
         let mut guarded = topic.directory.lock();

@@ -6,7 +6,7 @@ use crate::{
     Error, Result,
     format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
-    log::{ClosedStats, LogOptions, LogStats},
+    log::{ClosedStats, JournalOptions, LogOptions, LogStats},
     plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy, SyncPolicy, WakeNotifier},
 };
 
@@ -36,6 +36,9 @@ pub struct StoreOptions {
     /// [`history`](super::Store::history), and the store sets the directory of another incarnation aside. By default, the
     /// store keeps the histories itself, and refuses a topic whose directory belongs to another incarnation.
     pub has_metadata: bool,
+    /// Gives all logs one [journal](crate::log::Journal), so that their commits share fsyncs. `None` by default. A directory
+    /// that has had one keeps it, and earlier releases refuse it.
+    pub journal: Option<JournalOptions>,
 }
 
 impl StoreOptions {
@@ -56,6 +59,7 @@ impl Default for StoreOptions {
             descriptor_release: Duration::from_secs(60),
             held_position_files: 256,
             has_metadata: false,
+            journal: None,
         }
     }
 }
@@ -89,6 +93,8 @@ pub struct TopicSpec {
     pub segment_bytes: u64,
     /// True to preallocate space in busy segments; see [`LogOptions::prepare_segments`].
     pub prepare_segments: bool,
+    /// True to use the [local journal](super::Store::journals) even if the disk's replica keeps the topic.
+    pub is_local: bool,
 }
 
 impl TopicSpec {
@@ -116,6 +122,7 @@ impl TopicSpec {
             wake,
             segment_bytes,
             prepare_segments,
+            is_local: false,
         }
     }
 
@@ -260,6 +267,8 @@ pub struct OpenFailure {
 pub enum Ailment {
     /// An fsync failed. The log serves reads, and the store keeps trying to reopen it.
     Poisoned(Error),
+    /// Its records cannot be moved from the journal to its files. The log serves reads, and the journal keeps trying.
+    Stuck(Error),
     /// A commit has run for this long: the disk hangs.
     Hangs(Duration),
 }

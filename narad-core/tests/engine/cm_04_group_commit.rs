@@ -16,11 +16,8 @@ use narad_core::{
     Error,
     clock::{Clock, SystemClock},
     disk::Disk,
-    format::{Batch, Offset},
-    internal::{
-        CommitObserver,
-        testkit::{CallKind, Failure, Fault, Gate},
-    },
+    format::Batch,
+    internal::testkit::{CallKind, Failure, Fault, Gate},
     log::Log,
     plugin::{CommitWait, NextCommit, SyncDecision, SyncPolicy, Unsynced},
     runtime::{Runtime, RuntimeOptions},
@@ -85,27 +82,17 @@ fn cm_04_a_batch_whose_caller_has_gone_before_its_cycle_is_left_out() {
 
 #[test]
 fn cm_04_batches_whose_callers_have_gone_do_not_pile_up_behind_a_commit_that_hangs() {
-    #[derive(Debug)]
-    struct Counted;
-
-    impl CommitObserver for Counted {
-        fn begins(&self, _: Offset) {}
-
-        fn failed(&self) {}
-    }
-
-    let ((_, log, gate), counted) = (held(), Arc::new(Counted));
+    let (_, log, gate) = held();
     let first = commit_in_thread(&log, "first");
     gate.wait_for(1);
     let kept = log.commit_async(record("kept"));
-    for _ in 0..1000 {
-        drop(log.commit_observed_async(record("gone"), Some(Arc::<Counted>::clone(&counted))));
-    }
+    let memory = allocation_counter::measure(|| {
+        (0..1000).for_each(|_| drop(log.commit_async(Batch::of(b"", &[0; 10_000]))));
+    });
     let also_kept = log.commit_async(record("also kept"));
-    let in_memory = Arc::strong_count(&counted) - 1;
     gate.open();
     first.join().unwrap().unwrap();
-    assert!(in_memory < 10, "{in_memory} are in memory");
+    assert!(memory.bytes_current < 200_000, "{} bytes are in memory", memory.bytes_current);
     assert_eq!(wait(kept).unwrap(), offset(1)..offset(2));
     assert_eq!(wait(also_kept).unwrap(), offset(2)..offset(3));
 }
@@ -498,64 +485,4 @@ fn cm_04_on_a_slow_disk_the_usual_wait_is_for_the_callers_that_were_just_answere
         Vec::from_iter(waits.try_iter()),
         [CommitWait::default(), CommitWait::default(), for_all_three]
     );
-}
-
-#[test]
-fn cm_04_a_policy_counts_each_caller_of_a_shared_batch() {
-    #[derive(Debug)]
-    struct Five;
-
-    impl CommitObserver for Five {
-        fn begins(&self, _: Offset) {}
-
-        fn failed(&self) {}
-
-        fn callers(&self) -> usize {
-            5
-        }
-    }
-
-    #[derive(Debug)]
-    struct WaitsForEight(mpsc::Sender<(usize, CommitWait)>);
-
-    impl SyncPolicy for WaitsForEight {
-        fn name(&self) -> &str {
-            "waits-for-eight"
-        }
-
-        fn decide(&self, _: &Unsynced) -> SyncDecision {
-            SyncDecision::NotYet
-        }
-
-        fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
-            self.0.send((commit.crowd, CommitWait::usual(commit))).unwrap();
-            CommitWait::until(8, CommitWait::LONGEST)
-        }
-    }
-
-    let (disk, clock, (report, asked)) = (SimDisk::new(1), ManualClock::new(), mpsc::channel());
-    let (mut runtime, mut options, began) = (RuntimeOptions::default(), options(), SystemClock::new());
-    (runtime.disk, runtime.clock) = (Arc::new(disk.clone()), Arc::new(clock.clone()));
-    options.sync = Arc::new(WaitsForEight(report));
-    let log = Log::open(&Runtime::new(runtime), Path::new(DIR), options).unwrap();
-    let five = || log.commit_observed_async(record("a"), Some(Arc::new(Five)));
-    let (mut gate, mut commits, mut questions) = (Gate::new(), Vec::new(), Vec::new());
-
-    // If each round waited its full second, 40 rounds would take longer than `PATIENCE`.
-    for _ in 0..40 {
-        commits.push(five());
-        let before = std::mem::replace(&mut gate, Gate::new());
-        disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").at(1));
-        before.open();
-        questions.push(asked.recv().unwrap());
-        commits.push(five());
-        gate.wait_for(1);
-        clock.advance(Duration::from_millis(4));
-    }
-    gate.open();
-    commits.into_iter().for_each(|commit| _ = wait(commit).unwrap());
-
-    let (none, on_a_slow_disk) = (CommitWait::default(), CommitWait::until(15, Duration::from_millis(3)));
-    assert_eq!(questions[..3], [(0, none), (10, none), (10, on_a_slow_disk)]);
-    assert!(began.monotonic() < threads::PATIENCE, "the second batch ends the wait");
 }

@@ -134,13 +134,7 @@ fn a_crash_at_any_call_of_a_first_open_leaves_a_topic_that_opens_and_can_be_dele
 #[test]
 fn a_lost_and_found_that_may_not_be_listed_stops_no_start() {
     let bench = used();
-    for level in [
-        "/data",
-        "/data/topics",
-        "/data/topics/orders",
-        "/data/topics/orders/p00000",
-        "/data/ingress/produce",
-    ] {
+    for level in ["/data", "/data/topics", "/data/topics/orders", "/data/topics/orders/p00000"] {
         bench.disk.plant_dir(format!("{level}/lost+found"));
     }
     let listed = bench.disk.inject(Fault::fail_all(Failure::AccessDenied).named("lost+found").onwards());

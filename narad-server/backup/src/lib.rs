@@ -1,7 +1,7 @@
 //! Writes and reads backups of a broker's data directory.
 //!
 //! A backup is a snapshot of the data directory: what a `kill -9` would leave at that instant. So a restored directory
-//! recovers as after a crash, and produce log, partitions, positions and metadata fit together.
+//! recovers as after a crash, and journal, partitions, positions and metadata fit together.
 //!
 //! ```text
 //! <target>/data/…         the files of the data directory

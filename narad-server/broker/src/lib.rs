@@ -71,8 +71,8 @@ pub use self::{
     },
     shard::{
         Appended, Attendance, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey, Once, PartitionReport,
-        PartitionRun, PartitionStatus, Position, RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run,
-        Seek, SeekTo, Sequence, check_plugins,
+        PartitionRun, PartitionStatus, Place, Position, RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed,
+        Run, Seek, SeekTo, Sequence, check_plugins,
     },
     topics::{Child, ChildOf, ConsumerGroup, Description, MAX_SCHEMA_VERSIONS, NewTopic, Page, TopicEdit},
     users::{NewToken, NewUser},

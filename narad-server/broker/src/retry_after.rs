@@ -26,7 +26,7 @@ impl BrokerError {
             | Self::Waiting(_) => 1,
             Self::Meta(MetaError::Unavailable { .. } | MetaError::CannotOpen { .. }) => 1,
             // File descriptors become free as connections end and idle logs close.
-            Self::ProduceLog(error) | Self::Storage(error) if error.is_out_of_descriptors() => 1,
+            Self::Journal(error) | Self::Storage(error) if error.is_out_of_descriptors() => 1,
             // The file is only in the bucket, which does not answer.
             Self::Storage(narad_core::Error::Io { source, .. })
                 if source.kind() == io::ErrorKind::HostUnreachable =>

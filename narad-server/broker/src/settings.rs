@@ -10,6 +10,9 @@ use serde_json::Value;
 
 use crate::security::Access;
 
+/// The lowest value of [`Storage::journal_bytes`].
+pub(crate) const MIN_JOURNAL_BYTES: u64 = 64 << 10;
+
 /// The settings that a broker opens with.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
@@ -63,14 +66,13 @@ pub struct Storage {
     pub cold_retention_walk_ms: u64,
     /// How often consumer positions are synced: 10 to 60000.
     pub consumer_offset_commit_interval_ms: u64,
-    /// True if the segments of busy partitions and of the produce log are filled with zeros ahead of their messages.
+    /// True if the segments of busy partitions and of the journal are filled with zeros ahead of their messages.
     /// This makes small commits faster. It takes at most 1 MiB for each, given back when the segment is full, idle or
     /// closed.
     pub prepare_segments: bool,
-    /// True if some messages are committed to their partition without going through the produce log first. These are
-    /// single messages while the broker has nothing else to do, and requests with 64 KiB to 2 MiB of payload for one
-    /// partition. They then take one fsync instead of two until a consumer has them, and each byte is written once.
-    pub direct_produce: bool,
+    /// A checkpoint begins when the journal has grown by so many bytes: 64 KiB to 64 GiB. Messages take up to twice as
+    /// much memory until then. With a bucket, each shard uses an eighth of it.
+    pub journal_bytes: u64,
 }
 
 impl Default for Storage {
@@ -86,7 +88,7 @@ impl Default for Storage {
             cold_retention_walk_ms: 300_000,
             consumer_offset_commit_interval_ms: 1000,
             prepare_segments: true,
-            direct_produce: true,
+            journal_bytes: 64 << 20,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Runs work off the executor, to completion, within a time, a few at a time, or again and again.
 
-use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use narad_core::{identity::PartitionId, internal::trace::Scope};
@@ -44,17 +44,6 @@ pub(crate) async fn within<T>(
     }
 }
 
-/// Waits for `work`, for at most `rounds` times `round`. Gives up after a round in which `left` has not shrunk.
-pub(crate) async fn while_shrinking(work: impl Future, left: impl Fn() -> u64, round: Duration, rounds: u32) {
-    let mut work = pin!(work);
-    for _ in 0..rounds {
-        let before = left();
-        if timeout(round, &mut work).await.is_ok() || left() >= before {
-            return;
-        }
-    }
-}
-
 /// Runs `work` for each partition, a few at a time, because opening one can wait for an fsync. Returns the results in
 /// order, or the first error.
 pub(crate) async fn for_partitions<T, E, F: Future<Output = Result<T, E>>>(
@@ -94,7 +83,7 @@ pub(crate) fn keep_a_blocking_thread<T: Send + Sync + 'static>(owner: &Arc<T>) {
 
 #[cfg(test)]
 mod tests {
-    use tokio::{runtime::Builder, time::Instant};
+    use tokio::runtime::Builder;
 
     use super::*;
 
@@ -125,18 +114,5 @@ mod tests {
 
             assert_eq!(thread().await, before);
         });
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_wait_ends_with_its_work_its_progress_or_its_rounds() {
-        let second = Duration::from_secs(1);
-        for (work_takes, shrinks_for, waited) in [(3, 60u64, 3), (60, 0, 1), (60, 4, 5), (60, 60, 8)] {
-            let began = Instant::now();
-            let left = || shrinks_for.saturating_sub(began.elapsed().as_secs());
-
-            while_shrinking(sleep(second * work_takes), left, second, 8).await;
-
-            assert_eq!(began.elapsed().as_secs(), waited);
-        }
     }
 }

@@ -4,7 +4,7 @@
 use axum::http::HeaderMap;
 use criterion::{Criterion, criterion_group, criterion_main};
 use narad_http::spans::{answered, request};
-use narad_produce_log::spans::{Operation, current, messages, messaging};
+use narad_queue::spans::{Operation, current, messages, messaging};
 
 fn untraced_produce(criterion: &mut Criterion) {
     let headers = HeaderMap::new();

@@ -2,7 +2,7 @@
 //! version 1.44.0 of OpenTelemetry's semantic conventions.
 
 use narad_core::internal::trace::Scope;
-use narad_produce_log::{incoming, spans::failed};
+use narad_queue::{incoming, spans::failed};
 use tracing::{Level, Span, field::Empty, level_filters::LevelFilter};
 
 /// The span of a request without an answer. Dropping it marks the request as cancelled.

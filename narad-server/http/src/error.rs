@@ -156,7 +156,6 @@ pub(crate) async fn get_alone(method: Method, uri: Uri) -> Response {
 #[cfg(test)]
 mod tests {
     use narad_core::Error;
-    use narad_produce_log::ProduceLogError;
     use narad_queue::leases::QueueError;
     use rustix::io::Errno;
 
@@ -175,10 +174,10 @@ mod tests {
             assert_eq!(answer(failed(errno)), (503, retry), "{errno:?}");
             assert_eq!(answer(QueueError::Storage(failed(errno))), (503, retry), "{errno:?} of a queue");
         }
-        assert_eq!(answer(ProduceLogError::Failed(failed(Errno::MFILE))), (503, Some(1)));
+        assert_eq!(answer(BrokerError::Journal(failed(Errno::MFILE))), (503, Some(1)));
         let poisoned = Error::Poisoned { source: std::sync::Arc::new(failed(Errno::MFILE)) };
         assert_eq!(answer(poisoned), (503, Some(1)));
         assert_eq!(answer(failed(Errno::IO)), (500, None), "a disk that fails does not pass");
-        assert_eq!(answer(ProduceLogError::Failed(failed(Errno::IO))), (500, None));
+        assert_eq!(answer(BrokerError::Journal(failed(Errno::IO))), (500, None));
     }
 }

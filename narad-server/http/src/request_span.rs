@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 use narad_core::internal::trace::Scope;
-use narad_produce_log::spans::failed;
+use narad_queue::spans::failed;
 use tracing::Span;
 
 use crate::spans;

@@ -1,7 +1,7 @@
 //! Creates tracing spans for requests. Their names follow OpenTelemetry's conventions for HTTP.
 
 use axum::http::{HeaderMap, header::HOST};
-use narad_produce_log::{incoming, spans};
+use narad_queue::{incoming, spans};
 use opentelemetry::trace::{SpanContext, TraceContextExt};
 use tracing::{Level, Span, field::Empty, level_filters::LevelFilter};
 use tracing_opentelemetry::OpenTelemetrySpanExt;

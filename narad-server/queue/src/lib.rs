@@ -8,12 +8,18 @@
 pub mod fanout;
 pub mod headers;
 pub mod leases;
+pub mod partitioner;
+pub mod partitions;
+pub mod spans;
+mod trace_context;
+
 pub use crate::{
-    fanout::engine::{parent_of, set_links_of},
+    fanout::engine::set_links_of,
     leases::{
         look::is_empty,
         seek::{Sought, has_default_group, seek, sync_positions},
     },
+    trace_context::incoming,
 };
 
 #[cfg(doctest)]

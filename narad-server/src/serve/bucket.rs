@@ -116,8 +116,6 @@ pub(super) fn options(config: &Config) -> Options {
     options.keep_local_bytes = config.bucket.keep_local_bytes;
     options.write_interval = config.bucket.write_interval.0;
     options.delays_only_commits = true;
-    // The broker waits for the bucket itself before it accepts messages.
-    options.lazy_sync = |path| path.starts_with("ingress/");
     options
 }
 

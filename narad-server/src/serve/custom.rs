@@ -3,12 +3,11 @@
 use narad_broker::Broker;
 use narad_core::{plugin::Registry, runtime::RuntimeOptions};
 
-/// The maximum number of file I/O threads, which start on demand. This is three times the number of parallel commits to
-/// partitions. If the disk blocks all of these commits, some threads remain for the produce log and for reads, even
-/// with many partitions in one topic.
+/// The maximum number of file I/O threads, which start on demand. If the disk blocks the commits of many partitions,
+/// some threads remain for the journal and for reads.
 const IO_WORKERS: usize = 48;
-/// Memory for decoded frames. It holds recent frames on their way from the produce log to partitions and on to
-/// consumers that keep up. Older frames are in the operating system's cache.
+/// Memory for decoded frames. It holds recent frames for consumers that keep up.
+/// Older frames are in the operating system's cache.
 const CACHE_BYTES: usize = 24 << 20;
 
 type Install = Box<dyn FnOnce(&Broker) + Send>;

@@ -267,10 +267,10 @@ impl Server {
         for front_end in self.front_ends {
             front_end.end(at_the_latest).await;
         }
-        // The next start dispatches what is left. Giving up a slow bucket takes seconds, and saves the next broker more.
-        let for_backlog =
+        // The next start repeats unfinished copies. Giving up a slow bucket takes seconds, and saves the next broker more.
+        let for_copies =
             end.saturating_duration_since(Instant::now()) / if self.bucket.is_some() { 5 } else { 2 };
-        match tokio::time::timeout_at(end, self.broker.close(for_backlog)).await {
+        match tokio::time::timeout_at(end, self.broker.close(for_copies)).await {
             Ok(closed) => {
                 if let Some(bucket) = &self.bucket {
                     bucket.close(end.saturating_duration_since(Instant::now())).await;

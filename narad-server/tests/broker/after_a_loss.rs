@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use narad_broker::internal::separate_from_backup;
 use narad_server::broker::{default_plugins, internal::backup::separate_topic};
 use reqwest::Method;
 use serde_json::json;
@@ -82,36 +81,4 @@ async fn the_first_start_after_a_restore_notices_a_lost_partition() {
 
     assert!(narad.ready().await.text.contains("t/0"));
     narad.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restore_trusts_commit_notes_from_before_a_reboot_only_in_a_backup() {
-    for (is_backup, copies) in [(true, 1), (false, 2)] {
-        let narad = Narad::start().await;
-        narad.create("t").await;
-        // A batch passes through the produce log.
-        let batch =
-            json!({"messages": [{"payload": "one", "partition": 0}, {"payload": "two", "partition": 0}]});
-        narad.post("/v1/topics/t/produce/batch", batch.to_string()).await.is(202);
-        let old = narad.stop().await;
-        let produce_log = old.path().join("ingress/produce");
-        fs::remove_file(produce_log.join("checkpoint")).unwrap();
-        fs::write(produce_log.join("committed-boot"), "an earlier boot").unwrap();
-        let (plugins, settings) = (default_plugins().unwrap(), (&http_support::config(old.path())).into());
-
-        if is_backup {
-            Box::pin(separate_from_backup(plugins, settings, "t")).await.unwrap();
-        } else {
-            Box::pin(separate_topic(plugins, settings, "t")).await.unwrap();
-        }
-
-        let narad = Narad::start().await;
-        narad.ready().await;
-        fs::rename(old.path().join("topics/t"), narad.dir.path().join("topics/t")).unwrap();
-        narad.post("/v1/directories/t/adopt", "").await.is(201);
-        narad.post("/v1/topics/t/produce?partition=0", "next").await.is(202);
-        let read = format!("/v1/topics/t/consume?partition=0&offset={}", 2 * copies);
-        assert_eq!(narad.until(&read, |answer| answer.status == 200).await.json()["payload"], "next");
-        narad.stop().await;
-    }
 }

@@ -8,7 +8,7 @@ use narad_server::broker::{
 };
 use serde_json::json;
 
-use crate::simulated::{Simulated, message, scrape};
+use crate::simulated::{Simulated, message, scrape, until};
 
 const ONE: PartitionId = PartitionId(1);
 
@@ -77,7 +77,11 @@ async fn it_fails_with_its_partition_and_goes_to_no_other() {
 
     assert!(matches!(refused, BrokerError::DiskFull), "{refused}");
     assert!(scrape(&simulated.broker).await.contains("{topic=\"orders\",reason=\"disk_full\"} 2\n"));
-    assert_eq!(append(&simulated.session, batch(&["d"])).await.unwrap(), 1..2);
+    // The journal reopens itself.
+    simulated
+        .while_time_passes(until(async || append(&simulated.session, batch(&["d"])).await.is_ok()))
+        .await;
+    assert_eq!(read(&simulated.session, 0..2).await, ["a", "d"]);
     assert_eq!(simulated.restart().await.end("orders").await, 2);
 }
 

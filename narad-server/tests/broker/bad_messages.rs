@@ -129,7 +129,7 @@ async fn acks_beside_many_retries_are_stored_without_them() {
         assert_eq!(narad.drain("t", group).await, NOTHING, "{group}");
     }
     narad.clock.advance(HOUR);
-    assert_eq!(narad.take("t", "failing").await[0].deliveries, 2);
+    assert_eq!(narad.take_within("t", "failing", 10 * SECOND).await[0].deliveries, 2);
     assert_eq!(narad.drain_all("t", "failing").await.len(), GOOD - 100);
     narad.stop().await;
 }

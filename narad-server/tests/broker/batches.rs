@@ -3,7 +3,7 @@
 use narad_server::broker::{Message, PartitionId, Receipt, Settle};
 use serde_json::json;
 
-use crate::simulated::{self, PATIENCE, Simulated, message, scrape, until};
+use crate::simulated::{self, PATIENCE, Simulated, message, scrape};
 
 /// Returns the leases of six messages of one key, from two partitions in turn. The payloads are their indexes.
 async fn leased() -> (Simulated, Vec<Receipt>) {
@@ -30,7 +30,6 @@ async fn ms_32_rejects_keep_their_order_also_behind_a_handle_without_a_partition
     assert_eq!(reject(&receipts[1..]).await, [true; 5]);
     assert_eq!(reject(&["9:0:1".parse().unwrap(), receipts[0]]).await, [false, true]);
 
-    until(async || narad.broker.gauges().await.backlog == 0).await;
     let dead = narad.take_within("dead", "", PATIENCE).await;
     assert_eq!(Vec::from_iter(dead.iter().map(simulated::text)), ["1", "2", "3", "4", "5", "0"]);
     narad.stop().await;

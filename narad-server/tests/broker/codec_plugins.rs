@@ -97,12 +97,7 @@ async fn sh_12_no_file_has_a_message_of_an_encrypted_topic_in_clear() {
     const MESSAGES: usize = 20;
     let keys = Keys::new();
     keys.hold(&[ONE]);
-    let start = async |dir| {
-        let narad = Narad::start_in(dir, |config| config.storage.direct_produce = false).await;
-        narad.ready().await;
-        narad
-    };
-    let narad = start(tempfile::tempdir().unwrap()).await;
+    let narad = start_in(tempfile::tempdir().unwrap()).await;
     let codec = json!({ "name": "aead", "codec": "none", "keys": { "file": keys.path() } });
     let topic = json!({ "name": "secrets", "partitions": 1, "codec": codec });
     narad.post("/v1/topics", topic.to_string()).await.is(201);
@@ -112,28 +107,19 @@ async fn sh_12_no_file_has_a_message_of_an_encrypted_topic_in_clear() {
         narad.post("/v1/topics/secrets/produce/batch", batch.to_string()).await.is(202);
     }
 
+    assert!(!files_with(&narad.dir.path().join("journal"), "secrets").is_empty(), "the journal has them");
+    let assert_hidden = |dir: &Path| {
+        for text in ["hidden-", "customer-"] {
+            assert_eq!(files_with(dir, text), Vec::<PathBuf>::new(), "{text}");
+        }
+    };
+    assert_hidden(narad.dir.path());
     let dir = narad.stop().await;
-
-    let produce_log = dir.path().join("ingress/produce");
-    assert!(!files_with(&produce_log, "secrets").is_empty(), "the messages went through the produce log");
-    for text in ["hidden-", "customer-"] {
-        assert_eq!(files_with(dir.path(), text), Vec::<PathBuf>::new(), "{text}");
-    }
-
-    // Without its checkpoint and its notes of commits, the produce log is dispatched again from its start. First without the
-    // key.
-    for file in ["checkpoint", "committed-boot"] {
-        fs::remove_file(produce_log.join(file)).unwrap();
-    }
-    keys.hold(&[TWO]);
-    let narad = start(dir).await;
-    narad.until("/readyz", |answer| answer.text.contains("key 1, which is not there")).await;
-    let dir = narad.stop().await;
-    keys.hold(&[ONE, TWO]);
-    let narad = start(dir).await;
-    for n in 0..2 * MESSAGES {
+    assert_hidden(dir.path());
+    let narad = start_in(dir).await;
+    for n in 0..MESSAGES {
         let read = narad.get("/v1/topics/secrets/consume?wait=10s").await.is(200).json();
-        let expected = message(n % MESSAGES);
+        let expected = message(n);
         assert_eq!((&read["key"], &read["payload"]), (&expected["key"], &expected["payload"]));
     }
     narad.stop().await;

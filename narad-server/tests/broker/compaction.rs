@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use narad_core::{
-    internal::testkit::{CallKind, Failure, Fault, Gate},
-    testkit::Survival,
-};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 use narad_server::broker::{
     BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record,
-    Replayed, TableChange, Topic, TopicEdit,
+    TableChange, Topic, TopicEdit,
 };
 use serde_json::{Value, json};
 
@@ -64,12 +61,8 @@ impl Simulated {
     }
 
     async fn lose_power(self) -> Self {
-        self.disk.power_loss_keeping(Survival::Nothing);
-        let next = Self::start_on(self.disk.clone(), self.clock.clone()).await;
-        // This only ends its threads: it can no longer reach the disk.
-        tokio::spawn(async move { self.broker.close(Duration::ZERO).await });
-        until(async || next.broker.gauges().await.backlog == 0).await;
-        next
+        let (disk, clock) = self.cut_power();
+        Self::start_on(disk, clock).await
     }
 
     async fn degraded(&self) -> String {
@@ -158,38 +151,27 @@ async fn cp_33_a_failing_pass_shows_in_readiness_and_metrics_until_its_retry_wor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cp_40_a_message_with_a_key_waits_for_its_failing_partition() {
+async fn cp_40_a_message_with_a_key_goes_to_no_other_partition_than_its_stuck_one() {
     let bed = Simulated::start().await;
-    bed.create("plain", json!({"partitions": 2})).await;
     bed.create_compacted("t", json!("tombstones"), json!({"partitions": 2})).await;
-    for topic in ["t", "plain"] {
-        bed.put(topic, keyed("a", "1")).await;
-        let home = bed.partitions(topic).await.iter().position(|report| report.end() > Offset::ZERO).unwrap();
-        bed.disk.inject(
-            Fault::fail(CallKind::Write, Failure::Io).named(format!("{topic}/p0000{home}/*.log")).onwards(),
-        );
-        // Each partition gets one of the later messages, which have no key.
-        for message in [keyed("a", "2"), keyed("", "x"), keyed("", "y")] {
-            bed.session.producer(topic).unwrap().produce(message).await.unwrap();
-        }
+    bed.put("t", keyed("a", "1")).await;
+    let home = bed.partitions("t").await.iter().position(|report| report.end() > Offset::ZERO).unwrap();
+    bed.make_stuck("t", home as u32).await;
+    let producer = bed.session.producer("t").unwrap();
 
-        until(async || bed.end(topic).await >= 3).await;
-        bed.disk.clear_faults();
+    let refusal = bed.while_time_passes(producer.produce(keyed("a", "2"))).await.unwrap_err();
 
-        until(async || bed.end(topic).await == 4).await;
-        let second = bed.consumer(topic, "").replay(PartitionId(home as u32), Offset::new(1).unwrap()).await;
-        assert!(matches!(&second, Ok(Replayed::Record(record)) if shown(record) == "a=2"), "{second:?}");
-    }
+    assert_eq!(refusal.kind(), ErrorKind::Unavailable, "{refusal}");
+    assert_eq!(bed.replayed("t").await, ["a=1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cp_41_a_power_loss_brings_no_old_value_back() {
+async fn jn_40_a_power_loss_brings_no_old_value_back() {
     let mut bed = Simulated::start().await;
     bed.create_compacted("t", json!("latest"), json!({})).await;
     for appends in [false, true] {
         let producer = bed.session.producer("t").unwrap();
         producer.produce_batch(vec![keyed("a", "1"), keyed("a", "2")]).await.unwrap();
-        until(async || bed.broker.gauges().await.backlog == 0).await;
 
         if appends {
             producer.append(PartitionId(0), vec![keyed("a", "3")]).await.unwrap();
@@ -239,7 +221,7 @@ async fn cp_47_a_front_end_cannot_store_a_policy_that_is_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cp_48_compact_covers_messages_that_are_still_in_the_produce_log() {
+async fn cp_48_compact_covers_messages_that_only_the_journal_has() {
     let bed = Simulated::start().await;
     let topic = bed.create_compacted("t", json!({"name": "latest", "min_delay": "1d"}), json!({})).await;
     let values = (0..1000).map(|value| keyed("a", &value.to_string())).collect();
@@ -306,25 +288,16 @@ async fn assert_is_erased(bed: &Simulated) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cp_49_a_message_from_before_the_policy_is_not_rerouted_behind_its_tombstone() {
+async fn cp_49_an_erase_fails_while_the_partition_of_its_key_is_stuck() {
     let bed = Simulated::start().await;
-    let topic = bed.create("t", json!({"partitions": 2})).await;
-    bed.put("t", keyed("ann", "1")).await;
+    let topic = bed.create_compacted("t", json!("tombstones"), json!({"partitions": 2})).await;
+    bed.put("t", keyed("ann", "secret")).await;
     let home = bed.partitions("t").await.iter().position(|report| report.end() > Offset::ZERO).unwrap();
-    bed.disk
-        .inject(Fault::fail(CallKind::Write, Failure::Io).named(format!("t/p0000{home}/*.log")).onwards());
-    bed.session.producer("t").unwrap().produce(keyed("ann", "secret")).await.unwrap();
-    bed.set_policy(&topic, Some(json!("tombstones"))).await.unwrap();
+    bed.make_stuck("t", home as u32).await;
 
-    // The failing partition takes no tombstone.
-    bed.session.erase(&topic, "ann".into()).await.unwrap_err();
+    bed.while_time_passes(bed.session.erase(&topic, "ann".into())).await.unwrap_err();
 
-    let other = PartitionId(u32::from(home == 0));
-    let others = bed.consumer("t", "");
-    for offset in (0..2).filter_map(Offset::new) {
-        let found = others.replay(other, offset).await.unwrap();
-        assert!(!matches!(&found, Replayed::Record(record) if !record.null_payload), "{found:?}");
-    }
+    assert!(bed.replayed("t").await.contains(&"ann=secret".to_owned()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use narad_broker::Redrive;
-use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{
     BrokerError, Consume, DeliverTime, Delivery, Message, PartitionId, Settle, Topic, TopicEdit,
 };
@@ -194,9 +193,10 @@ async fn cp_43_a_child_gets_each_tombstone_and_has_its_own_policy() {
             bed.clock.advance(SECOND);
             bed.end("child").await == count
         };
+        bed.fail_segments("child", 0);
         bed.put("t", keyed("a", "1")).await;
         until(async || copied(1).await).await;
-        bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("child/p*/*.log").onwards());
+        bed.make_stuck("child", 0).await;
         bed.overwrite("t", "b", 5000).await;
         bed.put_each("t", [tombstone("a"), keyed("c", "1")]).await;
 

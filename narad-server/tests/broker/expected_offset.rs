@@ -5,7 +5,7 @@ use narad_core::internal::testkit::CallKind;
 use narad_server::broker::{BrokerError, Message, PartitionId};
 use serde_json::json;
 
-use crate::simulated::{HOUR, Simulated, after, hold, message, while_held};
+use crate::simulated::{HOUR, JOURNAL, Simulated, after, hold, message, while_held};
 
 /// Returns the offset after the messages, or the next offset that a refusal names.
 async fn append_at(narad: &Simulated, expected: u32, messages: Vec<Message>) -> Result<u64, u64> {
@@ -37,13 +37,14 @@ async fn cp_52_of_callers_that_expect_the_same_offset_one_wins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cp_52_accepted_messages_that_are_still_in_the_produce_log_count() {
+async fn cp_52_messages_whose_commit_still_runs_count() {
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;
-    let gate = hold(&narad.disk, CallKind::SyncData, "p00000/*.log");
-    narad.session.producer("t").unwrap().produce_batch(vec![message("a"), message("b")]).await.unwrap();
+    narad.put("t", message("a")).await;
+    let gate = hold(&narad.disk, CallKind::SyncData, JOURNAL);
 
-    let outcome = while_held(&gate, append_at(&narad, 0, vec![message("overtakes")])).await;
+    let overtakes = while_held(&gate, append_at(&narad, 1, vec![message("overtakes")]));
+    let ((), outcome) = tokio::join!(narad.put("t", message("b")), overtakes);
 
     assert_eq!(outcome, Err(2));
     assert_eq!(narad.drain("t", "").await, ["a", "b"]);

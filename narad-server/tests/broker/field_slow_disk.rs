@@ -19,7 +19,10 @@ use narad_server::{
 use reqwest::{Client, Method, Response};
 use tokio::net::TcpListener;
 
-use crate::{clean_env, simulated::open_broker};
+use crate::{
+    clean_env,
+    simulated::{JOURNAL, open_broker},
+};
 
 /// Longer than anything that a test waits for.
 const BOUND: Duration = Duration::from_secs(30);
@@ -43,8 +46,7 @@ impl Api {
         let dir = tempfile::tempdir().unwrap();
         // The metadata are on a real file system.
         std::fs::create_dir(dir.path().join("meta")).unwrap();
-        let mut config = crate::http_support::config(dir.path());
-        config.storage.direct_produce = false;
+        let config = crate::http_support::config(dir.path());
         let disk = SimDisk::new(seed());
         let broker = open_broker(Arc::new(disk.clone()), &config).await;
         let routes = App::new(broker.clone(), config.http).routes();
@@ -107,32 +109,30 @@ impl Api {
         assert!(quickest < Duration::from_millis(100), "health took {quickest:?}");
     }
 
-    /// Waits until a sync hangs at the gate, and returns its file.
-    async fn hangs_at(&self, gate: &Gate) -> String {
-        let (gate, disk) = (gate.clone(), self.disk.clone());
+    /// Waits until a sync hangs at the gate.
+    async fn hangs_at(&self, gate: &Gate) {
+        let gate = gate.clone();
         tokio::task::spawn_blocking(move || gate.wait_for(1)).await.unwrap();
-        let syncs =
-            disk.calls().into_iter().filter(|call| call.kind == CallKind::SyncData && call.is_on("*.log"));
-        syncs.last().unwrap().path.display().to_string()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_fsync_hangs_holds_up_neither_health_nor_other_topics() {
-    let api = Api::start().await;
+async fn jn_13_a_partition_whose_fsync_hangs_holds_up_neither_health_nor_other_topics() {
+    let api = Arc::new(Api::start().await);
     for topic in ["slow", "other"] {
         api.create(topic).await;
     }
     let gate = Gate::new();
-    // The first sync is the produce log's, and the second the partition's.
-    api.disk.take_calls();
-    api.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log").at(2));
-    api.produce("slow", 0, "hangs").await;
-    let hanging = api.hangs_at(&gate).await;
-    assert!(hanging.contains("topics/slow/p00000"), "{hanging}");
-    for n in 0..50 {
-        api.produce("slow", 0, text(n)).await;
-    }
+    api.produce("slow", 0, "opens the partition").await;
+    api.take("slow").await;
+    api.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("slow/p00000/*.log"));
+    // A large message goes straight to its partition.
+    let large = "hangs".repeat(20_000);
+    let produce = tokio::spawn({
+        let (api, large) = (Arc::clone(&api), large.clone());
+        async move { api.produce("slow", 0, large).await }
+    });
+    api.hangs_at(&gate).await;
     for n in 0..5 {
         api.assert_healthy().await;
         api.produce("other", n % 3, text(n)).await;
@@ -146,40 +146,30 @@ async fn a_partition_whose_fsync_hangs_holds_up_neither_health_nor_other_topics(
     api.expect(200, Method::GET, "/v1/topics/slow", "").await;
     api.expect(204, Method::GET, "/v1/topics/slow/consume?partition=0&wait=0s", "").await;
     api.create("new").await;
+    assert!(!produce.is_finished(), "acknowledged before the sync");
     gate.open();
-    assert_eq!(api.take("slow").await, "hangs");
-    for n in 0..50 {
-        assert_eq!(api.take("slow").await, text(n), "what waited comes in order");
-    }
+    produce.await.unwrap();
+    assert_eq!(api.take("slow").await, large);
     api.broker.close(BOUND).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_produce_log_whose_fsync_hangs_acknowledges_nothing_and_holds_up_neither_health_nor_consumes() {
+async fn a_journal_whose_fsync_hangs_acknowledges_nothing_and_holds_up_neither_health_nor_consumes() {
     let api = Arc::new(Api::start().await);
     api.create("t").await;
     for n in 0..5 {
         api.produce("t", 0, text(n)).await;
     }
-    // All messages have reached their partition, so only the produce log needs a sync.
-    let described = async {
-        while !api.expect(200, Method::GET, "/v1/topics/t", "").await.contains("\"high_watermark\":5") {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(BOUND, described).await.unwrap();
     assert_eq!(api.take("t").await, text(0));
     let gate = Gate::new();
-    api.disk.take_calls();
-    api.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("*.log"));
+    api.disk.inject(Fault::hold(CallKind::SyncData, &gate).named(JOURNAL));
     let produces: Vec<_> = (0..100)
         .map(|n| {
             let api = Arc::clone(&api);
             tokio::spawn(async move { api.produce("t", n % 3, format!("late {n}")).await })
         })
         .collect();
-    let hanging = api.hangs_at(&gate).await;
-    assert!(hanging.contains("ingress"), "{hanging}");
+    api.hangs_at(&gate).await;
     for n in 1..5 {
         api.assert_healthy().await;
         assert_eq!(api.take("t").await, text(n));

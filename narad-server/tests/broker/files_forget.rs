@@ -101,9 +101,9 @@ async fn cp_49_an_idle_broker_forgets_an_erased_or_trimmed_message() {
 
         let has_place =
             async |start| places(&disk, &bucket).await.iter().any(|place| place.starts_with(start));
-        assert!(has_place("/data/ingress").await);
+        assert!(has_place("/data/journal").await);
         assert_eq!(has_place("narad/").await, durability == "shared");
-        // A checkpoint packs the segment of the produce log with other files.
+        // The bucket's checkpoint packs the segment of the journal with other files.
         if durability == "shared" {
             with_timers("a checkpoint", async || has_place("narad/data/").await).await;
         }

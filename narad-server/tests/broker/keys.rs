@@ -2,14 +2,14 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
-use narad_core::internal::testkit::{CallKind, Failure, Fault};
+use narad_core::internal::testkit::CallKind;
 use narad_server::broker::{TopicEdit, default_plugins, internal::backup::separate_topic};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
     http_support::{self, Narad},
-    simulated::{Simulated, hold, message, while_held},
+    simulated::{Simulated, hold, message, until, while_held},
 };
 
 const ONE: &str = "1:b25lb25lb25lb25lb25lb25lb25lb25lb25lb25lb24=";
@@ -176,7 +176,7 @@ async fn a_restore_judges_by_the_frames_whether_a_topic_can_be_copied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_cannot_drop_the_key_of_messages_that_are_still_in_the_produce_log() {
+async fn a_change_cannot_drop_the_key_of_messages_that_only_the_journal_has() {
     let (keys, simulated) = (tempfile::tempdir().unwrap(), Simulated::start().await);
     let settings = |file, lines| json!({"codec": codec(&keys.path().join(file), lines)});
     let topic = simulated.create("secrets", settings("old", &[ONE])).await;
@@ -184,23 +184,20 @@ async fn a_change_cannot_drop_the_key_of_messages_that_are_still_in_the_produce_
         let edit = TopicEdit { settings: serde_json::from_value(settings).unwrap(), ..TopicEdit::default() };
         simulated.session.update_topic(&topic, edit).await
     };
-    simulated.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
     simulated.session.producer("secrets").unwrap().produce(message("waits")).await.unwrap();
 
     let refusal = change(settings("new", &[TWO])).await.unwrap_err().to_string();
 
     assert!(refusal.contains("key 1"), "{refusal}");
-    assert_eq!(simulated.broker.gauges().await.backlog, 1);
     change(json!({"codec": "none"})).await.unwrap();
     change(settings("new", &[TWO])).await.expect_err("also not by way of another codec");
     change(settings("both", &[ONE, TWO])).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_in_clear_in_the_produce_log_do_not_keep_a_topic_from_being_encrypted() {
+async fn messages_in_clear_in_the_journal_do_not_keep_a_topic_from_being_encrypted() {
     let (keys, simulated) = (tempfile::tempdir().unwrap(), Simulated::start().await);
     let topic = simulated.create("plain", json!({})).await;
-    simulated.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
     simulated.session.producer("plain").unwrap().produce(message("waits")).await.unwrap();
 
     for codec in [codec(&keys.path().join("old"), &[ONE]), json!("none")] {
@@ -240,4 +237,27 @@ async fn a_refused_key_does_not_take_its_number() {
 
     set_codec(&narad, &codec(&keys.path().join("both"), &[ONE, TWO])).await.is(200);
     narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jn_33_messages_in_the_journal_wait_for_their_key_and_hold_up_no_other_topic() {
+    let (keys, narad) = (tempfile::tempdir().unwrap(), Simulated::start().await);
+    let file = keys.path().join("keys");
+    narad.create("secrets", json!({"codec": codec(&file, &[ONE])})).await;
+    narad.create("plain", json!({})).await;
+    narad.put("secrets", message("waits")).await;
+    let (disk, clock) = narad.cut_power();
+
+    codec(&file, &[TWO]);
+    let narad = Simulated::start_on(disk, clock).await;
+
+    let names_the_key = async || format!("{:?}", narad.broker.readiness().await).contains("key 1");
+    narad.while_time_passes(until(names_the_key)).await;
+    assert_eq!(narad.broker.gauges().await.backlog, 1);
+    narad.put("plain", message("served")).await;
+    let (disk, clock) = narad.stop().await;
+    codec(&file, &[ONE, TWO]);
+    let narad = Simulated::start_on(disk, clock).await;
+    assert_eq!(narad.drain("secrets", "").await, ["waits"]);
+    assert_eq!(narad.drain("plain", "").await, ["served"]);
 }

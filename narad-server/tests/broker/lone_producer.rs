@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_server::broker::{Offset, PartitionId, ReadRun};
+use narad_server::broker::PartitionId;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -26,20 +26,19 @@ impl Wake for Witness {
 }
 
 /// Checks who wakes a produce, and who wakes an append.
-async fn expect_wakes(simulated: &Simulated, by_engine: bool, before_each: impl AsyncFn()) {
+async fn expect_wakes(simulated: &Simulated, by_engine: bool) {
     let producer = simulated.session.producer("orders").unwrap();
     let produce = async || _ = producer.produce_batch(vec![message("x")]).await.unwrap();
-    expect_wakes_of(produce, by_engine, &before_each).await;
+    expect_wakes_of(produce, by_engine).await;
     let append = async || _ = producer.append_here(PartitionId(0), vec![message("x")]).await.unwrap();
-    expect_wakes_of(append, by_engine, &before_each).await;
+    expect_wakes_of(append, by_engine).await;
 }
 
-/// Writes until 20 wakes in a row come from the expected side. On a busy machine, some messages take the produce log.
-async fn expect_wakes_of(write: impl AsyncFn(), by_engine: bool, before_each: impl AsyncFn()) {
+/// Writes until 20 wakes in a row come from the expected side.
+async fn expect_wakes_of(write: impl AsyncFn(), by_engine: bool) {
     let ((report, wakes), mut in_a_row) = (mpsc::channel(), 0);
     let produce = async {
         while in_a_row < 20 {
-            before_each().await;
             let mut produce = pin!(write());
             let witnessed = poll_fn(|cx| {
                 let waker = Arc::new(Witness(cx.waker().clone(), report.clone())).into();
@@ -55,21 +54,11 @@ async fn expect_wakes_of(write: impl AsyncFn(), by_engine: bool, before_each: im
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_serving_thread_commits_only_if_that_is_allowed_and_no_reader_is_busy() {
+async fn a_serving_thread_commits_only_if_that_is_allowed() {
     let simulated = Simulated::start().await;
     simulated.create("orders", json!({})).await;
-    expect_wakes(&simulated, true, async || {}).await;
+    expect_wakes(&simulated, true).await;
 
     simulated.broker.commit_in_serving_threads();
-    expect_wakes(&simulated, false, async || {}).await;
-
-    let consumer = simulated.consumer("orders", "");
-    let read = async || {
-        let (from, wait) = (Offset::ZERO, Duration::ZERO);
-        consumer
-            .read_run(ReadRun { partition: PartitionId(0), from, max: 1, max_bytes: 1, wait })
-            .await
-            .unwrap();
-    };
-    expect_wakes(&simulated, true, read).await;
+    expect_wakes(&simulated, false).await;
 }

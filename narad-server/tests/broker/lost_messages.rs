@@ -7,9 +7,7 @@ use narad_core::{
     internal::testkit::{CallKind, Failure, Fault},
     testkit::SimDisk,
 };
-use narad_server::broker::{
-    Consume, GivenSettings, GroupStart, IdempotencyKey, Message, PartitionId, Settle,
-};
+use narad_server::broker::{Consume, GivenSettings, GroupStart, Message, PartitionId, Settle};
 use serde_json::json;
 
 use crate::simulated::{HOUR, Simulated, message, scrape, text, until};
@@ -142,8 +140,6 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
             narad.put("t", message(payload)).await;
         }
         narad.disk.clear_faults();
-        // The error can hide the end of the partition, and `put` then returns too early.
-        until(async || narad.broker.gauges().await.backlog == 0).await;
 
         if crashes {
             narad.disk.power_loss();
@@ -211,17 +207,11 @@ async fn ms_70_keys_end_when_the_files_of_a_partition_do_not_show_its_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ms_70_keys_survive_a_crash_during_the_first_commit() {
+async fn ms_70_keys_survive_a_crash_before_the_first_flush() {
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;
-    let fault = narad.disk.inject(
-        Fault::fail(CallKind::Write, Failure::Io).named("t/p00000/00000000000000000000.log").onwards(),
-    );
-    let key = IdempotencyKey::new("key", [b"first".as_slice()]).unwrap();
-    narad.session.producer("t").unwrap().idempotent(key).produce(message("first")).await.unwrap();
-    until(async || narad.disk.fired(fault) > 0).await;
+    narad.put_once("t", "key", message("first")).await;
     narad.disk.crash_process();
-    narad.disk.clear_faults();
     let narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
 
     narad.put_once("t", "key", message("first")).await;

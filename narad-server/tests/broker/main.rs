@@ -17,7 +17,6 @@ mod backups;
 mod bad_messages;
 mod batches;
 mod builder;
-mod busy_consumers;
 mod clean_stop;
 mod clock_steps;
 #[cfg(feature = "codec-aead")]
@@ -35,6 +34,9 @@ mod files_forget;
 mod first_password;
 mod front_ends;
 mod group_metrics;
+mod journal;
+#[cfg(feature = "bucket")]
+mod journal_bucket;
 #[cfg(feature = "codec-aead")]
 mod keys;
 mod lone_producer;
@@ -43,6 +45,7 @@ mod many_waiting;
 mod message_check;
 mod metadata_comes_back;
 mod metrics;
+mod old_produce_log;
 mod positions_beyond;
 mod race_delete;
 #[cfg(feature = "bucket")]
@@ -59,7 +62,6 @@ mod stock_plugins;
 mod topic_plugins;
 mod trim;
 mod turns;
-mod unread_topics;
 mod wake_http;
 
 /// Returns the use cases for a caller that may do everything.

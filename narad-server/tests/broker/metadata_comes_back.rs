@@ -83,6 +83,12 @@ async fn metadata_that_cannot_be_opened_again_are_503_and_said_by_readyz_until_t
     let api = Api::start(&disk).await;
     let (status, ..) = api.send(Method::POST, "/v1/topics", r#"{"name":"t"}"#).await;
     assert_eq!(status, 201);
+    // The first message of a partition is noted in the metadata.
+    // After that change, the next request reads the topic again.
+    for payload in ["first", "second", "third"] {
+        let (status, ..) = api.send(Method::POST, "/v1/topics/t/produce?partition=0", payload).await;
+        assert_eq!(status, 202);
+    }
 
     let failing = [CallKind::SyncData, CallKind::Lock]
         .map(|kind| disk.inject(Fault::fail(kind, Failure::Io).named("meta.redb").onwards()));
@@ -97,11 +103,9 @@ async fn metadata_that_cannot_be_opened_again_are_503_and_said_by_readyz_until_t
     assert_eq!(status, 200);
     assert!(body["degraded"][0].as_str().unwrap().contains("meta.redb"), "{body}");
     let (status, ..) = api.send(Method::POST, "/v1/topics/t/produce?partition=0", "x").await;
-    assert_eq!(status, 202, "a topic that is known takes messages all the same");
+    assert_eq!(status, 202, "a partition that is known takes messages all the same");
 
     failing.into_iter().for_each(|fault| disk.remove_fault(fault));
-    // The partition's first message waits in the produce log until the metadata work. The dispatcher retries once a
-    // second.
     let is_ready = async {
         while api.send(Method::GET, "/readyz", "").await.2 != serde_json::json!({"status": "ready"}) {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -141,16 +145,16 @@ async fn a_start_without_a_sound_registry_is_refused_and_removes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_without_metadata_is_refused_even_if_the_produce_log_cannot_be_listed() {
+async fn a_start_without_metadata_is_refused_even_if_the_journal_cannot_be_listed() {
     let narad = Simulated::start().await;
     narad.create("t", serde_json::json!({})).await;
     narad.put("t", message("x")).await;
     let (disk, _) = narad.stop().await;
     disk.remove_file(FILE.as_ref()).unwrap();
 
-    disk.inject(Fault::fail(CallKind::List, Failure::Io).named("produce"));
+    disk.inject(Fault::fail(CallKind::List, Failure::Io).named("journal"));
 
-    for reason in ["/data/ingress/produce", "the metadata are gone"] {
+    for reason in ["/data/journal", "the metadata are gone"] {
         let error = open(&disk).await.map(drop).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
@@ -216,8 +220,8 @@ impl Clock for SlowThreads {
 async fn a_start_that_fails_has_given_the_directory_back_when_it_says_so() {
     let disk = SimDisk::new(1);
     let open = || open_by(&disk, Arc::new(SlowThreads::default()));
-    // First the metadata fail to open, then the produce log.
-    for (kind, failing) in [(CallKind::Lock, "meta.redb"), (CallKind::List, "produce")] {
+    // First the metadata fail to open, then the journal.
+    for (kind, failing) in [(CallKind::Lock, "meta.redb"), (CallKind::List, "journal")] {
         let fault = disk.inject(Fault::fail(kind, Failure::Io).named(failing).onwards());
         for attempt in 1..=2 {
             let error = open().await.map(drop).expect_err(failing);

@@ -140,8 +140,6 @@ async fn what_consumers_have_not_got_shows_and_goes_when_it_is_acked() {
     let age = "narad_oldest_unconsumed_message_age_seconds{topic=\"t\",partition=\"1\"} 0\n";
     assert!(text.contains(age), "{text}");
     assert!(text.contains("narad_consume_wait_seconds_count{topic=\"t\",outcome=\"hit\"} 1\n"), "{text}");
-    let fsyncs = "narad_storage_fsync_duration_seconds_count{topic=\"t\",partition=\"1\"} 1\n";
-    assert!(text.contains(fsyncs), "{text}");
     assert!(text.contains("narad_storage_fsync_duration_seconds_count{topic=\"ingress/produce\""), "{text}");
     narad.stop().await;
 }

@@ -1,5 +1,6 @@
 //! A consumer's position beyond the end of its log skips no message, even if a second fault follows.
 
+use futures_util::future::join_all;
 use narad_core::{
     internal::{
         AHEAD_SLOT_LEN,
@@ -21,6 +22,8 @@ async fn after_a_loss(is_known: bool) -> (SimDisk, ManualClock) {
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;
     narad.put("t", message("old")).await;
+    // The restart gives each message a frame of its own.
+    let narad = narad.restart().await;
     narad.put("t", message("lost")).await;
     for group in GROUPS {
         assert_eq!(narad.drain("t", group).await, ["old", "lost"]);
@@ -35,7 +38,6 @@ async fn after_a_loss(is_known: bool) -> (SimDisk, ManualClock) {
 
 async fn assert_both_get_the_new_message(disk: SimDisk, clock: ManualClock, case: &str) {
     let narad = Simulated::start_on(disk, clock).await;
-    until(async || narad.broker.gauges().await.backlog == 0).await;
     for group in GROUPS {
         let leased = narad.take("t", group).await;
         let first = leased.first().map(|one| (one.record.offset.get(), &*one.record.payload));
@@ -73,22 +75,27 @@ async fn cs_06_a_correction_that_is_only_written_is_synced_before_the_next_commi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cs_06_new_messages_wait_while_the_correction_fails() {
+async fn cs_06_no_new_message_is_skipped_although_the_correction_fails() {
     let files = ["consumer.offset", "consumer.ahead", "consumer.details-0", "consumer.details-1"];
     let calls = [CallKind::Open, CallKind::Write, CallKind::SyncData];
-    for (file, call) in files.into_iter().flat_map(|file| calls.map(|call| (file, call))) {
+    let case = async |(file, call): (&str, CallKind)| {
         let (disk, clock) = after_a_loss(call == CallKind::Open).await;
         disk.inject(Fault::fail(call, Failure::Io).named(file).onwards());
-        let narad = Simulated::start_on(disk.clone(), clock.clone()).await;
+        let narad = Simulated::start_on(disk, clock).await;
 
-        narad.session.producer("t").unwrap().produce(message("new")).await.unwrap();
-        let has_failed = async || format!("{:?}", narad.broker.readiness().await).contains(file);
-        until(async || has_failed().await || narad.broker.gauges().await.backlog == 0).await;
-        disk.power_loss_keeping(Survival::Nothing);
-        disk.clear_faults();
+        let send = async { narad.session.producer("t").unwrap().produce(message("new")).await };
+        let is_refused = narad.while_time_passes(send).await.is_err();
+        let (mut disk, mut clock) = narad.cut_power();
+        if is_refused {
+            let narad = Simulated::start_on(disk, clock).await;
+            narad.put("t", message("new")).await;
+            (disk, clock) = narad.cut_power();
+        }
 
         assert_both_get_the_new_message(disk, clock, &format!("{call:?} of {file}")).await;
-    }
+    };
+    let cases = files.into_iter().flat_map(|file| calls.map(|call| (file, call)));
+    join_all(cases.map(|one| Box::pin(case(one)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

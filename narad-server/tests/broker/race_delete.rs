@@ -1,5 +1,6 @@
 //! A topic is deleted while a request opens its partitions.
 
+use futures_util::future::join_all;
 use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{BrokerError, GroupStart, Message, PartitionId, Readiness};
 use serde_json::json;
@@ -37,19 +38,16 @@ async fn a_partition_that_is_deleted_while_it_opens_for_a_message_does_not_count
     let (simulated, gate) = (Simulated::start().await, Gate::new());
     let topic = simulated.create("wide", json!({"partitions": 20})).await;
     simulated.disk.inject(Fault::hold(CallKind::List, &gate).named("wide/p*").onwards());
-    for partition in 0..20 {
-        let message = Message { partition: Some(PartitionId(partition)), ..message("x") };
-        simulated.session.producer("wide").unwrap().produce(message).await.unwrap();
-    }
-    until(async || gate.arrived() >= 8).await;
+    let producer = simulated.session.producer("wide").unwrap();
+    let to = |partition| Message { partition: Some(PartitionId(partition)), ..message("x") };
+    let delete = async {
+        until(async || gate.arrived() >= 8).await;
+        simulated.session.delete_topic(&topic).await.unwrap();
+        gate.open();
+    };
 
-    simulated.session.delete_topic(&topic).await.unwrap();
-    gate.open();
+    let (outcomes, ()) = tokio::join!(join_all((0..20).map(|one| producer.produce(to(one)))), delete);
 
-    until(async || {
-        let readiness = simulated.broker.readiness().await;
-        assert!(matches!(&readiness, Readiness::Ready { degraded } if degraded.is_empty()), "{readiness:?}");
-        simulated.broker.gauges().await.backlog == 0
-    })
-    .await;
+    assert!(outcomes.iter().all(|one| matches!(one, Err(BrokerError::NoTopic(_)))), "{outcomes:?}");
+    assert_eq!(simulated.broker.readiness().await, Readiness::Ready { degraded: Vec::new() });
 }

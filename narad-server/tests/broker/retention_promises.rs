@@ -52,7 +52,7 @@ impl Simulated {
         let large = message(&"x".repeat(200_000));
         loop {
             match self.session.producer(topic).unwrap().produce(large.clone()).await {
-                Ok(()) => until(async || self.broker.gauges().await.backlog == 0).await,
+                Ok(_) => {}
                 Err(error) => return assert!(matches!(error, BrokerError::Quota(_)), "{error}"),
             }
         }

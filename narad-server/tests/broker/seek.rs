@@ -49,7 +49,7 @@ async fn start(settings: serde_json::Value) -> Simulated {
     narad
 }
 
-/// Sends the numbers from 0 to 4 through the produce log. They may still be there when this returns.
+/// Sends the numbers from 0 to 4.
 async fn send(narad: &Simulated) {
     narad.session.producer("t").unwrap().produce_batch(ALL.map(message).to_vec()).await.unwrap();
 }
@@ -113,7 +113,7 @@ async fn sk_02_a_seek_back_survives_a_power_loss_whatever_the_files_said_before(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sk_02_a_seek_to_the_end_skips_what_is_in_the_produce_log_also_after_a_power_loss() {
+async fn sk_02_a_seek_to_the_end_skips_what_only_the_journal_has_also_after_a_power_loss() {
     for group in GROUPS {
         let narad = start(json!({})).await;
         send(&narad).await;

@@ -8,10 +8,10 @@ use narad_core::{
     disk::Disk,
     internal::{
         metrics::series::Families,
-        testkit::{CallKind, Fault, Gate, seed},
+        testkit::{CallKind, Failure, Fault, Gate, seed},
     },
     runtime::{Runtime, RuntimeOptions},
-    testkit::{ManualClock, SimDisk},
+    testkit::{ManualClock, SimDisk, Survival},
 };
 use narad_server::broker::{
     Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionReport,
@@ -23,6 +23,10 @@ use serde_json::Value;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+/// How long a message may stay in the journal alone.
+pub(crate) const CHECKPOINT: Duration = Duration::from_secs(30);
+/// The segments of the journal, as a fault names them.
+pub(crate) const JOURNAL: &str = "journal/*.log";
 /// How often retention runs.
 pub(crate) const SWEEP: Duration = Duration::from_millis(5);
 
@@ -81,6 +85,42 @@ impl Simulated {
         Self::start_on(disk, clock).await
     }
 
+    /// Cuts the power and ends all faults. Whatever was not synced is lost.
+    pub(crate) fn cut_power(self) -> (SimDisk, ManualClock) {
+        self.disk.power_loss_keeping(Survival::Nothing);
+        self.disk.clear_faults();
+        // This only ends its threads: it can no longer reach the disk.
+        tokio::spawn(async move { self.broker.close(Duration::ZERO).await });
+        (self.disk, self.clock)
+    }
+
+    /// Runs `work` while the clock goes ten times as fast as real time.
+    pub(crate) async fn while_time_passes<T>(&self, work: impl Future<Output = T>) -> T {
+        let ticks = async {
+            loop {
+                tokio::time::sleep(SECOND / 100).await;
+                self.clock.advance(SECOND / 10);
+            }
+        };
+        tokio::select! {
+            outcome = tokio::time::timeout(PATIENCE, work) => outcome.expect("the work does not end"),
+            () = ticks => unreachable!(),
+        }
+    }
+
+    /// Fails each write to the segments of a partition, until the faults of the disk are cleared.
+    pub(crate) fn fail_segments(&self, topic: &str, partition: u32) {
+        let segments = format!("{topic}/p{partition:05}/*.log");
+        self.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named(segments).onwards());
+    }
+
+    /// Makes a partition stuck, until the faults of the disk are cleared. It must have a message that is not flushed.
+    pub(crate) async fn make_stuck(&self, topic: &str, partition: u32) {
+        self.fail_segments(topic, partition);
+        self.clock.advance(CHECKPOINT);
+        self.while_time_passes(until(async || self.broker.gauges().await.backlog > 0)).await;
+    }
+
     /// Moves only the wall clock.
     pub(crate) fn step_clock(&self, hours: i64) {
         self.clock.set_unix_ms(self.clock.unix_ms() + hours * 3_600_000);
@@ -105,18 +145,14 @@ impl Simulated {
         self.partitions(topic).await.iter().map(|partition| partition.end().get()).sum()
     }
 
-    /// Produces a message, and waits until it is in its partition.
     pub(crate) async fn put(&self, topic: &str, message: Message) {
-        let before = self.end(topic).await;
         self.session.producer(topic).unwrap().produce(message).await.unwrap();
-        until(async || self.end(topic).await > before).await;
     }
 
-    /// Produces a message with an idempotency key, and waits until the produce log has passed everything on.
+    /// Produces a message with an idempotency key.
     pub(crate) async fn put_once(&self, topic: &str, key: &str, message: Message) {
         let key = IdempotencyKey::new(key, [&*message.payload]).unwrap();
         self.session.producer(topic).unwrap().idempotent(key).produce(message).await.unwrap();
-        until(async || self.broker.gauges().await.backlog == 0).await;
     }
 
     /// Leases what a group can get now. The empty name is the default group.

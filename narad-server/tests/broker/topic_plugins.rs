@@ -187,8 +187,9 @@ async fn a_topic_is_created_with_plugins_of_its_own_and_keeps_them_over_a_restar
     let asked = ASKED.load(Ordering::Relaxed);
     produce(&narad, "t", "another").await;
     assert_eq!(stored(&narad, "t", 2).await, ["a message for the disk", "another"]);
-    assert!(ASKED.load(Ordering::Relaxed) > asked, "the topic's policy is asked");
+    // The stop writes the message to its segment.
     narad.stop().await;
+    assert!(ASKED.load(Ordering::Relaxed) > asked, "the topic's policy is asked");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ async fn trim(narad: &Simulated, topic: &Topic, before: u32) -> Result<u64, Brok
     narad.session.trim(topic, PartitionId(0), before.into()).await.map(Offset::get)
 }
 
-/// Sends the numbers from 0 to 4 through the produce log. They may still be there when this returns.
+/// Sends the numbers from 0 to 4.
 async fn fill(narad: &Simulated) {
     let batch = (0..5).map(|number| message(&number.to_string())).collect();
     narad.session.producer("t").unwrap().produce_batch(batch).await.unwrap();
@@ -116,9 +116,8 @@ async fn cp_50_a_stuck_message_of_another_topic_brings_no_trimmed_message_back()
     let narad = Simulated::start().await;
     let topic = narad.create("t", json!({})).await;
     narad.create("other", json!({})).await;
-    narad.put("other", message("opens the partition")).await;
-    narad.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("other/p*/*.log").onwards());
-    narad.session.producer("other").unwrap().produce(message("stuck")).await.unwrap();
+    narad.put("other", message("stuck")).await;
+    narad.make_stuck("other", 0).await;
     fill(&narad).await;
 
     trim(&narad, &topic, 5).await.unwrap();

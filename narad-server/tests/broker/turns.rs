@@ -4,7 +4,7 @@ use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{Envelope, NewTopic};
 use serde_json::json;
 
-use crate::simulated::{HOUR, Simulated, message, until};
+use crate::simulated::{HOUR, JOURNAL, Simulated, message, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_a_rate_the_schema_or_a_full_disk_refuses_skip_no_partition() {
@@ -25,7 +25,7 @@ async fn requests_that_a_rate_the_schema_or_a_full_disk_refuses_skip_no_partitio
         simulated.clock.advance(HOUR);
         producer.produce_batch(batch("true")).await.unwrap_err();
         let full =
-            simulated.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("*.log").onwards());
+            simulated.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named(JOURNAL).onwards());
         producer.produce_batch(batch("1")).await.unwrap_err();
         simulated.disk.remove_fault(full);
         simulated.clock.advance(HOUR);

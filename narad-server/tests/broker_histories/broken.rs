@@ -75,20 +75,21 @@ pub(crate) fn plugins() -> Registry {
 }
 
 impl History {
-    pub(crate) async fn break_or_use_or_mend(&mut self) {
+    pub(crate) async fn break_or_mend(&mut self) {
         match self.model.broken {
             None if self.machine.has_bucket() => self.break_partition(None).await,
             None => {
-                let call = self.pick([None, Some(CallKind::Create), Some(CallKind::Write)]);
+                let call = self.pick([None, Some(CallKind::Write)]);
                 self.break_partition(call).await;
             }
-            Some(_) if self.rng.random_bool(0.8) => self.send_to_broken().await,
+            Some(_) if self.rng.random_bool(0.8) => {}
             Some(_) => self.mend_partition().await,
         }
         self.check_broken_counts().await;
     }
 
-    /// Creates the topic with a broken partition, and sends it a message.
+    /// Creates the topic with a broken partition, and sends it messages. The journal takes them, since no flush has
+    /// failed yet.
     pub(crate) async fn break_partition(&mut self, call: Option<CallKind>) {
         self.note(format!("break a partition: {call:?}"));
         self.machine.refuse_segments(BROKEN, call);
@@ -96,18 +97,15 @@ impl History {
         let settings = settings(json!({"partitions": 1, "retention": "forever", "codec": codec}));
         let new = NewTopic { name: BROKEN.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
         self.machine.session().create_topic(new).await.unwrap();
-        self.model.broken = Some(Broken { call, waiting: 0 });
-        self.send_to_broken().await;
-    }
-
-    async fn send_to_broken(&mut self) {
-        let broken = self.model.broken.as_mut().unwrap();
-        let payload = format!("{STUCK}{}", broken.waiting).into();
-        let message = Message { payload, partition: Some(PartitionId(0)), ..Message::default() };
-        let answer = self.machine.session().producer(BROKEN).unwrap().produce(message).await;
-        assert!(answer.is_ok() || broken.waiting > 0, "no message waits for the partition: {answer:?}");
-        broken.waiting += u64::from(answer.is_ok());
-        self.note(format!("produce to {BROKEN}: {answer:?}"));
+        let waiting = self.rng.random_range(1..4);
+        let message = |number| Message {
+            payload: format!("{STUCK}{number}").into(),
+            partition: Some(PartitionId(0)),
+            ..Message::default()
+        };
+        let batch = (0..waiting).map(message).collect();
+        self.machine.session().producer(BROKEN).unwrap().produce_batch(batch).await.unwrap();
+        self.model.broken = Some(Broken { call, waiting });
     }
 
     pub(crate) async fn check_broken_counts(&self) {

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use narad_server::broker::{
     BrokerError, Consume, Consumer, GroupStart, IdempotencyKey, Message, NewTopic, Offset, PartitionId,
     ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, internal::backup::BackupState,
@@ -363,7 +363,7 @@ impl Compacted {
         let patience = Patience::new();
         for broker in self.machine.brokers() {
             while broker.gauges().await.backlog > 0 {
-                patience.wait("the produce log keeps a backlog").await;
+                patience.wait("the journal keeps a backlog").await;
             }
         }
     }

@@ -1,37 +1,21 @@
-//! Every count includes each accepted message, also one that has not reached its partition. A count may be unknown.
+//! Every count includes each accepted message, also one that only the journal has. A count may be unknown.
 
-use std::time::Duration;
-
-use narad_core::internal::testkit::{CallKind, Fault};
 use narad_server::broker::PartitionReport;
-use tokio::time::timeout;
 
 use crate::{
     history::History,
     model::{AUDIT, DEFAULT, Name, ORDERS, REDRIVEN},
 };
 
-/// For how long a commit hangs, unless the counts are there sooner.
-const SLOW_COMMIT: Duration = Duration::from_millis(30);
-
 fn check(what: &str, count: Option<u64>, least: u64) {
     assert!(count.is_none_or(|count| count >= least), "{what} is {count:?}, but {least} messages wait");
 }
 
 impl History {
-    /// Counts right after a produce. Without a bucket, the commits to the partitions hang meanwhile.
+    /// Counts right after a produce.
     pub(crate) async fn produce_and_count(&mut self) {
-        let segments = format!("{ORDERS}/p*/*.log");
-        let hang = (!self.machine.has_bucket())
-            .then(|| self.machine.hang(|gate| Fault::hold(CallKind::Write, gate).named(segments).onwards()));
-        let mut work = Box::pin(async {
-            self.produce().await;
-            self.check_counts().await;
-        });
-        if timeout(SLOW_COMMIT, &mut work).await.is_err() {
-            drop(hang);
-            work.await;
-        }
+        self.produce().await;
+        self.check_counts().await;
     }
 
     async fn check_counts(&self) {

@@ -115,7 +115,7 @@ impl History {
             22..35 => self.consume_somewhere().await,
             35..37 => self.come_late().await,
             37..48 => self.settle_somewhere().await,
-            48..50 => self.break_or_use_or_mend().await,
+            48..50 => self.break_or_mend().await,
             50..56 => self.wait_to_be_woken().await,
             56..59 => self.redrive().await,
             59..60 => self.reject_dead_letter().await,
@@ -220,7 +220,7 @@ impl History {
             match self.model.outstanding(self.machine.now_ms()) {
                 Some(problem) => patience.wait(&problem).await,
                 None if backlog > self.model.broken.map_or(0, |broken| broken.waiting) => {
-                    patience.wait("the produce log keeps a backlog").await
+                    patience.wait("the journal keeps a backlog").await
                 }
                 None => return,
             }

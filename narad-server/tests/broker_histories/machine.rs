@@ -220,7 +220,6 @@ impl Machine {
         let (mut disk, mut bucket): (Arc<dyn Disk>, _) = (Arc::new(self.disk.process()), None);
         if let Some(store) = &self.bucket {
             let mut options = Options::default();
-            options.lazy_sync = |path| path.starts_with("ingress/");
             options.write_interval = Duration::ZERO;
             let local = Local { disk, dir: DATA.into() };
             let opened = BucketDisk::open(local, Arc::new(store.clone()), &"narad".into(), options).await;

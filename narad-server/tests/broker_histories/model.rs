@@ -99,8 +99,6 @@ pub(crate) struct Stored {
     /// True once retention has had the right to delete it.
     pub(crate) may_go: bool,
     pub(crate) is_deleted: bool,
-    /// True once the broker was stopped in order. No later crash makes the produce log store it again.
-    pub(crate) is_before_stop: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -179,16 +177,8 @@ impl Model {
         let is_redriven = is_redriven(&record);
         let due_ms = if name == DEAD || is_redriven { 0 } else { due_ms(id) };
         let is_encrypted = self.topics[name].is_encrypted;
-        let mut stored = Stored {
-            id,
-            record,
-            due_ms,
-            is_encrypted,
-            can_return: false,
-            may_go: false,
-            is_deleted: false,
-            is_before_stop: false,
-        };
+        let mut stored =
+            Stored { id, record, due_ms, is_encrypted, can_return: false, may_go: false, is_deleted: false };
         if name == DEAD {
             stored.can_return = self.died(&stored);
         } else if is_redriven && name == ORDERS {
@@ -464,7 +454,6 @@ impl Topic {
     pub(crate) fn restarted(&mut self, is_crash: bool) {
         self.has_crashed |= is_crash;
         self.was_asked &= !is_crash;
-        self.records.values_mut().for_each(|stored| stored.is_before_stop |= !is_crash);
         for group in self.groups.values_mut() {
             group.has_restarted = true;
             for (place, claim) in &mut group.claims {

@@ -1,6 +1,6 @@
 //! The calls that the Kafka front end makes, in the place of those of `/v1`. Only the owner of a partition takes them.
 
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use narad_server::{
     broker::{Appended, BrokerError, Message, NewRecord, PartitionId, RecordBatch, Sequence, Session},
     security::Caller,

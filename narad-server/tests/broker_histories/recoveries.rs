@@ -78,7 +78,7 @@ impl History {
         self.machine.start().await;
     }
 
-    /// Crashes right after a produce, so that its messages may still be on their way.
+    /// Crashes right after a produce, so that only the journal has its messages.
     pub(crate) async fn crash(&mut self) {
         self.produce().await;
         let is_total = self.rng.random_bool(0.6) && !self.model.topics[ORDERS].is_local;
@@ -87,19 +87,13 @@ impl History {
         self.recover_from_crash().await;
     }
 
-    /// Applies a crash to the model. If the bucket keeps `orders`, it stores nothing twice.
+    /// Applies a crash to the model.
     pub(crate) async fn recover_from_crash(&mut self) {
-        let orders = self.model.topic(ORDERS);
-        if self.machine.has_bucket() && !orders.is_local {
-            orders.restarted(true);
-            self.recover(&[AUDIT, DEAD]).await;
-        } else {
-            self.recover(&[ORDERS, AUDIT, DEAD]).await;
-        }
+        self.recover(&[ORDERS, AUDIT, DEAD]).await;
     }
 
-    /// Applies a crash of these topics to the model: each message that they have had may be stored once more.
-    /// In `orders`, that concerns only those since the last stop in order.
+    /// Applies a crash of these topics to the model. Copies and dead letters may be stored once more, but no message of
+    /// a producer (JN-40).
     async fn recover(&mut self, names: &[Name]) {
         for name in names {
             let topic = self.model.topic(name);
@@ -107,11 +101,10 @@ impl History {
             if topic.has_lost_an_end {
                 topic.remembered.values_mut().for_each(|until_ms| *until_ms = 0);
             }
-            let stored = topic
-                .records
-                .values()
-                .filter(|stored| *name != ORDERS || !stored.is_before_stop)
-                .map(|stored| stored.id);
+            if *name == ORDERS {
+                continue;
+            }
+            let stored = topic.records.values().map(|stored| stored.id);
             let on_the_way =
                 topic.coming.iter().filter(|coming| coming.from.is_none()).map(|coming| coming.id);
             topic.may_come.extend(stored.chain(on_the_way));
@@ -121,7 +114,7 @@ impl History {
             self.model.topic(AUDIT).may_come.extend(on_the_way);
         }
         self.catch_up().await;
-        // The produce log has caught up, so from now on idempotency keys must prevent repeats again.
+        // Whatever a producer has sent is stored by now.
         self.model.topic(ORDERS).may_come.clear();
         // The crash may have brought back a pause that had ended.
         self.pass(LONGEST_PAUSE).await;

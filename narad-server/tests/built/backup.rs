@@ -224,17 +224,17 @@ async fn a_broker_killed_during_a_backup_leaves_an_incomplete_one_and_nothing_el
         names.sort();
         names
     };
-    assert_eq!(names(&data), ["LOCK", "ingress", "meta", "topics"].map(|name| data.join(name)));
+    assert_eq!(names(&data), ["LOCK", "ingress", "journal", "meta", "topics"].map(|name| data.join(name)));
     let broker = Broker::start(&data).await;
     said(&narad(&broker, &["backup", text(&dir.path().join("again"))]).await, 0);
 }
 
-/// Messages can be accepted and not yet in their partition. A topic that is restored alone must have them.
+/// Accepted messages can be in the journal alone. A topic that is restored alone must have them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
     let dir = tempfile::tempdir().unwrap();
     let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
-    let broker = Broker::start_through_log(&data).await;
+    let broker = Broker::start(&data).await;
     broker.create_topic("other").await;
     let add =
         ["topic", "add", "orders", "--partitions", "5", "--visibility-timeout", "7s", "--codec", "zstd"];
@@ -254,18 +254,10 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
     }
     // After a restart, the positions are certainly on disk.
     assert!(broker.terminate().await.success());
-    let broker = Broker::start_through_log(&data).await;
+    let broker = Broker::start(&data).await;
     let (client, other) = (broker.client("orders"), broker.client("other"));
-    let segment = data.join("topics/orders/p00001/00000000000000000000.log");
-    let fault = can_trace().then(|| Attached::to(&broker, &["pwrite64:error=EIO"], &[segment]));
     assert_eq!(client.produce("?partition=1", "on its way").await.status, 202);
-    if let Some(fault) = &fault {
-        fault.has_injected().await;
-    }
     said(&narad(&broker, &["backup", text(&backup)]).await, 0);
-    drop(fault);
-    // Otherwise the broker would have it twice: from the backup, and from its own produce log.
-    client.settled().await;
     assert_eq!(client.delete().await.status, 204);
 
     // A broker that was killed in a restore has left this. Its next start would remove the topic's directory with it.
@@ -310,7 +302,7 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
 async fn a_running_broker_restores_a_topic_itself() {
     let dir = tempfile::tempdir().unwrap();
     let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
-    let broker = Broker::start_through_log(&data).await;
+    let broker = Broker::start(&data).await;
     broker.create_topic("orders").await;
     let client = broker.client("orders");
     assert_eq!(client.produce("", "first").await.status, 202);
@@ -490,9 +482,7 @@ async fn a_backup_of_a_broker_with_a_bucket_goes_to_an_object_store_and_back() {
     let broker = Broker::start(&restored).await;
     let found = payloads(&broker.client("orders")).await;
     for payload in &before {
-        // Some were both in the produce log and in their partition. A bucket's notes about that are of no use without
-        // it.
         let copies = found.iter().filter(|found| *found == payload).count();
-        assert!((1..=2).contains(&copies), "{payload}: {copies}");
+        assert_eq!(copies, 1, "{payload}");
     }
 }

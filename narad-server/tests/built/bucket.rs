@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::{
     backup::text,
-    real_broker::{Broker, Client, Ledger, Store, free_port, serve},
+    real_broker::{Broker, Client, Ledger, Store, free_port, large, serve},
 };
 
 const PARTITIONS: u32 = 3;
@@ -57,16 +57,11 @@ pub(crate) fn load(broker: &Broker, ledger: &Arc<Mutex<Ledger>>, name: &str) -> 
 
 /// Checks that everything that was accepted is there once, and that each offset has one content over the whole test.
 pub(crate) async fn check(broker: &Broker, ledger: &Arc<Mutex<Ledger>>) -> usize {
-    check_copies(broker, ledger, 1).await
-}
-
-/// Like [`check`], but an accepted message can be there `at_most` times.
-pub(crate) async fn check_copies(broker: &Broker, ledger: &Arc<Mutex<Ledger>>, at_most: usize) -> usize {
     let client = broker.client("orders");
     client.settled().await;
     let mut known = std::mem::take(&mut *ledger.lock());
     let copies = known.count(&client, PARTITIONS).await;
-    known.check(&copies, at_most, 1);
+    known.check(&copies, 1, 1);
     let accepted = known.accepted().count();
     *ledger.lock() = known;
     accepted
@@ -192,8 +187,12 @@ async fn sh_11_data_are_read_and_taken_out_of_a_bucket() {
     let broker = start(&store, dir.path(), &store.url("left")).await;
     broker.create_topic("orders").await;
     for n in 0..300 {
-        let payload = format!("message {n}");
-        let produced = broker.client("orders").produce(&format!("?key={n}"), &payload).await;
+        // The last one brings the messages of partition 0 to its segment.
+        let (query, payload) = match n {
+            299 => ("?partition=0".to_owned(), large("last")),
+            _ => (format!("?key={n}"), format!("message {n}")),
+        };
+        let produced = broker.client("orders").produce(&query, &payload).await;
         assert_eq!(produced.status, 202, "{produced:?}");
         ledger.lock().answered(&payload, true);
     }

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     disk_full::SmallDisk,
-    real_broker::{Broker, serve},
+    real_broker::{Broker, large, serve},
     simulated_s3::{SimulatedS3, URL},
 };
 
@@ -22,7 +22,8 @@ pub(crate) async fn start(store: &SimulatedS3, data_dir: &Path) -> Broker {
 }
 
 fn payload(number: u64) -> String {
-    format!("message {number} {}", "x".repeat(200))
+    // The last message brings all of them to the segment.
+    if number == 49 { large("last") } else { format!("message {number} {}", "x".repeat(200)) }
 }
 
 /// Starts a broker, and produces 50 messages to one partition.
@@ -90,9 +91,9 @@ async fn a_broker_starts_with_every_local_file_damaged() {
         } else {
             assert!(broker.terminate().await.success());
         }
-        // The bucket does not keep the produce log of local topics.
+        // The bucket does not keep the journal of local topics.
         for path in
-            files_in(dir.path()).iter().filter(|path| !path.starts_with(dir.path().join("ingress-local")))
+            files_in(dir.path()).iter().filter(|path| !path.starts_with(dir.path().join("journal-local")))
         {
             alter(path, |bytes| bytes.iter_mut().for_each(|byte| *byte ^= 0x55));
         }

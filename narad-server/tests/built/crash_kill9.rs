@@ -1,5 +1,5 @@
 //! Kills the built binary at random moments, on a real file system: under load, during a start, and during a shutdown.
-//! Every message answered with 202 is delivered unchanged. No offset ever returns two contents, by consume or by
+//! Every message answered with 202 is stored once and delivered. No offset ever returns two contents, by consume or by
 //! replay. Messages settled early enough before a kill stay settled.
 //!
 //! `NARAD_ROUNDS` sets the number of kills under load, and `NARAD_SEED` their timing.
@@ -135,6 +135,8 @@ async fn every_202_outlives_kill_9() {
         seen.lives_with_old_acks,
     );
     assert!(lost.is_empty(), "acknowledged and lost, with NARAD_SEED={seed}: {lost:?}");
+    let distinct: HashSet<&String> = seen.contents.values().collect();
+    assert_eq!(distinct.len(), seen.contents.len(), "a message is stored twice, with NARAD_SEED={seed}");
     assert!(seen.accepted.len() > rounds * PRODUCERS, "the load was too small to show anything");
     assert!(seen.replayed > rounds && seen.lives_with_old_acks > 0, "too little was looked at");
 }

@@ -17,7 +17,7 @@ use narad_core::{
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::Semaphore, task::JoinSet};
 
-use crate::real_broker::{Broker, Client, copy_tree, reason, serve};
+use crate::real_broker::{Broker, Client, JOURNAL, copy_tree, file_in, reason, serve};
 
 const PARTITIONS: u32 = 3;
 const AT_ONCE: usize = 6;
@@ -26,7 +26,6 @@ const MESSAGES: u32 = 18;
 /// How many messages of partition 0 are in small segments.
 const IN_SEGMENTS: u32 = 12;
 const P0: &str = "topics/t/p00000";
-const PRODUCE_LOG: &str = "ingress/produce/00000000000000000000.log";
 
 type Harm = Box<dyn FnOnce(&Path) + Send>;
 
@@ -64,15 +63,12 @@ fn case(name: impl Into<String>, cost: Cost, harm: impl FnOnce(&Path) + Send + '
 
 async fn write() -> Template {
     let dir = tempfile::tempdir().unwrap();
-    // The messages are in the produce log as well.
-    let broker = Broker::start_through_log(dir.path()).await;
+    let broker = Broker::start(dir.path()).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     for n in 0..MESSAGES {
         let answer = client.produce(&format!("?partition={}", n % PARTITIONS), &message(n)).await;
         assert_eq!(answer.status, 202);
-        // Wait, so that each message gets its own frame.
-        client.settled().await;
     }
     let mut settled = HashSet::new();
     for partition in 0..PARTITIONS {
@@ -137,7 +133,7 @@ fn cases(template: &Template, seed: u64) -> Vec<Case> {
     let mut cases = state_files();
     cases.extend(foreign_entries());
     cases.extend(metadata());
-    cases.extend(produce_log());
+    cases.extend(journal());
     cases.extend(segments(template, seed));
     cases
 }
@@ -146,9 +142,7 @@ fn cases(template: &Template, seed: u64) -> Vec<Case> {
 fn state_files() -> Vec<Case> {
     let mut cases = Vec::new();
     let files = ["hwm", "consumer.offset", "consumer.ahead"].map(|name| format!("{P0}/{name}"));
-    for file in
-        files.into_iter().chain(["ingress/produce/hwm".to_owned(), "ingress/produce/checkpoint".to_owned()])
-    {
+    for file in files.into_iter().chain(["journal/hwm".to_owned()]) {
         let mut add = |how: &str, harm: fn(&Path)| {
             let path = file.clone();
             cases.push(case(format!("{file}: {how}"), Cost::Nothing, move |dir| harm(&dir.join(path))));
@@ -173,7 +167,7 @@ fn state_files() -> Vec<Case> {
 
 /// Files of other programs are not treated as topics or segments, and do not prevent the start.
 fn foreign_entries() -> Vec<Case> {
-    let dirs = ["", "topics", "topics/t", P0, "ingress", "ingress/produce", "meta"];
+    let dirs = ["", "topics", "topics/t", P0, "ingress", "journal", "meta"];
     dirs.map(|parent| {
         case(format!("foreign entries in {parent:?}"), Cost::Nothing, move |dir| {
             let parent = dir.join(parent);
@@ -214,16 +208,18 @@ fn metadata() -> Vec<Case> {
     ]
 }
 
-/// Everything in the produce log has reached its partition, so the log is no longer needed.
-fn produce_log() -> Vec<Case> {
+/// Every message has reached its partition. A start cannot know that without the directory of the journal.
+fn journal() -> Vec<Case> {
     vec![
-        case("produce log gone", Cost::Nothing, |dir| fs::remove_dir_all(dir.join("ingress")).unwrap()),
-        case("produce log cut", Cost::Nothing, |dir| truncate(&dir.join(PRODUCE_LOG), 100)),
-        case("produce log of zeros", Cost::Nothing, |dir| zero(&dir.join(PRODUCE_LOG), 0..usize::MAX)),
-        case("produce log flipped and read again", Cost::Nothing, |dir| {
-            flip(&dir.join(PRODUCE_LOG), 40 * 8);
-            fs::write(dir.join("ingress/produce/checkpoint"), [0; 8]).unwrap();
+        case("journal gone", Cost::TheStart("journal"), |dir| {
+            fs::remove_dir_all(dir.join("journal")).unwrap()
         }),
+        case("journal replaced by an empty directory", Cost::Nothing, |dir| {
+            fs::remove_dir_all(dir.join("journal")).unwrap();
+            fs::create_dir(dir.join("journal")).unwrap();
+        }),
+        case("journal of zeros", Cost::Nothing, |dir| fs::write(file_in(dir, JOURNAL), [0; 4096]).unwrap()),
+        case("fence gone", Cost::Nothing, |dir| fs::remove_dir_all(dir.join("ingress")).unwrap()),
     ]
 }
 
@@ -236,9 +232,10 @@ fn segments(template: &Template, seed: u64) -> Vec<Case> {
     for _ in 0..24 {
         let file = files[random.random_range(0..files.len())].clone();
         let bit = random.random_range(0..len(&file) * 8);
-        // Each frame holds one message here.
+        // The broker has flushed its messages as one frame. Each later frame holds one message.
+        let in_frame = if file == files[0] { (MESSAGES / PARTITIONS) as usize } else { 1 };
         let name = format!("{}: bit {bit} flipped", file.display());
-        cases.push(case(name, Cost::Offsets(1), move |dir| flip(&dir.join(file), bit)));
+        cases.push(case(name, Cost::Offsets(in_frame), move |dir| flip(&dir.join(file), bit)));
     }
     for _ in 0..8 {
         let index = random.random_range(0..files.len());
@@ -345,11 +342,7 @@ async fn run(template: &Template, Case { harm, cost, .. }: Case) {
     let served = everything(&client).await;
     let payloads: HashSet<&String> = template.contents.values().collect();
     for (at, payload) in &served {
-        match template.contents.get(at) {
-            Some(true_payload) => assert_eq!(payload, true_payload, "{at:?} is served with other bytes"),
-            // This message was dispatched again.
-            None => assert!(payloads.contains(payload), "{at:?} holds what was never sent: {payload}"),
-        }
+        assert_eq!(Some(payload), template.contents.get(at), "{at:?} is served with other bytes");
     }
     let lost: Vec<_> = template.contents.keys().filter(|at| !served.contains_key(at)).collect();
     match &cost {

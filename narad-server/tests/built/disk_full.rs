@@ -11,11 +11,11 @@ use std::{
     time::Duration,
 };
 
-use crate::real_broker::{Attached, Broker, Client, Ledger, can_trace};
+use crate::real_broker::{Attached, Broker, Client, JOURNAL, Ledger, can_trace, file_in, large};
 
 const PARTITIONS: u32 = 3;
 const HEALING: Duration = Duration::from_secs(15);
-const PRODUCE_LOG_FAILED: &str = "narad_ingress_wal_failed";
+const JOURNAL_FAILED: &str = "narad_ingress_wal_failed";
 const AVAILABLE: &str = "narad_data_dir_available_bytes";
 const REJECTED: &str = "narad_produce_rejections_total{topic=\"full\",reason=\"disk_full\"}";
 const POISONED: &str = "narad_errors_total{component=\"storage\",kind=\"fsync_poisoned\"}";
@@ -104,7 +104,7 @@ async fn healed(client: &Client) {
         assert!(begin.elapsed() < HEALING, "{}", readiness(client).await);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(0));
+    assert_eq!(client.metric(JOURNAL_FAILED).await, Some(0));
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn a_full_disk_refuses_produces_and_heals_without_a_restart() {
     let (client, mut ledger) = (broker.client("full"), Ledger::default());
     produce_all(&client, &mut ledger, 0..20, 202).await;
     client.settled().await;
-    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(0));
+    assert_eq!(client.metric(JOURNAL_FAILED).await, Some(0));
     assert_eq!(client.metric(REJECTED).await, None);
     assert!(client.metric(AVAILABLE).await.unwrap() > 10 << 20);
 
@@ -123,15 +123,15 @@ async fn a_full_disk_refuses_produces_and_heals_without_a_restart() {
     produce_all(&client, &mut ledger, 20..40, 503).await;
     assert_eq!(client.get("/healthz").await.status, 200);
     let ready = readiness(&client).await;
-    assert!(ready.contains("degraded") && ready.contains("produce log: "), "{ready}");
-    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(1));
+    assert!(ready.contains("degraded") && ready.contains("journal: "), "{ready}");
+    assert_eq!(client.metric(JOURNAL_FAILED).await, Some(1));
     assert_eq!(client.metric(REJECTED).await, Some(20), "each refused message is counted");
     assert!(client.metric(AVAILABLE).await.unwrap() < 64 << 10);
     assert_eq!(produced(&client).await, 20, "what was refused is not counted as produced");
     assert!(client.metric("narad_errors_total{component=\"storage\",kind=\"commit\"}").await.unwrap() > 0);
 
     assert_eq!(client.drain().await.len(), 20, "consume and ack go on while the disk is full");
-    holds_what_was_accepted(&client, &mut ledger, 1).await;
+    holds_what_was_accepted(&client, &mut ledger).await;
 
     fs::remove_file(ballast).unwrap();
     // The very next request must succeed.
@@ -140,25 +140,25 @@ async fn a_full_disk_refuses_produces_and_heals_without_a_restart() {
     healed(&client).await;
     let delivered = client.drain().await;
     assert_eq!(delivered.len(), 10, "what was refused never appears, what was settled does not come again");
-    holds_what_was_accepted(&client, &mut ledger, 1).await;
+    holds_what_was_accepted(&client, &mut ledger).await;
 
     // Nor after a crash.
     survives_a_crash(broker, &disk, ledger).await;
 }
 
-/// Asserts that every accepted message is there at most `most` times, and no refused one.
-async fn holds_what_was_accepted(client: &Client, ledger: &mut Ledger, most: usize) {
+/// Asserts that every accepted message is there once, and no refused one.
+async fn holds_what_was_accepted(client: &Client, ledger: &mut Ledger) {
     let copies = ledger.count(client, PARTITIONS).await;
-    ledger.check(&copies, most, 0);
+    ledger.check(&copies, 1, 0);
 }
 
-/// Asserts that accepted messages survive a crash, possibly twice, and that refused ones stay away.
+/// Asserts that accepted messages survive a crash, and that refused ones stay away.
 async fn survives_a_crash(mut broker: Broker, disk: &SmallDisk, mut ledger: Ledger) {
     broker.kill();
     let broker = Broker::start(&disk.data()).await;
     let client = broker.client("full");
     client.settled().await;
-    holds_what_was_accepted(&client, &mut ledger, 2).await;
+    holds_what_was_accepted(&client, &mut ledger).await;
     assert!(broker.terminate().await.success());
 }
 
@@ -176,8 +176,8 @@ async fn po_03_a_log_poisoned_on_a_full_disk_reopens_itself_and_is_named_until_t
     assert_eq!(client.metric(POISONED).await, None);
 
     let ballast = disk.fill();
-    let produce_log = disk.data().join("ingress/produce/00000000000000000000.log");
-    let uncuttable = Attached::to(&broker, &["ftruncate:error=EIO"], &[produce_log]);
+    let journal = file_in(&disk.data(), JOURNAL);
+    let uncuttable = Attached::to(&broker, &["ftruncate:error=EIO"], &[journal]);
     // A failed write that cannot be truncated poisons the log. This is no longer reported as a full disk.
     for n in 9..15 {
         let answer = client.produce("", &payload(n)).await;
@@ -186,8 +186,8 @@ async fn po_03_a_log_poisoned_on_a_full_disk_reopens_itself_and_is_named_until_t
     }
     uncuttable.has_injected().await;
     let ready = readiness(&client).await;
-    assert!(ready.contains("produce log: ") && ready.contains("poisoned"), "{ready}");
-    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(1));
+    assert!(ready.contains("journal: ") && ready.contains("poisoned"), "{ready}");
+    assert_eq!(client.metric(JOURNAL_FAILED).await, Some(1));
     assert!(client.metric(POISONED).await.unwrap() >= 1);
     assert_eq!(client.drain().await.len(), 9, "reads go on");
 
@@ -198,7 +198,7 @@ async fn po_03_a_log_poisoned_on_a_full_disk_reopens_itself_and_is_named_until_t
     healed(&client).await;
     client.settled().await;
     assert_eq!(client.drain().await, ["after"]);
-    holds_what_was_accepted(&client, &mut ledger, 1).await;
+    holds_what_was_accepted(&client, &mut ledger).await;
 
     survives_a_crash(broker, &disk, ledger).await;
 }
@@ -216,7 +216,8 @@ async fn po_03_a_poisoned_partition_is_named_until_it_has_reopened_itself() {
     client.settled().await;
     let partition = dir.path().join("topics/full/p00000/00000000000000000000.log");
     let failing = Attached::to(&broker, &["fdatasync:error=EIO"], &[partition]);
-    assert_eq!(client.produce("?partition=0", "after").await.status, 202);
+    let refused = client.produce("?partition=0", &large("refused")).await;
+    assert!([500, 503].contains(&refused.status), "{refused:?}");
     failing.has_injected().await;
     let begin = tokio::time::Instant::now();
     while !readiness(&client).await.contains("full/0: the log is poisoned") {
@@ -224,9 +225,10 @@ async fn po_03_a_poisoned_partition_is_named_until_it_has_reopened_itself() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(client.metric(POISONED).await.unwrap() >= 1);
-    assert_eq!(client.metric(PRODUCE_LOG_FAILED).await, Some(0), "the produce log is well");
+    assert_eq!(client.metric(JOURNAL_FAILED).await, Some(0), "the journal is well");
     assert_eq!(client.replay(0, 0).await.len(), 1, "reads go on, and show nothing that is not synced");
     drop(failing);
+    client.produce_until_accepted("?partition=0", "after", HEALING).await;
     client.settled().await;
     healed(&client).await;
     assert_eq!(client.drain().await, ["before", "after"]);
@@ -236,13 +238,15 @@ async fn po_03_a_poisoned_partition_is_named_until_it_has_reopened_itself() {
 #[tokio::test]
 async fn a_start_on_a_full_disk_serves_reads_and_deletes() {
     let Some(disk) = SmallDisk::mount(24) else { return };
-    let mut broker = Broker::start(&disk.data()).await;
+    let broker = Broker::start(&disk.data()).await;
     broker.create_topic("full").await;
     broker.create_topic("kept").await;
     let (client, mut ledger) = (broker.client("full"), Ledger::default());
     produce_all(&client, &mut ledger, 0..10, 202).await;
+    // The stop moves them to their partitions. The next message stays in the journal.
+    assert!(broker.terminate().await.success());
+    let mut broker = Broker::start(&disk.data()).await;
     assert_eq!(broker.client("kept").produce("", "kept").await.status, 202);
-    client.settled().await;
     broker.kill();
     disk.fill();
     assert_eq!(free_bytes(disk.dir.path()), 0);
@@ -250,7 +254,7 @@ async fn a_start_on_a_full_disk_serves_reads_and_deletes() {
     let mut broker = Broker::start(&disk.data()).await;
     let (client, kept) = (broker.client("full"), broker.client("kept"));
     produce_all(&client, &mut ledger, 10..12, 503).await;
-    holds_what_was_accepted(&client, &mut ledger, 1).await;
+    holds_what_was_accepted(&client, &mut ledger).await;
     assert_eq!(client.drain().await.len(), 10);
     assert_eq!(kept.drain().await, ["kept"]);
     let deleted = client.delete().await;

@@ -157,7 +157,7 @@ impl Asking {
             let message: Value = serde_json::from_str(&body).unwrap();
             assert_eq!(message["payload"].as_str(), Some(&*payload(place, offset)));
         }
-        // A message that still waits in the produce log is past the partition's end.
+        // A message that was refused is past the partition's end.
         assert!(
             status == 200 || status == 503 || (status == 204 && offset >= SEGMENTS * RECORDS),
             "{status}: {body}"
@@ -300,7 +300,7 @@ async fn three_hundred_partitions_are_served_with_128_descriptors_and_with_64() 
 #[test]
 fn too_few_descriptors_to_start_with_are_said() {
     let dir = tempfile::tempdir().unwrap();
-    let ended = Broker::spawn(serve_under("-n 12", dir.path())).err().expect("it cannot start with 12");
+    let ended = Broker::spawn(serve_under("-n 11", dir.path())).err().expect("it cannot start with 11");
     assert!(!ended.status.success());
     assert!(ended.said.contains("open files") && !ended.said.contains("panicked"), "{}", ended.said);
 }

@@ -5,9 +5,12 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, timeout},
+};
 
-use crate::real_broker::{Attached, Broker, Client, can_trace};
+use crate::real_broker::{Attached, Broker, Client, JOURNAL, can_trace, file_in, large};
 
 /// Immediate answers arrive within this time, even on a busy machine.
 const AT_ONCE: Duration = Duration::from_secs(2);
@@ -38,15 +41,10 @@ async fn served_until_named(client: &Client, expected: &str) {
     }
 }
 
-/// Starts a broker with a message in each partition. If `through_log` is true, every message goes through the produce
-/// log.
-async fn written(through_log: bool) -> (tempfile::TempDir, Broker, Client) {
+/// Starts a broker with a message in each partition.
+async fn written() -> (tempfile::TempDir, Broker, Client) {
     let dir = tempfile::tempdir().unwrap();
-    let broker = if through_log {
-        Broker::start_through_log(dir.path()).await
-    } else {
-        Broker::start(dir.path()).await
-    };
+    let broker = Broker::start(dir.path()).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     for partition in 0..3 {
@@ -56,22 +54,30 @@ async fn written(through_log: bool) -> (tempfile::TempDir, Broker, Client) {
     (dir, broker, client)
 }
 
+/// Begins to produce a message that goes straight to its partition.
+fn produce_large(client: &Client, partition: u32) -> JoinHandle<u16> {
+    let client = client.clone();
+    tokio::spawn(
+        async move { client.produce(&format!("?partition={partition}"), &large("after")).await.status },
+    )
+}
+
 async fn not_degraded(client: &Client) {
     let ready = client.get("/readyz").await;
     assert!(!ready.body.contains("degraded"), "{ready:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_the_produce_log_hangs_reads_are_served_and_readiness_names_it() {
+async fn while_the_journal_hangs_reads_are_served_and_readiness_names_it() {
     if !can_trace() {
         return;
     }
-    let (dir, broker, client) = written(true).await;
-    let produce_log = dir.path().join("ingress/produce/00000000000000000000.log");
-    let attached = Attached::to(&broker, &[DELAY], &[produce_log]);
+    let (dir, broker, client) = written().await;
+    let journal = file_in(dir.path(), JOURNAL);
+    let attached = Attached::to(&broker, &[DELAY], &[journal]);
     let producer = client.clone();
     let produced = tokio::spawn(async move { producer.produce("?partition=0", "slow").await });
-    served_until_named(&client, "produce log: a commit has waited").await;
+    served_until_named(&client, "journal: a commit has waited").await;
     assert!(!produced.is_finished(), "no 202 before the fsync");
     assert_eq!(produced.await.unwrap().status, 202);
     attached.has_injected().await;
@@ -84,12 +90,13 @@ async fn while_a_partition_hangs_the_others_are_served_and_readiness_names_it() 
     if !can_trace() {
         return;
     }
-    let (dir, broker, client) = written(false).await;
+    let (dir, broker, client) = written().await;
     let partition = dir.path().join("topics/t/p00000/00000000000000000000.log");
     let attached = Attached::to(&broker, &[DELAY], &[partition]);
-    for partition in 0..3 {
+    let hanging = produce_large(&client, 0);
+    for partition in 1..3 {
         let answer = timeout(AT_ONCE, client.produce(&format!("?partition={partition}"), "after")).await;
-        assert_eq!(answer.expect("produce does not wait for a partition").status, 202);
+        assert_eq!(answer.expect("produce does not wait for another partition").status, 202);
     }
     broker.create_topic("other").await;
     let other = broker.client("other");
@@ -98,7 +105,7 @@ async fn while_a_partition_hangs_the_others_are_served_and_readiness_names_it() 
     served_until_named(&client, "t/0: a commit has waited").await;
     assert_eq!(client.replay(1, 0).await.len(), 2, "the other partitions take messages");
     assert_eq!(client.replay(0, 0).await.len(), 1, "what is not synced is not shown");
-    client.settled().await;
+    assert_eq!(hanging.await.unwrap(), 202);
     attached.has_injected().await;
     assert_eq!(client.replay(0, 0).await.len(), 2);
     not_degraded(&client).await;
@@ -111,7 +118,7 @@ async fn while_the_partitions_of_many_topics_hang_health_answers_and_messages_ar
     if !can_trace() {
         return;
     }
-    let (dir, broker, client) = written(false).await;
+    let (dir, broker, client) = written().await;
     let (mut topics, mut paths) = (Vec::new(), Vec::new());
     for n in 0..TOPICS {
         let name = format!("hung{n}");
@@ -125,20 +132,23 @@ async fn while_the_partitions_of_many_topics_hang_health_answers_and_messages_ar
     }
     client.settled().await;
     let attached = Attached::to(&broker, &["fdatasync:delay_enter=6s"], &paths);
+    let mut hanging = Vec::new();
     for topic in &topics {
-        for partition in 0..3 {
-            let taken = timeout(AT_ONCE, topic.produce(&format!("?partition={partition}"), "after")).await;
-            assert_eq!(taken.expect("produce does not wait for partitions").status, 202);
-        }
+        hanging.extend((0..3).map(|partition| produce_large(topic, partition)));
     }
-    served_until_named(&client, "hung0/0: a commit has waited").await;
+    served_until_named(&client, ": a commit has waited").await;
+    let taken = timeout(AT_ONCE, client.produce("?partition=0", "beside")).await;
+    assert_eq!(taken.expect("produce does not wait for other partitions").status, 202);
+
     drop(attached);
-    client.settled().await;
+    for produce in hanging {
+        assert_eq!(produce.await.unwrap(), 202);
+    }
     for topic in &topics {
         for partition in 0..3 {
             let payloads: Vec<_> =
                 topic.replay(partition, 0).await.into_iter().map(|(_, payload)| payload).collect();
-            assert_eq!(payloads, [Some("before".to_owned()), Some("after".to_owned())]);
+            assert_eq!(payloads, [Some("before".to_owned()), Some(large("after"))]);
         }
     }
     not_degraded(&client).await;
@@ -147,23 +157,14 @@ async fn while_the_partitions_of_many_topics_hang_health_answers_and_messages_ar
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_whose_disk_hangs_ends_within_its_grace_and_loses_nothing() {
-    stop_while_the_disk_hangs(true).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_whose_disk_hangs_ends_although_a_serving_thread_commits() {
-    stop_while_the_disk_hangs(false).await;
-}
-
-async fn stop_while_the_disk_hangs(through_log: bool) {
     if !can_trace() {
         return;
     }
-    let (dir, broker, client) = written(through_log).await;
+    let (dir, broker, client) = written().await;
     let attached = Attached::to(&broker, &["fdatasync:delay_enter=60s"], &[]);
     let producer = client.clone();
     let produced = tokio::spawn(async move { producer.try_produce("?partition=0", "hanging").await });
-    served_until_named(&client, "produce log: a commit has waited").await;
+    served_until_named(&client, "journal: a commit has waited").await;
     let begin = Instant::now();
     broker.signal("-TERM");
     while !has_exited(broker.pid()) {

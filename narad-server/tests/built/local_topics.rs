@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{
-    bucket::{check, check_copies, load, start},
+    bucket::{check, load, start},
     real_broker::{Broker, Ledger, Store},
 };
 
@@ -77,8 +77,7 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
     elsewhere.kill();
 
     let mut broker = start(&store, own.path(), &store.url("moves")).await;
-    // Without the bucket, a crash can repeat the newest messages.
-    let before = check_copies(&broker, &ledger, 2).await;
+    let before = check(&broker, &ledger).await;
     let tasks = load(&broker, &ledger, "2");
     tokio::time::sleep(Duration::from_millis(300)).await;
     let client = broker.client("orders");
@@ -95,7 +94,7 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
     }
     let third = tempfile::tempdir().unwrap();
     let broker = start(&store, third.path(), &store.url("moves")).await;
-    let accepted = check_copies(&broker, &ledger, 2).await;
+    let accepted = check(&broker, &ledger).await;
     println!("{before} messages were accepted before the topic moved, {accepted} in all; none is lost");
     assert!(accepted > before);
 }

@@ -54,19 +54,16 @@ async fn sh_03_a_topic_that_lost_its_directory_waits_for_it_or_for_an_accepted_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sh_03_messages_in_the_produce_log_wait_for_a_missing_partition() {
+async fn jn_33_messages_in_the_journal_wait_for_a_missing_partition() {
     let dir = tempfile::tempdir().unwrap();
-    let broker = Broker::start_through_log(dir.path()).await;
+    let mut broker = Broker::start(dir.path()).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     for payload in ["a", "b", "c"] {
         assert_eq!(client.produce("?partition=0", payload).await.status, 202);
     }
-    client.settled().await;
-    assert!(broker.terminate().await.success());
+    broker.kill();
     fs::remove_dir_all(dir.path().join("topics/t/p00000")).unwrap();
-    // Pretend that none of the messages has reached the partition.
-    fs::write(dir.path().join("ingress/produce/checkpoint"), [0; 8]).unwrap();
 
     let broker = Broker::start(dir.path()).await;
 

@@ -74,12 +74,10 @@ async fn until(receiver: &Receiver, is_it: impl Fn(&Received) -> bool) -> Receiv
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
+async fn a_messages_life_is_one_trace_with_its_commit() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = Receiver::start(Manner::Takes).await.unwrap();
-    let mut command = sending_to(&format!("http://{}", receiver.addr), dir.path());
-    command.env("NARAD_STORAGE_DIRECT_PRODUCE", "false");
-    let (broker, client) = start(command).await;
+    let (broker, client) = start(sending_to(&format!("http://{}", receiver.addr), dir.path())).await;
     let produce = client.http.post(client.topic_url("/produce?partition=1&key=secret-key"));
     let produced = produce.header("traceparent", format!("00-{TRACE}-{PARENT}-01")).body("secret payload");
     assert_eq!(produced.send().await.unwrap().status(), 202);
@@ -89,9 +87,8 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     let created = topics.header("traceparent", format!("00-{TRACE}-{PARENT}-01")).body("{\"name\":\"u\"}");
     assert_eq!(created.send().await.unwrap().status(), 201);
 
-    let linked = |span: &Span| span.links.iter().any(|link| hex(&link.trace_id) == TRACE);
     let received = until(&receiver, |received| {
-        received.spans.iter().any(|span| linked(span) && span.name == "commit t")
+        received.spans.iter().any(|span| span.name == "POST /v1/topics/{topic}/produce")
             && received.spans.iter().any(|span| span.name == "receive t")
             && received.metrics.iter().any(|metric| metric.name == "narad_messages_produced_total")
             && !received.logs.is_empty()
@@ -128,20 +125,15 @@ async fn a_messages_life_is_one_trace_and_its_commit_names_it() {
     ] {
         assert_eq!(of(send, key).as_deref(), Some(expected), "{key}");
     }
-    let append = named("log.commit");
-    assert_eq!(
-        append.parent_span_id, send.span_id,
-        "a commit for one caller belongs into what the caller is at"
-    );
-    let steps: Vec<_> = append.events.iter().map(|event| event.name.as_str()).collect();
-    assert_eq!(steps, ["write", "fsync", "verify"]);
-
-    let commit = received.spans.iter().find(|span| linked(span) && span.name == "commit t").unwrap();
+    let commit = named("commit t");
+    assert_eq!(commit.parent_span_id, send.span_id);
     assert_eq!(of(commit, "messaging.narad.offset").as_deref(), Some("0"));
-    assert_ne!(hex(&commit.trace_id), TRACE, "it is later, and so not nested");
-    let below = received.spans.iter().filter(|span| span.parent_span_id == commit.span_id);
-    let durable = below.into_iter().find(|span| span.name == "log.commit").unwrap();
-    assert_eq!((durable.name.as_str(), of(durable, "records").as_deref()), ("log.commit", Some("1")));
+    assert_eq!(of(commit, "messaging.destination.partition.id").as_deref(), Some("1"));
+    let durable = named("log.commit");
+    assert_eq!(durable.parent_span_id, commit.span_id, "a commit for one caller lies below that caller");
+    let steps: Vec<_> = durable.events.iter().map(|event| event.name.as_str()).collect();
+    assert_eq!(steps, ["write", "fsync", "verify"]);
+    assert_eq!(of(durable, "records").as_deref(), Some("1"));
     assert!(of(durable, "bytes").unwrap().parse::<u64>().unwrap() > 14);
     assert_eq!(of(durable, "codec").as_deref(), Some("none"));
     assert!(received.spans.iter().any(|span| span.name == "log.open"));
@@ -305,42 +297,6 @@ async fn a_ratio_is_applied_once_and_its_traces_are_whole() {
     // Seven standard deviations from a half, and eight from a quarter.
     assert!((300..500).contains(&count("send t")), "{}", count("send t"));
     assert_eq!(count("POST /v1/topics/{topic}/produce"), count("send t"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lone_message_is_committed_within_the_trace_of_its_producer() {
-    let dir = tempfile::tempdir().unwrap();
-    let receiver = Receiver::start(Manner::Takes).await.unwrap();
-    let (broker, client) = start(sending_to(&format!("http://{}", receiver.addr), dir.path())).await;
-    let url = client.topic_url("/produce?partition=0");
-    // The first message may come before its partition is open, and then goes through the produce log.
-    let (mut sent, is_direct) = (0u32, |received: &Received| {
-        let in_trace = |name: &str| {
-            let of_trace = received.spans.iter().filter(|span| hex(&span.trace_id) == TRACE);
-            of_trace.into_iter().find(|span| span.name == name).cloned()
-        };
-        in_trace("commit t").zip(in_trace("send t"))
-    });
-    let (commit, send) = loop {
-        assert!(sent < 100, "no message went the short way");
-        let produced = client.http.post(&url).header("traceparent", format!("00-{TRACE}-{PARENT}-01"));
-        assert_eq!(produced.body("payload").send().await.unwrap().status(), 202);
-        sent += 1;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        if let Some(found) = is_direct(&receiver.received()) {
-            break found;
-        }
-    };
-    let received = until(&receiver, |received| {
-        received.spans.iter().any(|span| span.name == "log.commit" && span.parent_span_id == commit.span_id)
-    })
-    .await;
-    let above = received.spans.iter().find(|span| span.span_id == commit.parent_span_id).unwrap();
-    assert_eq!((above.name.as_str(), send.name.as_str()), ("send t", "send t"));
-    assert!(of(&commit, "messaging.narad.offset").is_some());
-    assert!(commit.links.is_empty(), "it is in its producer's trace, and needs no link to it");
-    assert_eq!(of(&commit, "messaging.destination.partition.id").as_deref(), Some("0"));
-    assert!(broker.terminate().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]

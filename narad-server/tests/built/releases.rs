@@ -225,6 +225,66 @@ async fn the_data_directories_of_each_release_open_whole() {
     }
 }
 
+/// Returns the names in the folder `ingress`.
+fn ingress(data_dir: &Path) -> Vec<std::ffi::OsString> {
+    fs::read_dir(data_dir.join("ingress")).unwrap().map(|entry| entry.unwrap().file_name()).collect()
+}
+
+impl Served<'_> {
+    /// Waits until the old produce log is deleted. Then returns how many offsets a topic has given out.
+    async fn end_after_the_move(&self, data_dir: &Path, topic: &str) -> u64 {
+        let began = Instant::now();
+        while ingress(data_dir) != ["produce"] {
+            assert!(began.elapsed() < Duration::from_secs(30), "{}", self.broker.said());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let topic = self.get(&format!("/v1/topics/{topic}")).await;
+        let partitions = topic["partition_stats"].as_array().unwrap();
+        partitions.iter().map(|partition| partition["high_watermark"].as_u64().unwrap_or(0)).sum()
+    }
+}
+
+/// Each release was killed with 40 messages of `orders` behind its checkpoint. Its partitions had up to 20 of them.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn jn_49_a_killed_release_on_the_same_boot_repeats_no_message() {
+    // The first release wrote no commit notes.
+    for release in &RELEASES[1..] {
+        println!("{release}");
+        let stored = Stored::unpack(release, "crashed");
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+        fs::write(stored.dir.join("ingress/produce/committed-boot"), boot.trim()).unwrap();
+
+        let served = stored.serve(&stored.dir).await;
+
+        assert_eq!(served.end_after_the_move(&stored.dir, "orders").await, 48);
+        assert!(stored.dir.join("ingress/produce").is_file());
+        served.assert_whole(false).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jn_49_the_encrypted_messages_in_the_produce_log_of_a_release_wait_for_their_key() {
+    for release in RELEASES {
+        println!("{release}");
+        let mut stored = Stored::unpack(release, "crashed");
+        // Without these, each message of the produce log comes again.
+        for file in ["checkpoint", "committed-boot"] {
+            _ = fs::remove_file(stored.dir.join("ingress/produce").join(file));
+        }
+        let keys = stored.manifest.variables.remove("NARAD_AEAD_KEYS").unwrap();
+        let served = stored.serve(&stored.dir).await;
+        assert_eq!(served.produce("orders").await, 202);
+        assert!(served.broker.terminate().await.success());
+        stored.manifest.variables.insert("NARAD_AEAD_KEYS".into(), keys);
+
+        let served = stored.serve(&stored.dir).await;
+
+        assert_eq!(served.end_after_the_move(&stored.dir, "aead").await, 6);
+        served.assert_delivers("aead/consume?", &stored.manifest.sent["aead"], true).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_tombstone_deletes_the_value_that_a_release_has_stored() {
     for release in &RELEASES[3..] {

@@ -1,14 +1,19 @@
 //! The built binary under a service manager such as systemd: what it reports, and when it stops notifying the watchdog.
 
 use std::{
-    env, io::ErrorKind, io::Write, net::TcpStream, os::unix::net::UnixDatagram, path::Path, process::Command,
+    env,
+    io::{ErrorKind, Write},
+    net::TcpStream,
+    os::unix::net::UnixDatagram,
+    path::Path,
+    process::Command,
     time::Duration,
 };
 
 use axum::{Router, routing::get};
 use narad_server::{config::Overrides, serve::Builder};
 
-use crate::real_broker::{Attached, Broker, can_trace, serve};
+use crate::real_broker::{Attached, Broker, JOURNAL, can_trace, file_in, serve};
 
 /// Set in a process that runs a broker with a route that blocks.
 const BLOCKABLE: &str = "BLOCKABLE_BROKER_IN";
@@ -139,8 +144,6 @@ async fn the_watchdog_hears_of_a_broker_whose_disk_hangs() {
     }
     let dir = tempfile::tempdir().unwrap();
     let mut command = serve(&dir.path().join("data"));
-    // Every message goes through the produce log, whose fsync hangs.
-    command.env("NARAD_STORAGE_DIRECT_PRODUCE", "false");
     let manager = Manager::with_watchdog(&mut command, dir.path());
     let broker = Broker::start_with(command).await;
     broker.create_topic("t").await;
@@ -149,8 +152,8 @@ async fn the_watchdog_hears_of_a_broker_whose_disk_hangs() {
         assert_eq!(client.produce(&format!("?partition={partition}"), "quick").await.status, 202);
     }
     client.settled().await;
-    let produce_log = dir.path().join("data/ingress/produce/00000000000000000000.log");
-    let attached = Attached::to(&broker, &["fdatasync:delay_enter=8s:when=1"], &[produce_log]);
+    let journal = file_in(&dir.path().join("data"), JOURNAL);
+    let attached = Attached::to(&broker, &["fdatasync:delay_enter=8s:when=1"], &[journal]);
     let producer = client.clone();
     let produced = tokio::spawn(async move { producer.produce("?partition=0", "slow").await });
     while !client.get("/readyz").await.body.contains("a commit has waited") {

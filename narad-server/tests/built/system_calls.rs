@@ -1,5 +1,5 @@
 //! Makes system calls of the built binary fail on a real file system. Every message answered with 202 is there
-//! unchanged, and no refused one is there twice. All answers are documented ones. When the calls work again, so does
+//! once, and no refused one is there twice. All answers are documented ones. When the calls work again, so does
 //! the broker.
 //!
 //! Needs strace and the permission to trace. Without them, the tests say so and are skipped.
@@ -9,11 +9,9 @@ use std::{path::Path, sync::Arc, time::Duration};
 use serde_json::Value;
 use tokio::{sync::Semaphore, task::JoinSet};
 
-use crate::real_broker::{Attached, Broker, Client, Ledger, can_trace, reason};
+use crate::real_broker::{Attached, Broker, Client, JOURNAL, Ledger, can_trace, file_in, large, reason};
 
-const PRODUCE_LOG: &str = "ingress/produce/00000000000000000000.log";
-const PRODUCE_LOG_HWM: &str = "ingress/produce/hwm";
-const CHECKPOINT: &str = "ingress/produce/checkpoint";
+const JOURNAL_HWM: &str = "journal/hwm";
 const PARTITION: &str = "topics/t/p00000/00000000000000000000.log";
 const PARTITION_HWM: &str = "topics/t/p00000/hwm";
 const AHEAD: &str = "topics/t/p00000/consumer.ahead";
@@ -37,17 +35,17 @@ struct Fault {
 enum Produces {
     /// Always 202.
     GoOn,
-    /// At least one refusal, always with this status.
-    Refused(u16),
-    /// Possibly refusals with this status. It is not known which thread's calls are counted.
-    MayBeRefused(u16),
+    /// At least one refusal, always with one of these statuses.
+    Refused(&'static [u16]),
+    /// Possibly refusals with these statuses. It is not known which thread's calls are counted.
+    MayBeRefused(&'static [u16]),
 }
 
 impl Produces {
     fn allows(self, status: u16) -> bool {
         match self {
             Self::GoOn => false,
-            Self::Refused(expected) | Self::MayBeRefused(expected) => status == expected,
+            Self::Refused(expected) | Self::MayBeRefused(expected) => expected.contains(&status),
         }
     }
 }
@@ -67,42 +65,43 @@ const fn fault(inject: &'static [&'static str], paths: &'static [&'static str], 
     Fault { inject, paths, produces }
 }
 
-const REFUSED: Produces = Produces::Refused(500);
-const FULL: Produces = Produces::Refused(503);
+const REFUSED: Produces = Produces::Refused(&[500]);
+const FULL: Produces = Produces::Refused(&[503]);
 /// Out of file descriptors. This recovers.
-const PASSING: Produces = Produces::Refused(503);
+const PASSING: Produces = Produces::Refused(&[503]);
+/// The commit itself fails, or the message has waited in vain for its partition.
+const EITHER: Produces = Produces::Refused(&[500, 503]);
+/// Like [`EITHER`], but a second attempt of the broker may succeed.
+const IN_PARTITION: Produces = Produces::MayBeRefused(&[500, 503]);
 
-const PRODUCE_LOG_FAULTS: &[Fault] = &[
-    fault(&["fdatasync:error=EIO"], &[PRODUCE_LOG], REFUSED),
-    fault(&["fdatasync:error=EIO:when=1"], &[PRODUCE_LOG], REFUSED),
-    fault(&["fdatasync:error=EIO:when=2+3"], &[PRODUCE_LOG], Produces::MayBeRefused(500)),
-    fault(&["pwrite64:error=EIO"], &[PRODUCE_LOG], REFUSED),
-    fault(&["pwrite64:error=ENOSPC"], &[PRODUCE_LOG], FULL),
-    fault(&["pwrite64:error=ENOSPC:when=2+2"], &[PRODUCE_LOG], Produces::MayBeRefused(503)),
-    fault(&["pwrite64:retval=0"], &[PRODUCE_LOG], REFUSED),
-    fault(&["pread64:error=EIO:when=1"], &[PRODUCE_LOG], REFUSED),
-    fault(&["pwrite64:error=ENOSPC", "ftruncate:error=EIO"], &[PRODUCE_LOG], REFUSED),
-    fault(&["pread64:error=EIO", "ftruncate:error=EIO"], &[PRODUCE_LOG], REFUSED),
-    fault(&["fdatasync:error=EIO", "ftruncate:error=EIO"], &[PRODUCE_LOG], REFUSED),
-    fault(&["ftruncate:error=EIO"], &[PRODUCE_LOG_HWM], REFUSED),
-    fault(&["fdatasync:error=EIO"], &[PRODUCE_LOG_HWM], REFUSED),
-    fault(&["openat:error=EMFILE"], &[PRODUCE_LOG_HWM], PASSING),
-    fault(&["openat:error=EIO:when=1"], &[PRODUCE_LOG_HWM], REFUSED),
+const JOURNAL_FAULTS: &[Fault] = &[
+    fault(&["fdatasync:error=EIO"], &[JOURNAL], REFUSED),
+    fault(&["fdatasync:error=EIO:when=1"], &[JOURNAL], REFUSED),
+    fault(&["fdatasync:error=EIO:when=2+3"], &[JOURNAL], Produces::MayBeRefused(&[500])),
+    fault(&["pwrite64:error=EIO"], &[JOURNAL], REFUSED),
+    fault(&["pwrite64:error=ENOSPC"], &[JOURNAL], FULL),
+    fault(&["pwrite64:error=ENOSPC:when=2+2"], &[JOURNAL], Produces::MayBeRefused(&[503])),
+    fault(&["pwrite64:retval=0"], &[JOURNAL], REFUSED),
+    fault(&["pread64:error=EIO:when=1"], &[JOURNAL], REFUSED),
+    fault(&["pwrite64:error=ENOSPC", "ftruncate:error=EIO"], &[JOURNAL], REFUSED),
+    fault(&["pread64:error=EIO", "ftruncate:error=EIO"], &[JOURNAL], REFUSED),
+    fault(&["fdatasync:error=EIO", "ftruncate:error=EIO"], &[JOURNAL], REFUSED),
+    fault(&["ftruncate:error=EIO"], &[JOURNAL_HWM], REFUSED),
+    fault(&["fdatasync:error=EIO"], &[JOURNAL_HWM], REFUSED),
+    fault(&["openat:error=EMFILE"], &[JOURNAL_HWM], PASSING),
+    fault(&["openat:error=EIO:when=1"], &[JOURNAL_HWM], REFUSED),
 ];
 
 const OTHER_FAULTS: &[Fault] = &[
-    fault(&["fdatasync:error=EIO"], &[PARTITION], Produces::GoOn),
-    fault(&["fdatasync:error=EIO:when=1"], &[PARTITION], Produces::GoOn),
-    fault(&["pwrite64:error=EIO"], &[PARTITION], Produces::GoOn),
-    fault(&["pwrite64:error=ENOSPC"], &[PARTITION], Produces::GoOn),
-    fault(&["pread64:error=EIO"], &[PARTITION], Produces::GoOn),
-    fault(&["pread64:error=EIO:when=1"], &[PARTITION], Produces::GoOn),
-    fault(&["pread64:error=EIO", "ftruncate:error=EIO"], &[PARTITION], Produces::GoOn),
-    fault(&["ftruncate:error=EIO"], &[PARTITION_HWM], Produces::GoOn),
-    fault(&["openat:error=EACCES"], &[PARTITION_HWM], Produces::GoOn),
-    fault(&["fdatasync:error=EIO"], &[CHECKPOINT], Produces::GoOn),
-    fault(&["pwrite64:error=ENOSPC"], &[CHECKPOINT], Produces::GoOn),
-    fault(&["pwrite64:error=EIO", "openat:error=EMFILE"], &[CHECKPOINT], Produces::GoOn),
+    fault(&["fdatasync:error=EIO"], &[PARTITION], IN_PARTITION),
+    fault(&["fdatasync:error=EIO:when=1"], &[PARTITION], IN_PARTITION),
+    fault(&["pwrite64:error=EIO"], &[PARTITION], IN_PARTITION),
+    fault(&["pwrite64:error=ENOSPC"], &[PARTITION], IN_PARTITION),
+    fault(&["pread64:error=EIO"], &[PARTITION], IN_PARTITION),
+    fault(&["pread64:error=EIO:when=1"], &[PARTITION], IN_PARTITION),
+    fault(&["pread64:error=EIO", "ftruncate:error=EIO"], &[PARTITION], IN_PARTITION),
+    fault(&["pwrite64:error=EIO"], &[PARTITION_HWM], IN_PARTITION),
+    fault(&["openat:error=EACCES"], &[PARTITION_HWM], IN_PARTITION),
     fault(&["pwrite64:error=EIO"], &[AHEAD], Produces::GoOn),
     fault(&["fdatasync:error=EIO"], &[AHEAD], Produces::GoOn),
     fault(&["openat:error=EACCES"], &[AHEAD], Produces::GoOn),
@@ -118,16 +117,16 @@ const OTHER_FAULTS: &[Fault] = &[
 
 /// Faults on any path.
 const FAULTS_EVERYWHERE: &[Fault] = &[
-    fault(&["fdatasync:error=EIO"], &[], REFUSED),
-    fault(&["fdatasync:error=EIO", "fsync:error=EIO", "ftruncate:error=EIO"], &[], REFUSED),
+    fault(&["fdatasync:error=EIO"], &[], EITHER),
+    fault(&["fdatasync:error=EIO", "fsync:error=EIO", "ftruncate:error=EIO"], &[], EITHER),
     fault(&["fdatasync:delay_enter=200ms"], &[], Produces::GoOn),
-    fault(&["pwrite64:error=EIO"], &[], REFUSED),
+    fault(&["pwrite64:error=EIO"], &[], EITHER),
     fault(&["pwrite64:error=ENOSPC"], &[], FULL),
     fault(&["pwrite64:error=EDQUOT"], &[], FULL),
-    fault(&["pwrite64:error=ENOSPC", "ftruncate:error=EIO", "fdatasync:error=EIO"], &[], REFUSED),
-    fault(&["pread64:error=EIO"], &[], REFUSED),
+    fault(&["pwrite64:error=ENOSPC", "ftruncate:error=EIO", "fdatasync:error=EIO"], &[], EITHER),
+    fault(&["pread64:error=EIO"], &[], EITHER),
     fault(&["openat:error=EMFILE"], &[], PASSING),
-    fault(&["openat:error=EACCES", "mkdir:error=EROFS", "rename:error=EROFS"], &[], REFUSED),
+    fault(&["openat:error=EACCES", "mkdir:error=EROFS", "rename:error=EROFS"], &[], EITHER),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,8 +135,8 @@ async fn calls_fail_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_on_the_produce_log_fail() {
-    run_all(PRODUCE_LOG_FAULTS).await;
+async fn calls_on_the_journal_fail() {
+    run_all(JOURNAL_FAULTS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -176,15 +175,15 @@ async fn run(fault: &Fault, ending: Ending) {
     let mut broker = written(dir.path(), &mut ledger).await;
     let client = broker.client("t");
 
-    let paths: Vec<_> = fault.paths.iter().map(|path| dir.path().join(path)).collect();
+    let paths: Vec<_> = fault.paths.iter().map(|path| file_in(dir.path(), path)).collect();
     let attached = Attached::to(&broker, fault.inject, &paths);
-    produce_while_failing(&client, &mut ledger, fault.produces).await;
+    produce_while_failing(&client, &mut ledger, fault).await;
     consume_while_failing(&client, &mut ledger).await;
     let mut made = Made::while_failing(&broker).await;
     attached.has_injected().await;
 
-    // After a process death, a refused message may appear once, and messages in flight may be repeated.
-    let (mut accepted_at_most, mut refused_at_most) = (1, 0);
+    // After a process death, a refused message may appear once.
+    let refused_at_most = usize::from(ending != Ending::Healed);
     match ending {
         Ending::Healed => {
             drop(attached);
@@ -200,17 +199,15 @@ async fn run(fault: &Fault, ending: Ending) {
             client.settled().await;
             healthy(&client).await;
             let copies = ledger.count(&client, PARTITIONS).await;
-            ledger.check(&copies, accepted_at_most, refused_at_most);
+            ledger.check(&copies, 1, refused_at_most);
             assert!(broker.terminate().await.success());
         }
         Ending::Terminated => {
             // The exit status reports what could not be closed.
             broker.terminate().await;
-            (accepted_at_most, refused_at_most) = (2, 1);
         }
         Ending::Killed => {
             broker.kill();
-            (accepted_at_most, refused_at_most) = (2, 1);
         }
     }
 
@@ -218,7 +215,7 @@ async fn run(fault: &Fault, ending: Ending) {
     let client = broker.client("t");
     client.settled().await;
     let copies = ledger.count(&client, PARTITIONS).await;
-    ledger.check(&copies, accepted_at_most, refused_at_most);
+    ledger.check(&copies, 1, refused_at_most);
     made.check(&broker).await;
     healthy(&client).await;
     assert!(broker.terminate().await.success());
@@ -227,7 +224,7 @@ async fn run(fault: &Fault, ending: Ending) {
 /// Creates a data directory with messages in every partition and with consumer positions. The broker was closed once,
 /// so the `hwm` files contain a statement that the next commit must withdraw.
 async fn written(dir: &Path, ledger: &mut Ledger) -> Broker {
-    let broker = Broker::start_through_log(dir).await;
+    let broker = Broker::start(dir).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     for n in 0..6 {
@@ -241,13 +238,16 @@ async fn written(dir: &Path, ledger: &mut Ledger) -> Broker {
         assert_eq!(client.ack(&serde_json::from_str(&answer.body).unwrap()).await.status, 204);
     }
     assert!(broker.terminate().await.success());
-    Broker::start_through_log(dir).await
+    Broker::start(dir).await
 }
 
-async fn produce_while_failing(client: &Client, ledger: &mut Ledger, expected: Produces) {
+async fn produce_while_failing(client: &Client, ledger: &mut Ledger, fault: &Fault) {
+    let expected = fault.produces;
     let mut refused = 0;
     for n in 0..9 {
-        let payload = format!("while {n}");
+        let text = format!("while {n}");
+        // Only a large message meets the segment of its partition at once.
+        let payload = if fault.paths.contains(&PARTITION) { large(&text) } else { text };
         let answer = client.produce(&format!("?partition={}", n % PARTITIONS), &payload).await;
         ledger.answered(&payload, answer.status == 202);
         if answer.status != 202 {
@@ -284,7 +284,7 @@ impl Made {
     async fn check(mut self, broker: &Broker) {
         if self.created {
             let copies = self.ledger.count(&broker.client("made"), PARTITIONS).await;
-            self.ledger.check(&copies, 2, 1);
+            self.ledger.check(&copies, 1, 1);
         }
     }
 }

@@ -3,17 +3,14 @@
 //!
 //! Needs strace and the permission to trace. Without them, the test says so and is skipped.
 
-use std::{
-    ops::Range,
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{ops::Range, path::Path, sync::Arc};
 
 use serde_json::Value;
 use tokio::{sync::Semaphore, task::JoinSet};
 
-use crate::real_broker::{Broker, Client, Ledger, can_trace, copy_tree, has_injected, reason, under_strace};
+use crate::real_broker::{
+    Broker, Client, JOURNAL, Ledger, can_trace, copy_tree, file_in, has_injected, reason, under_strace,
+};
 
 const PARTITIONS: u32 = 3;
 const AT_ONCE: usize = 6;
@@ -27,8 +24,7 @@ enum Start {
     Serves,
     /// The broker works, and readiness names the partition.
     Degraded,
-    /// The broker works, but the partition can only be read. Readiness names it if a message for it waits in the
-    /// produce log.
+    /// The broker works, but the partition can only be read. Readiness may name it.
     ServesReads,
 }
 
@@ -51,16 +47,13 @@ const FAULTS: &[Fault] = &[
     ("statx:error=EIO", "meta/meta.redb", Start::Ends),
     ("pread64:error=EIO:when=2", "meta/meta.redb", Start::Ends),
     ("pread64:error=EIO", "meta/meta.redb", Start::Ends),
-    ("getdents64:error=EIO", "ingress/produce", Start::Ends),
-    ("openat:error=EMFILE", "ingress/produce/00000000000000000000.log", Start::Ends),
-    ("pread64:error=EIO", "ingress/produce/00000000000000000000.log", Start::Ends),
-    ("fdatasync:error=EIO", "ingress/produce/00000000000000000000.log", Start::Ends),
+    ("getdents64:error=EIO", "journal", Start::Ends),
+    ("openat:error=EMFILE", JOURNAL, Start::Ends),
+    ("pread64:error=EIO", JOURNAL, Start::Ends),
+    ("fdatasync:error=EIO", JOURNAL, Start::Ends),
     ("statx:error=EIO", "ingress-local", Start::Ends),
-    ("statx:error=EIO", "ingress/produce/committed-boot", Start::Ends),
-    ("openat:error=EIO", "ingress/produce/hwm", Start::Serves),
-    ("openat:error=EIO", "ingress/produce/checkpoint", Start::Serves),
-    ("pread64:error=EIO", "ingress/produce/checkpoint", Start::Serves),
-    ("pwrite64:error=ENOSPC", "ingress/produce/checkpoint", Start::Serves),
+    ("statx:error=EIO", "ingress/produce", Start::Ends),
+    ("openat:error=EIO", "journal/hwm", Start::Serves),
     ("openat:error=EIO", "topics/t/incarnation", Start::Degraded),
     ("pread64:error=EIO", "topics/t/incarnation", Start::Degraded),
     ("getdents64:error=EIO", "topics/t/p00000", Start::Degraded),
@@ -109,9 +102,9 @@ fn before(ledger: &mut Ledger) {
 }
 
 /// Creates a data directory by closing a broker, starting it again and killing it. No file states a log's end, there
-/// are consumer positions, and messages may wait in the produce log.
+/// are consumer positions, and the newest messages are in the journal alone.
 async fn write(dir: &Path) {
-    let broker = Broker::start_through_log(dir).await;
+    let broker = Broker::start(dir).await;
     broker.create_topic("t").await;
     let client = broker.client("t");
     produce(&client, 0..BEFORE / 2).await;
@@ -119,7 +112,7 @@ async fn write(dir: &Path) {
     settle_one(&client).await;
     assert!(broker.terminate().await.success());
 
-    let mut broker = Broker::start_through_log(dir).await;
+    let mut broker = Broker::start(dir).await;
     let client = broker.client("t");
     settle_one(&client).await;
     let ahead = dir.join("topics/t/p00000/consumer.ahead");
@@ -150,7 +143,7 @@ async fn run(template: &Path, (inject, path, expected): &Fault) {
     let mut ledger = Ledger::default();
     before(&mut ledger);
 
-    match Broker::spawn(under_strace(&dir, &[inject], &[dir.join(path)], &trace)) {
+    match Broker::spawn(under_strace(&dir, &[inject], &[file_in(&dir, path)], &trace)) {
         Err(ended) => {
             assert_eq!(*expected, Start::Ends, "{ended:?}");
             assert!(!ended.status.success());
@@ -169,8 +162,7 @@ async fn run(template: &Path, (inject, path, expected): &Fault) {
     let client = broker.client("t");
     client.settled().await;
     let copies = ledger.count(&client, PARTITIONS).await;
-    // The broker was killed twice, and each kill may repeat messages in flight.
-    ledger.check(&copies, 3, 1);
+    ledger.check(&copies, 1, 1);
     assert!(broker.terminate().await.success());
 }
 
@@ -211,36 +203,6 @@ async fn serve(client: &Client, ledger: &mut Ledger, expected: Start) {
         }
     }
     assert_eq!(client.get("/healthz").await.status, 200);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_without_the_boot_id_warns_of_repeated_messages_and_keeps_no_commit_notes() {
-    if !can_trace() {
-        return;
-    }
-    let scratch = tempfile::tempdir().unwrap();
-    let (hidden, visible) = (scratch.path().join("hidden"), scratch.path().join("visible"));
-    let (boot_id, trace) = (["/proc/sys/kernel/random/boot_id".into()], scratch.path().join("trace"));
-    let without = under_strace(&hidden, &["openat:error=ENOENT"], &boot_id, &trace);
-
-    for (dir, command, has_id) in
-        [(&hidden, without, false), (&visible, crate::real_broker::serve(&visible), true)]
-    {
-        let broker = Broker::spawn(command).unwrap();
-        let began = Instant::now();
-        while !broker.said().contains("every partition was opened") {
-            assert!(began.elapsed() < Duration::from_secs(30), "{}", broker.said());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-
-        let said = broker.said();
-        assert_eq!(
-            said.contains("can store messages twice; under systemd, remove ProcSubset=pid"),
-            !has_id,
-            "{said}"
-        );
-        assert_eq!(dir.join("ingress/produce/committed-boot").exists(), has_id);
-    }
 }
 
 #[test]

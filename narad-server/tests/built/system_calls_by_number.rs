@@ -90,7 +90,7 @@ async fn run(fault: &str, killed: bool) -> bool {
     client.settled().await;
     if created {
         let copies = ledger.count(&client, PARTITIONS).await;
-        ledger.check(&copies, 2, 1);
+        ledger.check(&copies, 1, 1);
     }
     assert!(broker.terminate().await.success());
     String::from_utf8_lossy(&std::fs::read(trace).unwrap()).contains("INJECTED")

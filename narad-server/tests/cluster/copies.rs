@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use narad_server::broker::{Message, PartitionId, Session, Settle, internal::cluster::Order};
 use serde_json::json;
 use tokio::time::sleep;

@@ -91,7 +91,9 @@ fn sh_03_a_partition_is_missing_though_the_leader_never_heard_of_its_messages() 
         let topic = create(&leader, "t", json!({"durability": "local"})).await;
         let partition = local_at(&leader, "c").await[0];
         cluster.nodes["c"].to_nodes.set_cut(true);
-        owner.producer("t").unwrap().append(partition, vec![message("lost", None)]).await.unwrap();
+        // The journal has no copy of a large message.
+        let lost = message("lost".repeat(20_000), None);
+        owner.producer("t").unwrap().append(partition, vec![lost]).await.unwrap();
         kill(&mut cluster, "c").await;
         assert!(!is_known(&leader, partition).await);
         let disk = cluster.disks["c"].clone();

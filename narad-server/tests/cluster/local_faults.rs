@@ -46,11 +46,7 @@ fn cl_14_cl_19_a_move_between_nodes_loses_nothing_when_one_of_them_loses_power()
             assert!(local_at(&session, "c").await.contains(&partition), "{point:?} {victim}");
             produce(&session, 3, Some(partition)).await.unwrap();
             receive(&session, 0..4).await;
-            let mut all = contents(&session, "t", partition).await;
-            // The freeze syncs the source's checkpoint. Before it, a power loss may repeat what the produce log has.
-            if victim == "b" && matches!(point, After("move_read")) {
-                all.dedup();
-            }
+            let all = contents(&session, "t", partition).await;
             assert_eq!(all, [partition.to_string(), "3".to_owned()], "{point:?} {victim}");
         };
         for victim in ["b", "c"] {
@@ -296,10 +292,7 @@ fn cl_14_cl_21_a_node_that_missed_a_delete_removes_the_files_and_finishes_its_mo
         cluster.start(&["c"]).await;
 
         until_no_moves(&cluster).await;
-        // The simulated disk has no boot id, so a kill can store a message twice.
-        let mut all = contents(&session, "other", moving).await;
-        all.dedup();
-        assert_eq!(all, ["kept"]);
+        assert_eq!(contents(&session, "other", moving).await, ["kept"]);
         until("the files are gone", async || !has_files(&cluster, "c", deleted)).await;
     });
 }

@@ -227,8 +227,7 @@ fn cl_14_cl_06_cl_07_keys_children_and_dead_letters_work_between_local_and_share
 
         until("the repeat is answered", async || send("repeat").await).await;
         stored(&cluster).await;
-        // After a power loss, the produce log can hand the first message to its partition again.
-        assert!(contents(&session, "t", partition).await.iter().all(|one| one == "once"));
+        assert_eq!(contents(&session, "t", partition).await, ["once"]);
         let consumer = session.consumer("t").unwrap();
         consumer.reject(consumer.consume(request(PATIENCE)).await.unwrap()[0].receipt, None).await.unwrap();
         for other in ["dead", "child"] {

@@ -49,6 +49,7 @@ mod ownership;
 mod placement;
 mod places;
 mod planned_waits;
+mod produce_places;
 #[path = "../real_etcd/mod.rs"]
 mod real_etcd;
 mod replaced_reads;

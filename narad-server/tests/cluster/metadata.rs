@@ -13,8 +13,8 @@ use crate::{
     local_topics::{has_files, local_at, with_local_topic},
     sim_cluster::{Point, simulate},
     support::{
-        NODES, calm, create, hold_first_messages, is_degraded, kill, partition_at, produce, receive,
-        shard_at, start, start_patient, stored, until,
+        NODES, calm, create, is_degraded, kill, partition_at, produce, receive, shard_at, start,
+        start_patient, stored, until,
     },
 };
 
@@ -79,7 +79,6 @@ fn cl_21_a_node_with_an_old_copy_drops_no_message_of_a_topic_that_it_lacks() {
         cluster.nodes["c"].to_nodes.set_cut(true);
         let topic = create(&owner, "t", json!({})).await;
         let partition = partition_at(&cluster, &topic, "b");
-        hold_first_messages(&cluster, "b");
         produce(&owner, "accepted", Some(partition)).await.unwrap();
         cluster.kill("b");
         cluster.etcd.expire("b");

@@ -8,7 +8,7 @@ use std::{
 use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
     BrokerError, Consume, ErrorKind, GroupStart, IdempotencyKey, NewTopic, Offset, PartitionId, ReadRun,
-    Session, Settle, Topic, internal::cluster::MoveState,
+    Session, Settle, Topic,
 };
 use serde_json::{from_value, json};
 use tokio::time::sleep;
@@ -16,8 +16,8 @@ use tokio::time::sleep;
 use crate::{
     sim_cluster::{PATIENCE, Point, SimCluster, simulate, sleep_really},
     support::{
-        calm, contents, create, hold_first_messages, kill, message, move_to, partition_at, payload, produce,
-        receive, request, series, shard_at, start, stored, until, until_moved,
+        calm, contents, create, kill, message, move_to, partition_at, payload, produce, receive, request,
+        shard_at, start, stored, until, until_moved,
     },
 };
 
@@ -107,7 +107,11 @@ fn cl_19_moves_under_load_refuse_nothing_keep_leases_and_repeat_nothing_for_grou
 fn cl_19_many_segments_and_the_dictionary_of_a_codec_arrive() {
     simulate(async {
         let mut cluster = calm();
-        cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);
+        // The codec sees small messages only when they are flushed, which each sweep does.
+        cluster.adjust = |store| {
+            store.codec_maintenance = Duration::from_millis(50);
+            store.sweep_interval = Duration::from_millis(50);
+        };
         let cluster = start(cluster).await;
         let session = cluster.session("a");
         let settings = json!({"codec": "zstd-dict", "max_bytes": 48 << 20, "retention": {"name": "size", "max": "1GiB"}});
@@ -213,7 +217,7 @@ fn cl_19_cl_06_a_repeat_after_a_move_stores_the_part_that_was_missing() {
 }
 
 #[test]
-fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
+fn jn_48_a_move_takes_along_the_messages_that_only_the_journal_has() {
     simulate(async {
         let cluster = start(calm()).await;
         let session = cluster.session("a");
@@ -223,19 +227,11 @@ fn cl_19_a_move_is_blocked_while_accepted_messages_wait_in_the_produce_log() {
         session.move_partition("t", partition, to).await.unwrap();
         let freeze = freeze.await;
 
-        hold_first_messages(&cluster, "b");
-        let retry = cluster.snares.set(Point::Before("Begin"));
         let batch = vec![message("first", Some(partition)), message("second", Some(partition))];
         let producer = session.producer("t").unwrap();
         producer.produce_batch(batch).await.unwrap();
         drop(freeze);
 
-        let retry = retry.await;
-        let blocked = session.moves().await.unwrap().remove(0);
-        assert!(blocked.state == MoveState::Blocked && blocked.error.unwrap().contains("messages wait"));
-        assert!(series(&cluster, "a").await.contains("narad_cluster_moves{state=\"blocked\"} 1"));
-        cluster.disks["b"].clear_faults();
-        drop(retry);
         until_moved(&cluster, "t", partition, to).await;
         assert_eq!(contents(&session, "t", partition).await, ["first", "second"]);
     });
@@ -347,7 +343,8 @@ fn cl_19_a_lease_that_begins_while_its_shard_pauses_stays_valid() {
         let cluster = start(calm()).await;
         let (session, gate) = (cluster.session("a"), Gate::new());
         let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-        produce(&session, "read slowly", Some(partition)).await.unwrap();
+        // A large message is in its segment at once.
+        produce(&session, "read slowly".repeat(8000), Some(partition)).await.unwrap();
         assert_eq!(stored(&cluster).await, 1);
         let (freeze, to) = (cluster.snares.set(Point::Before("move_freeze")), shard_at(&cluster, "c"));
         session.move_partition("t", partition, to).await.unwrap();

@@ -223,7 +223,8 @@ fn cl_27_cl_19_a_move_waits_until_a_backup_is_written() {
         let cluster = start(calm()).await;
         let session = cluster.session("a");
         let partition = partition_at(&cluster, &create(&session, "t", json!({})).await, "b");
-        produce(&session, "first", Some(partition)).await.unwrap();
+        // A large message is in its segment at once.
+        produce(&session, "first".repeat(20_000), Some(partition)).await.unwrap();
         stored(&cluster).await;
         let (writing, segments) = (Gate::new(), format!("p{:05}/*.log", partition.0));
         cluster.backups.inject(Fault::hold(CallKind::Write, &writing).named(segments));

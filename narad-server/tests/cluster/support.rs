@@ -6,10 +6,7 @@ use std::{
 };
 
 use narad_bucket::testkit::{Faults, SimBucket};
-use narad_core::internal::{
-    metrics::series::Families,
-    testkit::{CallKind, Failure, Fault, seed},
-};
+use narad_core::internal::{metrics::series::Families, testkit::seed};
 use narad_server::{
     broker::{
         BrokerError, Consume, Delivery, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Session,
@@ -73,11 +70,6 @@ pub(crate) async fn kill(cluster: &mut SimCluster, node: &str) {
     cluster.kill(node);
     cluster.etcd.expire(node);
     cluster.settle().await;
-}
-
-/// Keeps the first message of each partition of `node` in the produce log, until the faults of its disk are cleared.
-pub(crate) fn hold_first_messages(cluster: &SimCluster, node: &str) {
-    cluster.disks[node].inject(Fault::fail(CallKind::CreateDir, Failure::Io).named("unreported").onwards());
 }
 
 /// Creates a topic with a partition in each shard.
@@ -171,7 +163,7 @@ pub(crate) async fn receive(session: &Session, owed: impl IntoIterator<Item = im
 /// Returns how many messages the topic `t` has, once all that were accepted are in their partitions.
 pub(crate) async fn stored(cluster: &SimCluster) -> u64 {
     for node in cluster.nodes.values() {
-        until("the produce logs are empty", async || node.broker.gauges().await.backlog == 0).await;
+        until("no partition is stuck", async || node.broker.gauges().await.backlog == 0).await;
     }
     let session = cluster.session(cluster.nodes.keys().next().unwrap());
     session.describe("t", None, None).await.unwrap().partitions.iter().map(|report| report.end().get()).sum()

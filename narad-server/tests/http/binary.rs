@@ -76,7 +76,7 @@ async fn a_message_reads_the_same_in_either_form_whichever_wrote_it() {
     let accepted = produce(&narad, &[], batch(-1, &[full(), tombstone.clone()])).await.is(202);
     narad.post(BATCH, json).await.is(202);
 
-    assert_eq!(accepted.json(), json!({"accepted": 2}));
+    assert_eq!(accepted.json()["accepted"], 2);
     let as_json = stored(&narad, 4).await;
     for field in ["key", "key_encoding", "headers", "payload", "payload_type"] {
         assert_eq!([&as_json[0][field], &as_json[1][field]], [&as_json[2][field], &as_json[3][field]]);

@@ -207,7 +207,8 @@ async fn partitions_that_another_server_wrote_are_adopted_with_its_consumers_pos
         let manifest = fs::read(golden.join(format!("{name}.json"))).unwrap();
         let manifest: Value = serde_json::from_slice(&manifest).unwrap();
         let number = |field: &str| manifest[field].as_u64().unwrap();
-        expected.push((number("consumer_frontier_file") + 1, number("high_watermark")));
+        // With a journal, no whole frame stays hidden above the high watermark of a killed server.
+        expected.push((number("consumer_frontier_file") + 1, number("next_offset")));
     }
     let topic = narad.post("/v1/directories/orders/adopt", "").await.is(201).json();
     assert_eq!(topic["partitions"], 3);

@@ -31,7 +31,7 @@ async fn a_batch_may_be_sent_as_zstd_or_gzip() {
     let body = json!({"messages": messages}).to_string().into_bytes();
     for (encoding, body) in [("zstd", zstd(&body)), ("GZip", gzip(&body)), ("identity", body.clone())] {
         let accepted = send(&narad, BATCH, encoding, body).await.is(202).json();
-        assert_eq!(accepted, json!({"accepted": 1000}), "{encoding}");
+        assert_eq!(accepted["accepted"], 1000, "{encoding}");
     }
     narad.until("/v1/topics/t/consume?partition=0&offset=2999", |answer| answer.status == 200).await;
     for offset in [0, 999, 1000, 1999, 2999] {

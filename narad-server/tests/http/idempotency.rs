@@ -32,7 +32,7 @@ async fn ms_70_a_repeated_request_stores_nothing_and_gets_the_first_answer() {
     for _ in 0..3 {
         narad.repeatable(SEND, "a", "1").await.is(202);
         let accepted = narad.repeatable("/v1/topics/t/produce/batch", "b", &batch).await.is(202).json();
-        assert_eq!(accepted, json!({"accepted": 2}));
+        assert_eq!(accepted, json!({"accepted": 2, "stored": [{"partition": 0, "offset": 1, "count": 2}]}));
     }
     narad.repeatable("/v1/topics/u/produce?partition=0", "a", "1").await.is(202);
     let differs =

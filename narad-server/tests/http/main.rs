@@ -49,6 +49,7 @@ mod names;
 mod nesting;
 mod offset_groups;
 mod openapi;
+mod places;
 mod quotas;
 mod reads;
 mod redrive;

@@ -17,7 +17,7 @@ async fn a_message_goes_through_and_is_acked_once() {
     narad.create("t").await;
     let produced =
         narad.post("/v1/topics/t/produce?key=k%20%C3%A4&partition=2", "{ \"a\" : 1.0 }\n").await.is(202);
-    assert_eq!(produced.text, "");
+    assert_eq!(produced.json(), json!({"partition": 2, "offset": 0}));
     let raw = narad.get("/v1/topics/t/consume?wait=10s").await.is(200);
     assert!(raw.text.contains("\"payload\":{ \"a\" : 1.0 }\n"), "{}", raw.text);
     assert_eq!(raw.headers["content-type"], "application/json");
@@ -177,7 +177,7 @@ async fn a_batch_is_produced_whole_or_not_at_all() {
     narad.create("t").await;
     let produce = |body: String| narad.post("/v1/topics/t/produce/batch", body);
     let good = r#"{"messages":[{"payload":"a","partition":1},{"payload":null,"partition":1},{"payload":"/w==","payload_encoding":"base64","partition":1}]}"#;
-    assert_eq!(produce(good.to_owned()).await.is(202).json(), json!({"accepted": 3}));
+    assert_eq!(produce(good.to_owned()).await.is(202).json()["accepted"], 3);
     let bad = r#"{"messages":[{"payload":1,"partition":1},{"payload":1,"partition":9}]}"#;
     assert!(produce(bad.to_owned()).await.error(400).starts_with("message 1: "));
     let large = json!({"messages": [{"payload": 1}, {"payload": "x".repeat(1 << 20)}]}).to_string();

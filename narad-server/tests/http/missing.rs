@@ -166,6 +166,9 @@ async fn sh_03_a_consumer_that_knew_the_lost_messages_goes_on_behind_the_gap() {
     let narad = Narad::start().await;
     narad.create("orders").await;
     narad.send_to("orders", 0, "lost").await.is(202);
+    // After a stop, the journal no longer has the message.
+    let narad = Narad::start_in(narad.stop().await, |_| ()).await;
+    narad.ready().await;
     narad.next("orders", 0).await;
     // Taken away while it is in use: the broker may write a file between two steps.
     while narad.path("topics/orders").exists() {
@@ -252,6 +255,8 @@ async fn sh_03_a_record_without_a_history_from_the_last_run_of_a_later_release_w
         narad.create("with-a-history").await;
         let dir = narad.stop().await;
         with_an_old_record(&dir, created_at_ms).await;
+        fs::create_dir(dir.path().join("ingress/old-1")).unwrap();
+        fs::write(dir.path().join("ingress/old-1/checkpoint"), [0; 8]).unwrap();
         for (name, second) in [("ingress", 1), ("LOCK", 2)] {
             let time = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
             fs::File::open(dir.path().join(name)).unwrap().set_modified(time).unwrap();

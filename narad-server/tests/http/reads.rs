@@ -107,9 +107,14 @@ async fn ms_60_an_answer_has_at_most_8_mib_and_the_next_run_goes_on_behind_it() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ms_60_damaged_messages_are_left_out() {
-    let payloads = ["first", "second", "third", "fourth"];
-    let narad = Narad::start().await.with_messages(&payloads).await;
-    let dir = narad.stop().await;
+    let mut dir = Narad::start().await.with_messages(&["first"]).await.stop().await;
+    // Each stop flushes, so each message gets a frame of its own.
+    for payload in ["second", "third", "fourth"] {
+        let narad = Narad::start_in(dir, |_| ()).await;
+        narad.ready().await;
+        narad.post("/v1/topics/t/produce?partition=0&key=k", payload).await.is(202);
+        dir = narad.stop().await;
+    }
     let segment = dir.path().join("topics/t/p00000/00000000000000000000.log");
     let mut bytes = fs::read(&segment).unwrap();
     for payload in ["first", "third"] {

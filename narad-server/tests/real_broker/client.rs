@@ -147,7 +147,7 @@ impl Client {
         Some(line.parse().unwrap())
     }
 
-    /// Waits until every acknowledged message is in its partition.
+    /// Waits until no acknowledged message waits for a partition that is stuck or not open.
     pub async fn settled(&self) {
         for _ in 0..300 {
             if self.metric("narad_ingress_dispatch_backlog_records").await == Some(0) {

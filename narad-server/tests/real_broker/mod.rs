@@ -75,13 +75,6 @@ impl Broker {
         Self::start_with(serve(data_dir)).await
     }
 
-    /// Like `start`, but every message goes through the produce log, even a lone one.
-    pub async fn start_through_log(data_dir: &Path) -> Self {
-        let mut command = serve(data_dir);
-        command.env("NARAD_STORAGE_DIRECT_PRODUCE", "false");
-        Self::start_with(command).await
-    }
-
     /// Like `start`, with a command that the test has prepared.
     pub async fn start_with(command: Command) -> Self {
         let broker = Self::spawn(command).unwrap_or_else(|ended| panic!("the broker ended: {ended:?}"));
@@ -237,4 +230,21 @@ fn add(said: &Said, line: &str) {
     let mut said = said.lock();
     said.push_str(line);
     said.push('\n');
+}
+
+/// Returns a payload that is so large that it goes straight to the segment of its partition.
+pub fn large(text: &str) -> String {
+    format!("{text} {}", "x".repeat(64 << 10))
+}
+
+/// Stands for the newest segment of the journal in [`file_in`].
+pub const JOURNAL: &str = "journal/*.log";
+
+/// Returns the path of a file of a data directory.
+pub fn file_in(data_dir: &Path, file: &str) -> std::path::PathBuf {
+    if file != JOURNAL {
+        return data_dir.join(file);
+    }
+    let paths = std::fs::read_dir(data_dir.join("journal")).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|end| end == "log")).max().unwrap()
 }

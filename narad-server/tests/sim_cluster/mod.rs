@@ -82,7 +82,6 @@ impl SimCluster {
     pub(crate) fn new(seed: u64, clock: Arc<dyn Clock>, bucket: SimBucket, config: Config) -> Self {
         let mut options = Options::default();
         (options.shards, options.bucket_url) = (3, "sim://bucket".to_owned());
-        options.bucket.lazy_sync = |path| path.starts_with("ingress/");
         let (etcd, network, snares, disks, nodes) = Default::default();
         let (plugins, adjust, backups) =
             (|| default_plugins().unwrap(), |_: &mut StoreOptions| (), SimDisk::new(seed));

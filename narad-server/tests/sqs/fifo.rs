@@ -89,9 +89,7 @@ async fn sq_21_duplicates_that_come_at_once_or_after_a_power_loss_get_the_first_
     let batch = bed.at(Q, "SendMessageBatch", json!({ "Entries": Vec::from_iter(entries) })).await.unwrap()["Successful"].take();
 
     assert!(answers.iter().all(|answer| *answer == answers[0]));
-    let mut received = bed.receive(Q).await;
-    // After a power loss, the produce log can hand the first message to its partition again.
-    received.dedup_by_key(|message| message["MessageId"].clone());
+    let received = bed.receive(Q).await;
     assert_eq!(bodies(&received), ["a", "b"]);
     for (answer, message) in [(&answers[0], 0), (&batch[0], 0), (&batch[1], 1), (&batch[2], 1)] {
         assert_eq!(answer["MessageId"], received[message]["MessageId"]);

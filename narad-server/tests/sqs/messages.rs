@@ -293,7 +293,8 @@ async fn a_count_does_not_read_the_settled_messages_between_those_that_wait() {
     let (producer, consumer) = (bed.session.producer("q").unwrap(), bed.session.consumer("q").unwrap());
     for batch in 0..200 {
         let deliver = (batch % 99 == 1).then_some(DeliverTime::After(std::time::Duration::from_secs(900)));
-        let noise: String = (0..100).map(|_| format!("{:x}", rand::random::<u64>())).collect();
+        // Each batch is large enough for a frame of its own.
+        let noise: String = (0..450).map(|_| format!("{:x}", rand::random::<u64>())).collect();
         let message = Message { payload: noise.into(), deliver, ..Message::default() };
         producer.append(PartitionId(0), vec![message; 10]).await.unwrap();
         // No consumer sees the last batch.

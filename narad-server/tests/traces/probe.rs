@@ -74,6 +74,11 @@ impl Probe {
         self.message.payload = format!("[{}-1]", "1,".repeat(items)).into();
     }
 
+    /// Makes the message so large that it goes straight to its partition, and so through its codec.
+    pub(crate) fn make_direct(&mut self) {
+        self.message.payload = PROBE.repeat(1 + (64 << 10) / PROBE.len()).into();
+    }
+
     /// Creates the user, the queue, the message or the lease that the request needs.
     pub(crate) async fn prepare(&mut self) {
         let session = self.broker.session(Caller::anybody());

@@ -230,6 +230,8 @@ impl Rig {
         let topic = match (slow, request) {
             (Slow::Watermark | Slow::ColdBucket, _) | (_, Request::SqsSend) => own,
             (Slow::Quota, _) => self.create(&session, slow, json!({"max_bytes": 1 << 30})).await.0,
+            // A commit is only direct, and so encodes, while its partition has no other one in the journal's queue.
+            (Slow::Method("encode"), _) => self.create(&session, slow, json!({})).await.0,
             (Slow::Schema, _) => self.create_with_schema(&session).await,
             (_, Request::Consume | Request::Reject) => {
                 self.create(&session, slow, json!({"dead_letter": loaded})).await.0
@@ -240,6 +242,10 @@ impl Rig {
         match slow {
             Slow::Schema => probe.make_large(250 * time.as_millis() as usize),
             Slow::ColdBucket => {}
+            Slow::Method("encode" | "decode") => {
+                probe.make_direct();
+                probe.prepare().await;
+            }
             _ => probe.prepare().await,
         }
         let load = load(&session, &loaded, partition).await;

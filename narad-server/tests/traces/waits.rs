@@ -179,7 +179,7 @@ fn a_request_whose_connection_breaks_is_cancelled() {
 #[test]
 fn a_subscriber_that_filters_requests_out_still_gets_the_messaging_spans() {
     alone(async {
-        let paths = Paths::watch("narad_produce_log=debug");
+        let paths = Paths::watch("narad_queue=debug");
         let narad = start(&SimDisk::with_clock(seed(), clock())).await;
         narad.create("t").await;
 

@@ -42,10 +42,6 @@ pub struct Options {
     pub owner: String,
     /// How long to wait for an answer of the store.
     pub patience: Duration,
-    /// For a [`BucketDisk`](crate::BucketDisk): returns true for the files, by their path in the directory, whose syncs need not
-    /// wait for the bucket. Their changes get there in order, within a second. Wait for
-    /// [`settled`](narad_core::internal::Replica::settled) before you promise anything that depends on them.
-    pub lazy_sync: fn(&str) -> bool,
     /// For a [`BucketDisk`](crate::BucketDisk): the minimum time between two writes of changes. A longer interval saves
     /// requests, but syncs wait longer.
     pub write_interval: Duration,
@@ -64,12 +60,11 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// No owner name, a 10 second timeout, no lazy syncs, no pause between writes, and 10 GiB of local copies.
+    /// No owner name, a 10 second timeout, no pause between writes, and 10 GiB of local copies.
     fn default() -> Self {
         Self {
             owner: String::new(),
             patience: Duration::from_secs(10),
-            lazy_sync: |_| false,
             write_interval: Duration::ZERO,
             delays_only_commits: false,
             keep_local_bytes: 10 << 30,

@@ -23,8 +23,7 @@ use crate::{
 
 /// The codec that stores records unchanged.
 const NONE: CodecNumber = CodecNumber::new(0).unwrap();
-/// Up to so many bytes, compressing a message for its short stay in the produce log costs more than it saves.
-/// The produce log has the same limit for what it encodes on an async thread.
+/// Up to so many bytes, compressing a message for its short stay in the journal costs more than it saves.
 const SMALL: usize = 2 << 10;
 
 /// Encrypts the output of another codec, and binds each frame to its place in its log.

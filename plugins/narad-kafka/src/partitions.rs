@@ -47,7 +47,7 @@ pub(crate) fn fault_of(error: BrokerError, is_node: bool) -> Fault {
         // A shard of a cluster closes in order to open at another node.
         BrokerError::ShuttingDown if is_node => ResponseError::NotLeaderOrFollower,
         BrokerError::Storage(_)
-        | BrokerError::ProduceLog(_)
+        | BrokerError::Journal(_)
         | BrokerError::Meta(_)
         | BrokerError::Remote { .. }
             if error.kind() == ErrorKind::Failed =>

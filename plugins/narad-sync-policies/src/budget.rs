@@ -10,8 +10,6 @@ use narad_core::plugin::{BatchedSync, CommitWait, NextCommit, SyncDecision, Sync
 
 /// The share of the budget that is planned. Other fsyncs than those of commits are paid for only afterwards.
 const PLANNED: f64 = 0.85;
-/// While the disk is busy, a copy to a partition gathers messages for this many slots, and leaves them to producers.
-const SLOTS_FOR_A_COPY: u32 = 16;
 
 /// Gives each fsync a slot of time, and makes a commit wait for its slot. Commits that arrive meanwhile share its fsync.
 /// Other fsyncs never wait, but use up slots too. A commit on an idle disk does not wait. Appended records are synced
@@ -65,10 +63,6 @@ impl SyncPolicy for Budget {
     }
 
     fn commit_wait(&self, commit: &NextCommit) -> CommitWait {
-        CommitWait::of(match commit.is_copy {
-            false => self.reserve(commit),
-            true if commit.crowd > 1 => (self.slot * SLOTS_FOR_A_COPY).min(CommitWait::LONGEST),
-            true => Duration::ZERO,
-        })
+        CommitWait::of(self.reserve(commit))
     }
 }

@@ -50,6 +50,11 @@ impl File for WatchedFile {
         self.fullness.watch(&self.path, self.file.sync_data())
     }
 
+    fn sync_in_order(&self) -> io::Result<()> {
+        self.fsyncs.fetch_add(1, Ordering::Relaxed);
+        self.fullness.watch(&self.path, self.file.sync_in_order())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         let set = || self.file.set_len(len);
         self.fullness

@@ -159,6 +159,7 @@ impl Compaction {
 
 impl Inner {
     fn run_passes(&self, order: &Order<'_>, done: &mut Compacted) -> Result<(), Halt> {
+        self.flush()?;
         loop {
             // The files that an earlier pass has replaced or given up go first.
             self.unlink_detached()?;

@@ -83,7 +83,7 @@ impl<'a> Pass<'a> {
 
     /// Compacts below `below`, or less far if there are too many keys. Returns the new marks.
     pub(super) fn run(&self, marks: Marks, below: Offset, done: &mut Compacted) -> Result<Marks, Halt> {
-        let below = below.max(marks.clean_below()).min(self.log.high_watermark());
+        let below = below.max(marks.clean_below()).min(self.log.stored_end());
         let below = self.seal_below(below)?;
         (self.order.before_removing)(below)?;
         let sources: Vec<_> = {
@@ -148,7 +148,7 @@ impl<'a> Pass<'a> {
             return Ok(below);
         };
         match writer.committed_end().filter(|_| !writer.has_uncommitted()) {
-            Some(end) => log.roll(&mut writer, end.max(log.high_watermark())).map(|()| below),
+            Some(end) => log.roll(&mut writer, end.max(log.stored_end())).map(|()| below),
             None if self.order.reach == Reach::AsDecided => Ok(base),
             None => {
                 let reason = "the active segment has appended records; commit them first, with a batch that is not empty".to_owned();

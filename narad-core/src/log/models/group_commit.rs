@@ -11,9 +11,8 @@ use shuttle::{future::block_on, thread};
 use super::explore;
 use crate::{
     error::Error,
-    format::{Batch, Offset},
-    log::group_commit::{GroupCommit, Leading, Next, Outcome, QueuedCommit, Turn},
-    runtime::promise,
+    format::Offset,
+    log::group_commit::{GroupCommit, Leading, Next, Outcome, QueuedCommit, Waiter},
     sync::{
         Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -23,7 +22,7 @@ use crate::{
 /// A stand-in for a log that commits to a list.
 #[derive(Default)]
 struct Line {
-    group_commit: GroupCommit,
+    group_commit: GroupCommit<u8>,
     led: AtomicBool,
     committed: Mutex<Vec<u8>>,
     /// Number of cycles until one panics.
@@ -44,23 +43,19 @@ impl Line {
     }
 
     fn commit(self: &Arc<Self>, id: u8) -> Answer {
-        let (slot, turn) = self.group_commit.enter_blocking(batch(id), None);
-        let outcome = match turn {
-            Turn::Done(outcome) => Some(outcome),
-            Turn::Lead => catch_unwind(AssertUnwindSafe(|| {
-                let lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
-                self.cycle(self.group_commit.take());
-                drop(lead);
-                slot.outcome()
-            }))
-            .ok(),
+        let (waiter, slot) = Waiter::thread();
+        self.group_commit.enter(QueuedCommit::new(id, 1, waiter));
+        let lead = || {
+            let _lead = Leading { group_commit: &self.group_commit, ask_worker: || self.lead_on_worker() };
+            self.cycle(self.group_commit.take());
         };
+        let outcome = catch_unwind(AssertUnwindSafe(|| slot.outcome(lead))).ok();
         answer_of(outcome)
     }
 
     async fn commit_async(self: Arc<Self>, id: u8) -> Answer {
-        let (deliver, outcome) = promise();
-        if self.group_commit.enter(batch(id), None, deliver) == Next::Worker {
+        let (waiter, outcome) = Waiter::future();
+        if self.group_commit.enter(QueuedCommit::new(id, 1, waiter)) == Next::Worker {
             self.lead_on_worker();
         }
         answer_of(outcome.await)
@@ -82,7 +77,7 @@ impl Line {
         });
     }
 
-    fn cycle(&self, members: Vec<QueuedCommit>) {
+    fn cycle(&self, members: Vec<QueuedCommit<u8>>) {
         assert!(!self.led.swap(true, Ordering::SeqCst), "two lead at a time");
         let panics = self.panics_after.as_ref().is_some_and(|left| left.fetch_sub(1, Ordering::SeqCst) == 0);
         if panics {
@@ -94,24 +89,20 @@ impl Line {
         for member in &members {
             let mut committed = self.committed.lock();
             let base = Offset::new(committed.len() as u64).unwrap();
-            committed.push(*member.batch.as_bytes().last().unwrap());
+            committed.push(member.work);
             outcomes.push(base..base.saturating_add(1));
         }
         self.led.store(false, Ordering::SeqCst);
         for (member, range) in members.into_iter().zip(outcomes) {
-            member.finish(Ok(range));
+            member.finish(Ok([range].into()));
         }
     }
-}
-
-fn batch(id: u8) -> Batch {
-    Batch::of(b"", &[id])
 }
 
 /// A future gets no outcome when its leader panicked.
 fn answer_of(outcome: Option<Outcome>) -> Answer {
     match outcome {
-        Some(Ok(range)) => Answer::Committed(range.start.get()),
+        Some(Ok(offsets)) => Answer::Committed(offsets[0].start.get()),
         Some(Err(Error::Internal { .. })) | None => Answer::Panicked,
         Some(Err(error)) => panic!("{error}"),
     }

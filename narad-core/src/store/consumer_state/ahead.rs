@@ -24,6 +24,8 @@ pub(super) struct AheadFile {
     window: usize,
     sequence: u64,
     unsynced: bool,
+    /// The slot that was last written, without the zeros at its end.
+    written: Vec<u8>,
 }
 
 impl AheadFile {
@@ -39,7 +41,7 @@ impl AheadFile {
             file.set_len(bytes.len() as u64).map_err(|error| Error::io("truncate", &path, error))?;
         }
         let slots = AheadSlots::decode(&bytes);
-        let mut ahead = Self { file, path, window: 0, sequence: 0, unsynced: false };
+        let mut ahead = Self { file, path, window: 0, sequence: 0, unsynced: false, written: Vec::new() };
         if let Some((anchor, record)) = slots.newest() {
             ahead.put(anchor, record)?;
             (ahead.window, ahead.sequence) = (1 - anchor, record.sequence);
@@ -77,7 +79,11 @@ impl AheadFile {
             acked: position.acked.clone(),
         };
         self.unsynced = true;
-        let kept = self.put(self.window, &record)?;
+        let (bytes, kept) = record.encode();
+        self.written.clear();
+        self.written
+            .extend(bytes.iter().take(bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)));
+        self.put_bytes(self.window, &bytes)?;
         if kept < position.acked.len() {
             let dropped = position.acked.len() - kept;
             tracing::debug!(file = %self.path.display(), dropped, "more settled out of order than the file holds");
@@ -85,10 +91,9 @@ impl AheadFile {
         Ok(())
     }
 
-    /// Writes a record to a slot. Returns how many of its settled offsets fit.
-    fn put(&self, slot: usize, record: &AheadRecord) -> Result<usize> {
-        let (bytes, kept) = record.encode();
-        self.put_bytes(slot, &bytes).map(|()| kept)
+    /// Writes a record to a slot.
+    fn put(&self, slot: usize, record: &AheadRecord) -> Result<()> {
+        self.put_bytes(slot, &record.encode().0)
     }
 
     fn put_bytes(&self, slot: usize, bytes: &[u8]) -> Result<()> {
@@ -107,6 +112,26 @@ impl AheadFile {
         self.window = 1 - self.window;
         self.unsynced = false;
         Ok(())
+    }
+
+    /// Returns the window if it is not synced, or else nothing.
+    pub(super) fn unsynced_slot(&self) -> &[u8] {
+        if self.unsynced { &self.written } else { &[] }
+    }
+
+    /// Makes the newer of the file and an [`unsynced_slot`](Self::unsynced_slot) durable.
+    pub(super) fn restore(disk: &dyn Disk, paths: &PartitionPaths, slot: &[u8]) -> Result<()> {
+        let mut slot = slot.to_vec();
+        slot.resize(AHEAD_SLOT_LEN, 0);
+        // After a very large sequence, the file may have started over.
+        let record = AheadRecord::decode(&slot).filter(|record| record.sequence < u64::MAX / 2);
+        let Some(record) = record else { return Ok(()) };
+        let ahead = Self::open(disk, paths)?;
+        if record.sequence <= ahead.sequence {
+            return Ok(());
+        }
+        ahead.put_bytes(ahead.window, &slot)?;
+        ahead.sync_file()
     }
 
     /// Returns true if something was written since the last sync.

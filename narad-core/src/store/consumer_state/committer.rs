@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::{
     Effort, Step, TICK, TopicPositions, TrackedPosition,
     details::Allowance,
+    journaled::{Journaled, Listed},
     topic::{Change, Recorded},
 };
 use crate::{
@@ -27,9 +28,11 @@ use crate::{
 /// Tracks the partitions whose position in memory is newer than their files.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Committer {
-    trailing: Mutex<Vec<(Arc<TopicPositions>, Arc<TrackedPosition>)>>,
+    trailing: Mutex<Vec<Listed>>,
     /// Held for a whole pass, so that a close cannot miss consumers that another pass has taken off the list.
     turn: Mutex<Allowance>,
+    /// Locked after `turn`.
+    journaled: Mutex<Journaled>,
     phases: AtomicU32,
 }
 
@@ -113,7 +116,44 @@ impl Committer {
         });
         allowance.end_pass(now);
         self.trailing.lock().splice(..0, late.into_inner());
-        (due.into_inner(), failure.into_inner().map_or(Ok(()), Err))
+        let (mut due, mut journaled) = (due.into_inner(), self.journaled.lock());
+        if !exact {
+            due = due.into_iter().chain(journaled.step(store, now, || self.listed())).min();
+        } else if let Err(error) = journaled.write(store, &self.listed())
+            // Otherwise the files have the higher sequences.
+            && journaled.is_unapplied
+        {
+            _ = failure.set(error);
+        }
+        (due, failure.into_inner().map_or(Ok(()), Err))
+    }
+
+    fn listed(&self) -> Vec<Listed> {
+        self.trailing.lock().clone()
+    }
+
+    /// Gives the files what only the journal has. A failure does not prevent a start.
+    pub(in crate::store) fn replay(&self, store: &Inner) {
+        let mut journaled = self.journaled.lock();
+        if let Err(error) = journaled.replay(store) {
+            journaled.is_unapplied = true;
+            store.count_error("consumer_state");
+            tracing::warn!(%error, "could not read or clear the positions in the journal; acked messages may come again");
+        }
+    }
+
+    /// Makes sure that the journal says nothing else about a topic than its open files do.
+    pub(in crate::store) fn update_journal(&self, store: &Inner, id: Incarnation) -> Result<()> {
+        if !self.journaled.lock().may_name(id) {
+            return Ok(());
+        }
+        let _turn = self.turn.lock();
+        self.journaled.lock().write(store, &self.listed())
+    }
+
+    /// Closes the log of positions.
+    pub(in crate::store) fn close(&self) -> Result<()> {
+        self.journaled.lock().close()
     }
 }
 

@@ -74,6 +74,7 @@ impl Store {
             let paths = guarded.existing(store, spec.incarnation)?;
             paths.map_or(Ok(false), |paths| is_beyond(&**store.runtime.disk(), &paths))
         };
+        store.committer.update_journal(store, spec.incarnation)?;
         let mut writes = 0..MOST_WRITES;
         while is_beyond()? {
             writes

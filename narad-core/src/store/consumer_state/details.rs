@@ -28,7 +28,7 @@ const BYTES_PER_SECOND: u64 = 1 << 20;
 /// Most bytes of large details per second for all partitions together. A bucket gets each write, ahead of later messages.
 const STORE_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Details up to this size cost no more than a position, and never wait for those of other partitions.
-const SMALL: u64 = 4096;
+pub(super) const SMALL: u64 = 4096;
 
 /// Limits the large details of all partitions. It changes only between passes, so no partition is always last.
 /// Those that stay open do not count. They are rarely written whole, and all others would then wait for long.
@@ -120,7 +120,6 @@ impl TrackedPosition {
         let own_due = files.details_due.filter(|_| files.details.is_some());
         let due = own_due.max(files.has_large_details.then_some(step.allowance.due));
         let is_due = due.is_none_or(|due| step.has_reached(due));
-        let interval = step.store.options.consumer_commit_interval;
         let takes_changes = |open: &DetailsFiles| {
             open.can_append() && !(open.has_many_changes() && is_due && step.may_sync())
         };
@@ -133,7 +132,7 @@ impl TrackedPosition {
             // After an error the files stay closed, so the details are written whole.
             open.append(changes)?;
             files.details = Some(open);
-            files.sync_due.get_or_insert(self.next_sync(step.now, interval));
+            self.plan_sync(files, step, false);
             return Ok(true);
         }
         if !is_due || (!step.may_sync() && files.details.is_none()) {
@@ -160,7 +159,7 @@ impl TrackedPosition {
             open.sync()?;
         }
         files.details = Some(open);
-        files.sync_due.get_or_insert(self.next_sync(step.now, interval));
+        self.plan_sync(files, step, len <= SMALL);
         files.details_due = Some(step.now.saturating_add(time_for(len, BYTES_PER_SECOND).max(TICK)));
         files.has_large_details = len > SMALL;
         if files.has_large_details && !files.keeps_details_open() {

@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 
+use super::details::SMALL;
 use crate::{
     Error, Result,
     disk::{Disk, DiskExt, File, FileExt, FileKind},
@@ -107,6 +108,25 @@ impl DetailsFiles {
         self.changes_len = 0;
         self.unsynced = Some(Unsynced { file: self.window, at: 0, bytes });
         Ok(())
+    }
+
+    /// Returns the record in the window if it is small and not synced, or else nothing.
+    pub(super) fn unsynced_whole(&self) -> &[u8] {
+        let most = SMALL + DetailsRecord::default().encoded_len() as u64;
+        match &self.unsynced {
+            Some(unsynced) if unsynced.file == self.window && self.whole_len <= most => &unsynced.bytes,
+            _ => &[],
+        }
+    }
+
+    /// Makes the newer of the files and an [`unsynced_whole`](Self::unsynced_whole) durable.
+    pub(super) fn restore(disk: &dyn Disk, paths: &PartitionPaths, bytes: &[u8]) -> Result<()> {
+        let Some(record) = DetailsRecord::decode(bytes) else { return Ok(()) };
+        let Some(mut files) = Self::open(disk, paths, &[])? else { return Ok(()) };
+        if record.sequence > files.sequence {
+            files.fill_window(bytes.to_vec())?;
+        }
+        files.sync()
     }
 
     /// Returns true if the newest whole details are durable. Only then is their sequence never used again, so that no

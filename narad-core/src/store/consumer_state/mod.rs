@@ -9,6 +9,7 @@ mod committer;
 mod cut;
 mod details;
 mod details_files;
+mod journaled;
 mod positions;
 mod recover;
 mod topic;

@@ -16,6 +16,8 @@ use crate::{
 pub(in crate::store) const TICK: Duration = Duration::from_millis(100);
 /// How far `consumer.offset` may lag while the store is open.
 const LEVEL_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the files are synced while the journal has their content.
+const JOURNALED_SYNC: Duration = Duration::from_secs(30);
 /// How long the files stay open after the last ack. Opening them again takes two fsyncs.
 const STAY_OPEN: Duration = Duration::from_secs(30);
 /// The delay before a failed write of a position is retried. It is constant: once the disk works again, a crash loses
@@ -71,7 +73,7 @@ pub(super) struct Memory {
 
 #[derive(Debug, Default)]
 pub(super) struct Files {
-    ahead: Option<AheadFile>,
+    pub(super) ahead: Option<AheadFile>,
     pub(super) details: Option<DetailsFiles>,
     /// The earliest time to write whole details again.
     pub(super) details_due: Option<Duration>,
@@ -231,8 +233,7 @@ impl TrackedPosition {
                 }
             };
             files.ahead.insert(ahead).write(position)?;
-            let interval = step.store.options.consumer_commit_interval;
-            files.sync_due.get_or_insert(self.next_sync(step.now, interval));
+            self.plan_sync(files, step, true);
         }
         Ok(true)
     }
@@ -299,8 +300,16 @@ impl TrackedPosition {
         Ok(())
     }
 
+    /// Plans the sync of a write. It can wait longer if a journal takes what was written.
+    pub(super) fn plan_sync(&self, files: &mut Files, step: Step<'_>, fits_journal: bool) {
+        let least =
+            if fits_journal && step.store.journals_positions() { JOURNALED_SYNC } else { Duration::ZERO };
+        let due = self.next_sync(step.now, step.store.options.consumer_commit_interval.max(least));
+        files.sync_due = Some(files.sync_due.map_or(due, |planned| planned.min(due)));
+    }
+
     /// Returns when this partition's next sync is due, at most one interval away.
-    pub(super) fn next_sync(&self, now: Duration, interval: Duration) -> Duration {
+    fn next_sync(&self, now: Duration, interval: Duration) -> Duration {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
         let tick_ms = TICK.as_millis() as u64;
         let phase_ms = (u64::from(self.phase) * tick_ms) % interval_ms;

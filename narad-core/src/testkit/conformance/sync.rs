@@ -45,12 +45,10 @@ pub fn sync_policy(make: impl Fn() -> Arc<dyn SyncPolicy>) {
 fn lets_commits_begin(policy: &dyn SyncPolicy, other: &dyn SyncPolicy) {
     let mut now = Duration::ZERO;
     for crowd in [0, 1, 2, 4, 64, usize::MAX].into_iter().cycle().take(PATIENCE) {
-        for describe in [NextCommit::copy, NextCommit::new] {
-            let commit = describe(now, crowd);
-            let wait = calm("6", || format!("{commit:?}"), || policy.commit_wait(&commit));
-            check("6", wait.time <= CommitWait::LONGEST, || format!("{commit:?} is to wait {:?}", wait.time));
-            now += wait.time;
-        }
+        let commit = NextCommit::new(now, crowd);
+        let wait = calm("6", || format!("{commit:?}"), || policy.commit_wait(&commit));
+        check("6", wait.time <= CommitWait::LONGEST, || format!("{commit:?} is to wait {:?}", wait.time));
+        now += wait.time;
     }
     let last = NextCommit::new(Duration::MAX, usize::MAX).after_fsyncs(u64::MAX);
     calm("6", || format!("{last:?}"), || other.commit_wait(&last));

@@ -4,6 +4,7 @@ pub(crate) mod opening;
 
 use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
+use crate::shard::ThreadLender;
 use narad_core::{
     internal::{
         metrics::series::{Families, Source},
@@ -13,7 +14,6 @@ use narad_core::{
     runtime::Runtime,
     units::secret::Secret,
 };
-use narad_produce_log::ThreadLender;
 use narad_security::{Access, AccessKey, Caller, quotas::InFlightLimit};
 use tracing::Instrument;
 
@@ -111,9 +111,8 @@ impl Broker {
         self.0.node.stop_consumes();
     }
 
-    /// Closes the broker: first consumes, then the copies to children and dead-letter topics, then the produce log, then
-    /// every log and consumer position. Running copies and the backlog of the produce log have up to `deadline` in all.
-    /// The next start does the rest.
+    /// Closes the broker: first consumes, then the copies to children and dead-letter topics, then every log and
+    /// consumer position. Running copies have up to `deadline`. The next start does the rest.
     ///
     /// # Errors
     /// The final state could not be written to disk. No acknowledged message is lost by that.

@@ -1,7 +1,6 @@
 //! Turns the errors of other crates into the broker's.
 
 use narad_meta::{MetaError, OutOfBounds};
-use narad_produce_log::ProduceLogError;
 use narad_queue::leases::QueueError;
 
 use super::BrokerError;
@@ -45,20 +44,6 @@ impl From<AuthError> for BrokerError {
             AuthError::Busy => Self::TooManyLogins,
             AuthError::Meta(error) => error.into(),
             AuthError::Hash | AuthError::Stopped => Self::Stopped,
-        }
-    }
-}
-
-impl From<ProduceLogError> for BrokerError {
-    fn from(error: ProduceLogError) -> Self {
-        match error {
-            ProduceLogError::Full => Self::Overloaded,
-            ProduceLogError::DiskFull(_) => Self::DiskFull,
-            ProduceLogError::Failed(narad_core::Error::Conflict { expected, next }) => {
-                Self::WrongOffset { expected, next }
-            }
-            ProduceLogError::Failed(source) => Self::ProduceLog(source),
-            ProduceLogError::Closed => Self::ShuttingDown,
         }
     }
 }

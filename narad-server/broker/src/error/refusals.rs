@@ -26,7 +26,8 @@ impl BrokerError {
     }
 
     /// Undoes [`at`](Self::at), for a caller that has sent no batch.
-    pub(crate) fn without_index(self) -> Self {
+    #[must_use]
+    pub fn without_index(self) -> Self {
         match self {
             Self::Message { source, .. } => *source,
             other => other,

@@ -12,7 +12,7 @@ impl BrokerError {
             Self::Away(why) => Self::Away(why.clone()),
             Self::NoTopic(topic) => Self::NoTopic(topic.clone()),
             Self::Missing(topic) => Self::Missing(Arc::clone(topic)),
-            Self::ProduceLog(error) => Self::ProduceLog(error.clone()),
+            Self::Journal(error) => Self::Journal(error.clone()),
             Self::Storage(error) => Self::Storage(error.clone()),
             Self::Unconfirmed => Self::Unconfirmed,
             Self::ReplicaAway => Self::ReplicaAway,

@@ -300,15 +300,15 @@ pub enum BrokerError {
     /// The bucket that stores the data directory did not confirm the change in time. The change may still take effect.
     #[error("the bucket did not confirm it in time; it may have been done")]
     Unconfirmed,
-    /// The topic cannot move to the bucket yet. Retry later.
+    /// Earlier messages or copies have not reached their partitions yet. Retry later.
     #[error("{0}")]
     Waiting(String),
     /// The server is shutting down.
     #[error("the server is shutting down")]
     ShuttingDown,
-    /// The produce log failed and recovers by itself. Nothing was kept.
+    /// The journal failed and recovers by itself. Nothing was kept.
     #[error("the message could not be synced to disk: {0}")]
-    ProduceLog(#[source] narad_core::Error),
+    Journal(#[source] narad_core::Error),
     /// The topic is deleted, but its directory could not be moved away. Move it by hand before you create a topic of
     /// that name.
     #[error(

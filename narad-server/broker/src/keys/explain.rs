@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use narad_core::{format::Record, identity::PartitionId};
 use narad_meta::Topic;
-use narad_produce_log::partitioner;
-use narad_queue::headers::{GROUP, PREFIX};
+use narad_queue::{
+    headers::{GROUP, PREFIX},
+    partitioner,
+};
 
 use super::{KeyHash, Placement, Spread};
 

@@ -1,7 +1,7 @@
 //! The hashes by which producers pick the partition of a key. Stored data depend on them, so none may ever change.
 
 use narad_core::identity::PartitionId;
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use serde::{Deserialize, Serialize};
 
 /// A way to pick the partition of a key.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::identity::PartitionId;
 use narad_meta::Topic;
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use serde::{Deserialize, Serialize};
 
 use super::KeyHash;

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use narad_core::identity::PartitionId;
 use narad_meta::Topic;
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 
 use super::{Key, KeyHash, Keyed, Placement, Spread};
 use crate::BrokerError;

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use narad_core::internal::trace::is_traced;
-use narad_produce_log::spans;
+use narad_queue::spans;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::{

@@ -5,8 +5,8 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
+use crate::shard::Staged;
 use narad_core::{format::Headers, internal::trace::step};
-use narad_produce_log::Staged;
 use narad_queue::headers::PREFIX;
 use narad_security::Caller;
 

@@ -7,8 +7,11 @@ use std::{
 };
 
 use narad_core::clock::Clock;
-use narad_produce_log::spans::{self, Operation};
-use narad_queue::leases::{Consume, Delivery, Runs};
+use narad_queue::{
+    leases::{Consume, Delivery, Runs},
+    spans,
+    spans::Operation,
+};
 use tracing::Instrument;
 
 use super::{

@@ -14,7 +14,6 @@ use narad_core::{
     internal::Header,
 };
 use narad_meta::{Topic, is_queue};
-use narad_produce_log::Staged;
 use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
     leases::{DeadLetter, DeadLetters},
@@ -25,6 +24,7 @@ use crate::{
     BrokerError,
     keys::{Homes, Key},
     routing::calls,
+    shard::Staged,
     topics::TopicEntry,
 };
 

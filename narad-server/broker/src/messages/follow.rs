@@ -13,8 +13,7 @@ use narad_core::{
     format::{Offset, Record},
     identity::PartitionId,
 };
-use narad_produce_log::spans::{self, Operation};
-use narad_queue::headers::GROUP;
+use narad_queue::{headers::GROUP, spans, spans::Operation};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
@@ -176,7 +175,7 @@ impl Messages {
     /// Notes the bounds of a partition, and returns the wait for later commits.
     async fn look(&self, one: &mut Followed<'_>) -> Option<BoxFuture<'static, News>> {
         let (entry, run) = one.found.as_mut().ok()?;
-        match self.watch(entry, one.rest.partition, run.next).await {
+        match self.watch(entry, one.rest.partition).await {
             Ok((kept, start, news)) => {
                 // A reader passes the gap of an accepted loss, as it passes what compaction has removed.
                 if run.records.is_empty() && kept.start == start {
@@ -199,10 +198,9 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         partition: PartitionId,
-        reach: Offset,
     ) -> Result<(Range<Offset>, Offset, BoxFuture<'static, News>), BrokerError> {
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
-        let (kept, news) = here.shard.watch(&here.hosted, partition, reach).await?;
+        let (kept, news) = here.shard.watch(&here.hosted, partition).await?;
         Ok((kept, here.hosted.log_start(partition), news))
     }
 
@@ -249,14 +247,14 @@ impl Messages {
         is_full
     }
 
-    /// Returns the offsets that a partition keeps, with the messages that were accepted before.
+    /// Returns the offsets that a partition keeps.
     pub(crate) async fn bounds_here(
         &self,
         entry: &TopicEntry,
         partition: PartitionId,
     ) -> Result<Range<Offset>, BrokerError> {
         let begun = Instant::now();
-        let kept = self.watch(entry, partition, Offset::MAX).await?.0;
+        let kept = self.watch(entry, partition).await?.0;
         self.shards.confirm_end_here(&entry.hosted, partition, begun).await.map(|()| kept)
     }
 
@@ -270,7 +268,6 @@ impl Messages {
         let begun = Instant::now();
         let entry = self.topics.get(topic).await?;
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
-        here.shard.arrived(&here.hosted).await;
         // The first search can take long. A hand-over ends it by closing the log.
         drop(here.running);
         let found = here.shard.find_created(&here.hosted, partition, wanted).await;

@@ -75,7 +75,6 @@ impl Messages {
         since_ms: i64,
         origin: &[(&str, Option<&str>)],
     ) -> Result<Vec<Receipt>, BrokerError> {
-        calls::reads::arrived(&self.shards, hosted).await;
         let mut copies = Vec::new();
         for partition in hosted.partitions() {
             let mut from = self

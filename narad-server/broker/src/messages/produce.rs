@@ -5,11 +5,10 @@ use std::{ops::Range, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId};
-use narad_produce_log::{
-    Staged,
+use narad_queue::{
+    headers::DELIVER_AT,
     spans::{self, Operation},
 };
-use narad_queue::headers::DELIVER_AT;
 use smallvec::SmallVec;
 use tracing::Instrument;
 
@@ -24,15 +23,15 @@ use crate::{
     routing::calls::{
         self,
         offset_groups::census::has_offset_group,
-        writes::{KeyState, Origin},
+        writes::{Origin, Stored},
     },
-    shard::{FirstRun, IdempotencyKey},
+    shard::{Attempt, FirstRun, IdempotencyKey, Place, Staged},
     tasks::{run_to_completion, within},
     topics::TopicEntry,
 };
 
 impl Messages {
-    /// Stores 1 to 1000 messages in order, all or none. When this returns `Ok`, they survive a power loss.
+    /// Stores 1 to 1000 messages in order, all or none. Returns their places once they survive a power loss.
     ///
     /// # Errors
     /// `Message` names the first refused message. Nothing of the batch is kept then.
@@ -42,7 +41,7 @@ impl Messages {
         mut messages: impl MessageList,
         payer: &Payer,
         first_run: Option<Box<FirstRun>>,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<Vec<Place>, BrokerError> {
         let entry = self.topics.get(topic).await?;
         let homes = self.topics.place_keys(&entry, &*messages.as_mut()).await?;
         let _producing = entry.life.turns.producing();
@@ -53,7 +52,7 @@ impl Messages {
             &entry,
             staged,
             |staged| calls::writes::produce(&self.shards, &entry.hosted, staged, first_run),
-            |()| true,
+            |_| true,
         )
         .await
         .inspect_err(refused)
@@ -67,14 +66,16 @@ impl Messages {
         messages: Vec<Message>,
         payer: &'a Payer,
         key: &'a IdempotencyKey,
-    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+    ) -> BoxFuture<'a, Result<Vec<Place>, BrokerError>> {
         Box::pin(async move {
             let work = async {
                 let entry = self.topics.get(topic).await?;
-                let first_run = match calls::writes::claim_key(&self.shards, &entry.hosted, key).await? {
-                    KeyState::Stored => return Ok(()),
-                    KeyState::Claimed(first_run) => first_run,
-                    KeyState::PerShard => return self.produce_parts_once(&entry, messages, payer, key).await,
+                let attempt =
+                    calls::writes::claim_key(&self.shards, &entry.hosted, key, messages.len()).await?;
+                let first_run = match attempt {
+                    Some(Attempt::Repeat(places)) => return Ok(places),
+                    Some(Attempt::First(first_run)) => first_run,
+                    None => return self.produce_parts_once(&entry, messages, payer, key).await,
                 };
                 let (this, payer) = (Arc::clone(self), payer.clone());
                 run_to_completion(async move {
@@ -94,15 +95,16 @@ impl Messages {
         messages: Vec<Message>,
         payer: &Payer,
         key: &IdempotencyKey,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<Vec<Place>, BrokerError> {
         let partitions = entry.topic.settings.partitions;
         let homes = self.topics.place_keys(entry, &messages).await?;
         let turn = key.partition(partitions);
         let may_split_anew = messages.len() > 1 && messages.iter().any(|message| message.partition.is_none());
         let key = &if may_split_anew { key.for_topic(&entry.topic) } else { key.clone() };
-        let places =
-            messages.iter().map(|message| (message.partition(&homes, partitions, || turn), &*message.key));
-        let used = key.shares(&entry.topic, places);
+        let asked: Vec<_> =
+            messages.iter().map(|message| message.partition(&homes, partitions, || turn)).collect();
+        let used =
+            key.shares(&entry.topic, asked.iter().copied().zip(messages.iter().map(|message| &*message.key)));
         let (admitted, staged) = match self.stage(entry, messages, &homes, Some(turn)) {
             Ok((mut staged, _)) => {
                 (self.try_admit(entry, &mut staged, payer, Some(fits_produce)).await, staged)
@@ -113,8 +115,11 @@ impl Messages {
             wait_for_original(entry, refusal).await;
         }
         // A repeat gets the first answer, whatever the topic's settings, schema and quotas say by now.
-        if admitted.is_err() && calls::writes::is_stored(&self.shards, &entry.hosted, used, key).await {
-            return Ok(());
+        if admitted.is_err()
+            && let Some(places) =
+                calls::writes::stored_before(&self.shards, &entry.hosted, used, &asked, key).await
+        {
+            return Ok(places);
         }
         admitted.inspect_err(|refusal| self.note_refusal(entry, &staged, refusal))?;
         let _admitted = entry.life.admitted.begin();
@@ -127,12 +132,12 @@ impl Messages {
         staged: Vec<Staged>,
         key: Option<&IdempotencyKey>,
         origin: Origin,
-    ) -> Result<(), BrokerError> {
+    ) -> Result<Vec<Place>, BrokerError> {
         let store = |staged| calls::writes::store(&self.shards, &entry.hosted, staged, key, origin);
-        write(entry, staged, store, |&is_new| is_new).await.map(drop)
+        write(entry, staged, store, |stored: &Stored| stored.is_new).await.map(|stored| stored.places)
     }
 
-    /// Like [`produce`](Self::produce) for one partition, but waits until the messages are in it. Returns their offsets.
+    /// Like [`produce`](Self::produce) for one partition, which the messages never leave. Returns their offsets.
     /// With `expected`, stores them only if they begin there.
     pub(crate) async fn append(
         &self,
@@ -219,7 +224,7 @@ impl Messages {
         entry: &TopicEntry,
         copies: Vec<Staged>,
     ) -> Result<(), BrokerError> {
-        self.write_to_shards(entry, copies, None, Origin::Topic).await
+        self.write_to_shards(entry, copies, None, Origin::Topic).await.map(drop)
     }
 }
 
@@ -264,7 +269,7 @@ pub(super) fn reason(error: &BrokerError) -> Option<&'static str> {
     match error {
         BrokerError::Overloaded => Some("queue_full"),
         BrokerError::DiskFull => Some("disk_full"),
-        BrokerError::ProduceLog(_) => Some("wal_failed"),
+        BrokerError::Journal(_) => Some("wal_failed"),
         BrokerError::ShuttingDown => Some("shutting_down"),
         BrokerError::ReplicaAway => Some("bucket_away"),
         BrokerError::Away(_) => Some("shard_away"),

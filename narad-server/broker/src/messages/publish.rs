@@ -1,7 +1,6 @@
 //! Produces messages for a front end that has headers of its own, or that must not store a message twice.
 
 use narad_core::format::Headers;
-use narad_produce_log::Staged;
 use narad_queue::headers::OF_FRONT_END;
 use narad_security::quotas::Exceeded;
 
@@ -20,7 +19,7 @@ use crate::{
             {self},
         },
     },
-    shard::Once,
+    shard::{Once, Staged},
     topics::TopicEntry,
 };
 
@@ -187,7 +186,6 @@ impl Messages {
             .await?;
             return Ok(vec![None; names.len()]);
         }
-        // Only the produce log can store a message and its name in one commit.
         let store = |staged| calls::queues::store_once(&self.shards, &entry.hosted, staged, names);
         Box::pin(write(entry, staged, store, |marks| marks.contains(&None))).await
     }

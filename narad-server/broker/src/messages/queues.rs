@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl Messages {
-    /// Waits for the messages that are on their way to a topic. Returns true if a partition has all its leases.
+    /// Waits for the dead letters that are on their way to a topic. Returns true if a partition has all its leases.
     pub(crate) async fn prepare_receive(
         &self,
         topic: &str,

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
+use crate::shard::Staged;
 use futures_util::future::BoxFuture;
 use narad_core::internal::trace::step;
-use narad_produce_log::Staged;
 use narad_security::{
     Caller,
     quotas::{Amount, Exceeded, Identity, Owner, RateLimits, Scope},

@@ -1,19 +1,17 @@
 //! Checks batches of records, and gives each its place in the line of its partition.
 
-use std::time::Duration;
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use narad_core::{
     format::Headers,
     identity::PartitionId,
     internal::trace::{Scope, step},
 };
-use narad_produce_log::{
-    Staged,
+use narad_queue::{
+    headers::OF_FRONT_END,
     spans::{self, Operation},
 };
-use narad_queue::headers::OF_FRONT_END;
 use narad_security::quotas::Exceeded;
 use tokio::time::sleep;
 use tracing::{Instrument, Span};
@@ -26,7 +24,7 @@ use crate::{
     BrokerError,
     keys::{Key, Keyed},
     routing::Here,
-    shard::{Appended, Offered, Placed, Sequence},
+    shard::{Appended, Offered, Placed, Sequence, Staged},
     topics::TopicEntry,
 };
 
@@ -81,7 +79,33 @@ impl RecordBatch {
 }
 
 /// The answer that a batch will get.
-pub(crate) type Answer = BoxFuture<'static, Result<Appended, BrokerError>>;
+pub(crate) struct Answer {
+    placed: Placed,
+    entry: Arc<TopicEntry>,
+    flow: Flow,
+    span: Span,
+    /// Keeps the span of the request open.
+    _request: Scope,
+}
+
+impl Answer {
+    /// Waits for the outcome of the batch, and counts it.
+    pub(crate) async fn stored(&mut self) -> Result<Appended, BrokerError> {
+        let outcome = (&mut self.placed).await;
+        let Self { entry, flow, span, .. } = self;
+        match &outcome {
+            Ok(appended) if appended.is_repeat => {}
+            Ok(_) => {
+                entry.counters(flow.partition).iter().for_each(|one| one.produced(flow.count, flow.bytes))
+            }
+            Err(error) => {
+                traced::failed(span, error);
+                reason(error).into_iter().for_each(|reason| entry.life.reject(reason, flow.count));
+            }
+        }
+        outcome
+    }
+}
 
 impl Messages {
     /// Checks a batch and gives it its place. Returns its later answer, and how long a rate limit has delayed it.
@@ -95,25 +119,12 @@ impl Messages {
         let request = traced::request_scope("append", batch.records.first().map(|first| &first.headers));
         let span = request.call(|| spans::messaging(Operation::Send, &entry.topic.name));
         traced::link_senders(&span, batch.records.iter().skip(1).map(|record| &record.headers));
-        let placed = Box::pin(self.place(&entry, batch, payer, &span)).instrument(span.clone());
-        let (placed, flow, throttled) =
-            request.clone().run(placed).await.inspect_err(|error| traced::failed(&span, error))?;
-        let answer = async move {
-            let _request = request;
-            let outcome = placed.await.unwrap_or(Err(BrokerError::Stopped));
-            match &outcome {
-                Ok(appended) if appended.is_repeat => {}
-                Ok(_) => {
-                    entry.counters(flow.partition).iter().for_each(|one| one.produced(flow.count, flow.bytes))
-                }
-                Err(error) => {
-                    traced::failed(&span, error);
-                    reason(error).into_iter().for_each(|reason| entry.life.reject(reason, flow.count));
-                }
-            }
-            outcome
+        let placed = {
+            let place = pin!(self.place(&entry, batch, payer, &span));
+            request.clone().run(place.instrument(span.clone())).await
         };
-        Ok((Box::pin(answer), throttled))
+        let (placed, flow, throttled) = placed.inspect_err(|error| traced::failed(&span, error))?;
+        Ok((Answer { placed, entry, flow, span, _request: request }, throttled))
     }
 
     async fn place(
@@ -144,10 +155,14 @@ impl Messages {
         {
             let Here { shard, running, .. } = here;
             drop(running);
-            tokio::select! {
-                () = sleep(wait).instrument(step("quota")) => throttled += wait,
-                () = shard.consumes_stopped() => throttled = max_throttle,
-            }
+            // In a box, the timer takes no room in the future of each batch.
+            let pause = Box::pin(async {
+                tokio::select! {
+                    () = sleep(wait).instrument(step("quota")) => throttled + wait,
+                    () = shard.consumes_stopped() => max_throttle,
+                }
+            });
+            throttled = pause.await;
             here = self.shards.partition_here(&entry.hosted, partition).await?;
             admitted = self.count_against_quotas(entry, &staged, payer).await;
         }
@@ -162,8 +177,7 @@ impl Messages {
             // The quotas have told only the home shard that these records use its room.
             hosted.use_room(records.as_deref().unwrap_or_default());
         }
-        let scope = Scope::current();
-        let placed = shard.offer(&hosted, Offered { partition, records, count, sequence, scope }, running)?;
+        let placed = shard.offer(hosted, Offered { partition, records, count, sequence }, running)?;
         Ok((placed, Flow { partition, count: count.into(), bytes }, throttled))
     }
 

@@ -13,7 +13,6 @@ use narad_core::{
     internal::Header,
 };
 use narad_meta::Action;
-use narad_produce_log::Staged;
 use narad_queue::{
     headers::{DELIVER_AT, GROUP, own},
     leases::{Delivery, Receipt, Settle},
@@ -30,8 +29,8 @@ use super::{
 use crate::{
     BrokerError,
     keys::Key,
-    routing::calls::{self, leases::Pick, reads::EndOf, settle},
-    shard::{Hosted, LeaseChange},
+    routing::calls::{leases::Pick, reads::EndOf, settle},
+    shard::{Hosted, LeaseChange, Staged},
     tasks::for_partitions,
     topics::TopicEntry,
 };
@@ -117,8 +116,6 @@ impl Messages {
                 missing: BTreeSet::new(),
                 refusal: None,
             };
-            // A message that was just rejected may still be in the produce log.
-            calls::reads::arrived(&self.shards, &entry.hosted).await;
             let hosted = &entry.hosted;
             let end_of = |partition: PartitionId| async move {
                 let given =

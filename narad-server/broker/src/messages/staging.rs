@@ -9,7 +9,6 @@ use narad_core::{
     units::duration::{millis, shown},
 };
 use narad_meta::MAX_DELAY_MS;
-use narad_produce_log::Staged;
 use narad_security::quotas::Exceeded;
 
 use super::{Messages, headers};
@@ -18,6 +17,7 @@ use crate::{
     error::check_time,
     keys::{Homes, Key, Keyed},
     routing::calls,
+    shard::Staged,
     topics::{TopicEntry, Turn},
 };
 
@@ -33,12 +33,12 @@ pub const MAX_BATCH_MESSAGES: usize = 1000;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Message {
     /// Picks the partition if `partition` is `None`. Empty if there is no key; at most 64 KiB. A message with a key
-    /// waits while its partition accepts no messages.
+    /// is refused while its partition accepts no messages.
     pub key: Bytes,
     /// The content: 1 byte to 1 MiB. Only a [tombstone](Self::is_tombstone) has none.
     pub payload: Bytes,
-    /// The partition, which takes precedence over the key. The message is never rerouted: it waits while this partition
-    /// accepts no messages. A compacted or ordered topic refuses another partition than that of the key.
+    /// The partition, which takes precedence over the key. The message is never rerouted: it is refused while this
+    /// partition accepts no messages. A compacted or ordered topic refuses another partition than that of the key.
     pub partition: Option<PartitionId>,
     /// When consumers may get it; at once if `None`. At most a year ahead.
     pub deliver: Option<DeliverTime>,
@@ -84,8 +84,7 @@ impl Keyed for Message {
 /// The messages of a request: a `Vec`, or an array for a single message, which needs no allocation.
 pub(crate) trait MessageList: AsMut<[Message]> + IntoIterator<Item = Message> {}
 
-impl MessageList for Vec<Message> {}
-impl MessageList for [Message; 1] {}
+impl<T: AsMut<[Message]> + IntoIterator<Item = Message>> MessageList for T {}
 
 /// When consumers may get a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -216,7 +215,6 @@ impl Messages {
 
 /// Fails if the topic takes no new messages from callers.
 pub(super) fn check_takes_produce(entry: &TopicEntry, messages: usize) -> Result<(), BrokerError> {
-    // Messages of a topic that is not served would wait in the produce log until its plugins can be built.
     entry.hosted.check_served().inspect_err(|_| entry.life.reject("unserved", messages as u64))?;
     match &entry.topic.parent {
         Some(link) if link.delay_ms > 0 => {

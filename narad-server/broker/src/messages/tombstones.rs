@@ -1,8 +1,8 @@
 //! Tombstones: messages with a key and a null payload, which delete the earlier messages of their key.
 
+use crate::shard::Staged;
 use bytes::Bytes;
 use narad_core::{format::Headers, log::Compacted};
-use narad_produce_log::Staged;
 
 use super::{MAX_KEY_BYTES, Message, Messages, produce::write};
 use crate::{BrokerError, routing::calls, tasks::for_partitions, topics::TopicEntry};
@@ -31,8 +31,6 @@ impl Messages {
         }
         let hosted = &entry.hosted;
         hosted.check_erases(&key)?;
-        // A message that an earlier release has accepted can still be rerouted, and would land behind a tombstone.
-        calls::compaction::finish_topic(&self.shards, hosted).await?;
         let key = &key;
         // Producers may have picked any partition, and the topic may have grown before it had a policy.
         let append = |partition| async move {

@@ -4,8 +4,12 @@ use narad_core::{
     format::Headers,
     internal::trace::{Scope, int, is_traced, is_untraced},
 };
-use narad_produce_log::{incoming, spans, spans::Operation};
-use narad_queue::leases::{Amended, Receipt};
+use narad_queue::{
+    incoming,
+    leases::{Amended, Receipt},
+    spans,
+    spans::Operation,
+};
 use tracing::Span;
 
 use super::{headers::trace_context, settle::name_of};

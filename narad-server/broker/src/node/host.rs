@@ -18,9 +18,6 @@ use crate::{
     shard::OtherShards,
 };
 
-/// How long a shard that is given away moves its backlog to the partitions. The next owner moves the rest.
-const BACKLOG: Duration = Duration::from_secs(1);
-
 /// Why a shard leaves a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leave {
@@ -76,16 +73,13 @@ impl ShardHost {
     /// # Errors
     /// The final state could not be written. No acknowledged message is lost by that.
     pub async fn close(&self, shard: u32, why: Leave) -> Result<(), BrokerError> {
-        if why == Leave::Lost {
-            return self.0.close_shard(shard, Duration::ZERO).await;
-        }
         let served = self.0.shards.served.borrow().get(&shard).cloned();
         let mut _no_changes = None;
-        if let Some(served) = served {
+        if let Some(served) = served.filter(|_| why != Leave::Lost) {
             _no_changes = served.end_changes().await;
             served.shard.stop_copies(COPIES_WAIT).await;
         }
-        self.0.close_shard(shard, BACKLOG).await
+        self.0.close_shard(shard, Duration::ZERO).await
     }
 
     /// Waits until this node has the metadata. Returns why it cannot serve some topics, if it cannot.

@@ -12,16 +12,8 @@ use super::Observer;
 use crate::shard::Readiness;
 
 /// What the problems of the whole broker begin with.
-const OF_THE_BROKER: [&str; 8] = [
-    "produce log: ",
-    "bucket: ",
-    "disk: ",
-    "etcd: ",
-    "metadata: ",
-    "local partitions: ",
-    "shard ",
-    "this node ",
-];
+const OF_THE_BROKER: [&str; 8] =
+    ["journal: ", "bucket: ", "disk: ", "etcd: ", "metadata: ", "local partitions: ", "shard ", "this node "];
 /// What stands before the name of a group in a problem.
 const OF_GROUP: &str = " of group ";
 /// Stands for all problems that the caller may not see.
@@ -102,7 +94,7 @@ impl Sight<'_> {
     fn shows(&self, labels: &Labels) -> bool {
         let topic = labels.iter().find(|(label, _)| *label == "topic").map_or("", |(_, name)| name);
         labels.iter().all(|(label, name)| match label {
-            // Only the produce log has a slash in its name.
+            // Only the journal has a slash in its label.
             "topic" | "parent" | "child" => {
                 self.visible.contains(name) || name.contains('/') || self.sees_groups(name)
             }

@@ -59,7 +59,7 @@ metrics! {
     FANOUT_COMMITTED = Counter "narad_fanout_committed_total", "Messages copied to a child, repeats included.";
     FANOUT_DROPPED = Counter "narad_fanout_child_dropped_messages", "Messages that a child never gets: retention took them first, or they could not be read.";
 
-    FSYNC = Histogram "narad_storage_fsync_duration_seconds", "How long fsyncs of a partition's log took; the produce log is topic=\"ingress/produce\", and with a bucket also topic=\"ingress-local\".";
+    FSYNC = Histogram "narad_storage_fsync_duration_seconds", "How long fsyncs of a partition's log took; the journal is topic=\"ingress/produce\", and with a bucket also topic=\"journal-local\".";
     FLUSH = Histogram "narad_storage_flush_duration_seconds", "How long writes of frames to a partition's log took, fsync left out.";
     FLUSH_BYTES = Counter "narad_storage_flush_bytes_total", "Bytes of frames written to a partition's log.";
     RETENTION_BYTES = Counter "narad_storage_retention_bytes_deleted_total", "Bytes that retention deleted, by the policy's reason.";
@@ -81,8 +81,10 @@ metrics! {
     OPEN_LOGS = Gauge "narad_open_partition_logs", "Partitions whose log is open.";
     TOPICS = Gauge "narad_topics_total", "Topics.";
     PARTITIONS = Gauge "narad_partitions_total", "Partitions of all topics.";
-    PRODUCE_LOG_FAILED = Gauge "narad_ingress_wal_failed", "1 while nothing can be produced.";
-    DISPATCH_BACKLOG = Gauge "narad_ingress_dispatch_backlog_records", "Messages acknowledged and not yet in their partitions.";
+    JOURNAL_FAILED = Gauge "narad_ingress_wal_failed", "1 while nothing can be produced.";
+    DISPATCH_BACKLOG = Gauge "narad_ingress_dispatch_backlog_records", "Acknowledged messages that their partitions cannot store now.";
+    JOURNAL_TAIL_BYTES = Gauge "narad_journal_tail_bytes", "Bytes of messages that wait in memory for a flush to their partitions.";
+    JOURNAL_CHECKPOINT_AGE = Gauge "narad_journal_checkpoint_age_seconds", "Age of the oldest entry of the journal that no checkpoint has passed; 0 without one.";
     REAPER_RESTARTS = Gauge "narad_reaper_restarts", "Threads that looked after logs, hung and were replaced.";
     BOOT_DURATION = Gauge "narad_boot_duration_seconds", "How long the start took until every partition was open; absent until then.";
     QUARANTINED = Gauge "narad_quarantined_copies", "Directories of topics that were set aside, looked at once a minute at most.";

@@ -29,8 +29,8 @@ use crate::{
     topics::{Outcome, TopicEntry},
 };
 
-/// The `topic` label of the produce log: its directory. No topic can have this name.
-const PRODUCE_LOG: &str = "ingress/produce";
+/// The `topic` label of the journal. No topic can have this name.
+const JOURNAL: &str = "ingress/produce";
 /// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
 const READING: Duration = Duration::from_millis(200);
 
@@ -108,7 +108,9 @@ impl Observer {
         links(&gauges.links, out);
         let none = Labels::none();
         out.add(metric_names::DISPATCH_BACKLOG, &none, gauges.backlog);
-        out.add(metric_names::PRODUCE_LOG_FAILED, &none, u64::from(gauges.produce_log_failed));
+        out.add(metric_names::JOURNAL_FAILED, &none, u64::from(gauges.journal_failed));
+        out.add(metric_names::JOURNAL_TAIL_BYTES, &none, gauges.tail_bytes);
+        out.add(metric_names::JOURNAL_CHECKPOINT_AGE, &none, gauges.checkpoint_age);
         out.add_known(metric_names::DATA_DIR_AVAILABLE, &none, gauges.available_bytes);
         let usage = calls::reports::usage(&self.shards).await;
         out.add_known(metric_names::BOOT_DURATION, &none, usage.startup);
@@ -156,15 +158,15 @@ fn topic(entry: &TopicEntry, out: &mut Families) {
     }
 }
 
-/// Adds the series of the logs: those of existing topics, and the produce log's.
+/// Adds the series of the logs: those of existing topics, and the journals'.
 fn engine_logs(logs: &[Arc<LogMetrics>], entries: &[Arc<TopicEntry>], out: &mut Families) {
     let topics: HashMap<&str, Incarnation> =
         entries.iter().map(|entry| (&*entry.topic.name, entry.topic.id)).collect();
     for log in logs {
         let identity = log.identity();
         let topic = match identity.incarnation {
-            None if &*identity.name == "ingress" => PRODUCE_LOG,
-            // The local produce log, which is named after its directory.
+            None if &*identity.name == "journal" => JOURNAL,
+            // The local journal, which is named after its directory.
             None => &*identity.name,
             Some(id) if topics.get(&*identity.name) == Some(&id) => &*identity.name,
             Some(_) => continue,

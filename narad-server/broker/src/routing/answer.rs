@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use narad_core::internal::trace::Scope;
-use narad_produce_log::spans;
+use narad_queue::spans;
 use tokio::time::sleep;
 
 use super::{

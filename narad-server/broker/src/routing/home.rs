@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use crate::shard::Staged;
 use narad_meta::{Group, Topic};
-use narad_produce_log::Staged;
 use narad_security::quotas::Exceeded;
 use serde_json::Value;
-use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{Served, Shards};
 use crate::{
@@ -93,10 +92,7 @@ impl Shards {
         first.ok_or_else(|| BrokerError::Away(format!("node {} is not the leader", self.node_id())))
     }
 
-    pub(crate) async fn move_to_bucket(
-        &self,
-        topic: &Topic,
-    ) -> Result<OwnedRwLockWriteGuard<()>, BrokerError> {
+    pub(crate) async fn move_to_bucket(&self, topic: &Topic) -> Result<(), BrokerError> {
         self.home.move_to_bucket(topic).await
     }
 }

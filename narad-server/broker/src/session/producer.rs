@@ -9,8 +9,8 @@ use narad_security::quotas::Slot;
 use super::Session;
 use crate::{
     BrokerError,
-    messages::{Message, MessageList, Payer},
-    shard::IdempotencyKey,
+    messages::{Message, Payer},
+    shard::{IdempotencyKey, Place},
 };
 
 /// Produces to one topic. Counts as one produce in flight until it is dropped.
@@ -48,7 +48,7 @@ impl<'a> Producer<'a> {
     /// # Errors
     /// `Quota` if a quota of the topic or of a user is used up. After an error, nothing of the message is kept.
     pub async fn produce(&self, message: Message) -> Result<(), BrokerError> {
-        self.send([message]).await.map_err(BrokerError::without_index)
+        self.send([message]).await.map(drop).map_err(BrokerError::without_index)
     }
 
     /// Stores 1 to 1000 messages in order, all or none. Returns how many, once they are synced to disk.
@@ -57,20 +57,37 @@ impl<'a> Producer<'a> {
     /// `Quota`, as for one message. `Message` names the first refused message. Nothing of the batch is kept then.
     pub async fn produce_batch(&self, messages: Vec<Message>) -> Result<usize, BrokerError> {
         let count = messages.len();
-        self.send(messages).await.map(|()| count)
+        self.send(messages).await.map(|_| count)
+    }
+
+    /// Like [`produce_batch`](Self::produce_batch), but returns the place of each message, in their order. A consumer
+    /// can read them there at once. `messages` is a `Vec` or an array.
+    ///
+    /// An [idempotent](Self::idempotent) repeat gets the places of the first attempt. It gets none if an earlier release
+    /// stored that attempt, or if the broker cannot read its note.
+    ///
+    /// # Errors
+    /// As [`produce_batch`](Self::produce_batch).
+    pub async fn send(
+        &self,
+        messages: impl AsMut<[Message]> + IntoIterator<Item = Message>,
+    ) -> Result<Vec<Place>, BrokerError> {
+        let all = &self.session.parts.messages;
+        match &self.request {
+            None => all.produce(self.topic, messages, &self.payer, None).await,
+            Some(key) => all.produce_once(self.topic, Vec::from_iter(messages), &self.payer, key).await,
+        }
     }
 
     /// Commits 1 to 1000 messages to `partition`, all or none, and returns their offsets once they are synced to disk.
     ///
     /// The messages follow each other without a gap, behind every message of the partition whose produce has returned.
-    /// They never go to another partition, whatever their keys are. So unlike [`produce_batch`](Self::produce_batch),
-    /// this waits while the partition is slow, and fails while it fails. If the future is dropped, the messages may
-    /// still be committed.
+    /// They never go to another partition, whatever their keys are, so this fails while the partition fails. If the
+    /// future is dropped, the messages may still be committed.
     ///
     /// # Errors
     /// As [`produce_batch`](Self::produce_batch). `Invalid` for a partition that the topic does not have, for a message
-    /// that names another one, and after [`idempotent`](Self::idempotent). `Overloaded` if earlier messages do not
-    /// reach the partition in time; `ProduceLog` if the partition fails.
+    /// that names another one, and after [`idempotent`](Self::idempotent).
     pub async fn append(
         &self,
         partition: PartitionId,
@@ -79,7 +96,7 @@ impl<'a> Producer<'a> {
         if self.request.is_some() {
             return Err(BrokerError::invalid(
                 "Idempotency-Key",
-                "an append takes none: a repeat could not get the offsets",
+                "an append takes none: use `send`, which gives a repeat its offsets",
             ));
         }
         self.session.parts.messages.append(self.topic, partition, None, messages, &self.payer).await
@@ -105,13 +122,5 @@ impl<'a> Producer<'a> {
         let append =
             self.session.parts.messages.append(self.topic, partition, Some(expected), messages, &self.payer);
         Box::pin(append).await
-    }
-
-    async fn send(&self, batch: impl MessageList) -> Result<(), BrokerError> {
-        let messages = &self.session.parts.messages;
-        match &self.request {
-            None => messages.produce(self.topic, batch, &self.payer, None).await,
-            Some(key) => messages.produce_once(self.topic, Vec::from_iter(batch), &self.payer, key).await,
-        }
     }
 }

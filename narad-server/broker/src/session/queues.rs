@@ -72,8 +72,8 @@ impl Producer<'_> {
 }
 
 impl Consumer<'_> {
-    /// Like [`consume`](Self::consume), with two differences. It finds every message whose produce has returned, and
-    /// each dead letter whose last lease has ended. And an ordered topic gives several messages of a key at once.
+    /// Like [`consume`](Self::consume), with two differences. It finds each dead letter whose last lease has ended.
+    /// And an ordered topic gives several messages of a key at once.
     ///
     /// # Errors
     /// As [`consume`](Self::consume).

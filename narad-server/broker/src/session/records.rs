@@ -16,7 +16,7 @@ use super::Session;
 use crate::{
     BrokerError,
     memory::Held,
-    messages::{Answer, ReadFrom, ReadLimits, RecordBatch, request_scope},
+    messages::{Answer, Payer, ReadFrom, ReadLimits, RecordBatch, request_scope},
     shard::{Appended, Created, CreatedAt, PartitionRun},
 };
 
@@ -24,14 +24,17 @@ use crate::{
 #[derive(Debug)]
 pub struct Appender<'a> {
     session: &'a Session,
+    payer: Payer,
     slot: Arc<Slot>,
 }
 
 /// A batch that has its place in its partition. It is committed even if this is dropped.
+///
+/// Await it or drop it soon: a move of its shard waits for that.
 pub struct Appending {
     answer: Answer,
     throttled: Duration,
-    slot: Arc<Slot>,
+    _slot: Arc<Slot>,
 }
 
 impl fmt::Debug for Appending {
@@ -44,7 +47,7 @@ impl Appender<'_> {
     /// Checks a batch and gives it its place in its partition, without waiting for the commit.
     ///
     /// The batch comes behind each batch whose `begin` has returned, and behind each message whose produce has. Batches
-    /// of a partition share fsyncs, and partitions commit at the same time. So begin all batches, and then await them.
+    /// share fsyncs, also across partitions. So begin all batches, and then await them.
     ///
     /// # Errors
     /// `Forbidden`; `NoTopic`; `Invalid` for a partition that the topic does not have; `NotOwner`, `Away` or `Moved`
@@ -59,9 +62,8 @@ impl Appender<'_> {
         Box::pin(async move {
             let session = self.session;
             session.check(Action::Produce, topic)?;
-            let (answer, throttled) =
-                session.parts.messages.begin_append(topic, batch, &session.payer()).await?;
-            Ok(Appending { answer, throttled, slot: Arc::clone(&self.slot) })
+            let (answer, throttled) = session.parts.messages.begin_append(topic, batch, &self.payer).await?;
+            Ok(Appending { answer, throttled, _slot: Arc::clone(&self.slot) })
         })
     }
 }
@@ -78,9 +80,8 @@ impl Appending {
     /// # Errors
     /// `OutOfSequence`; `OldEpoch`; the refusals of [`Appender::begin`]; a failure of the disk or the bucket. After
     /// `Unconfirmed` and `InDoubt` the batch may be stored. With a sequence, a repeat is always safe.
-    pub async fn stored(self) -> Result<Appended, BrokerError> {
-        let _slot = self.slot;
-        self.answer.await
+    pub async fn stored(mut self) -> Result<Appended, BrokerError> {
+        self.answer.stored().await
     }
 }
 
@@ -90,7 +91,8 @@ impl Session {
     /// # Errors
     /// `TooManyInFlight`.
     pub fn appender(&self) -> Result<Appender<'_>, BrokerError> {
-        Ok(Appender { session: self, slot: Arc::new(self.parts.users.produces.take(self.identity())?) })
+        let slot = Arc::new(self.parts.users.produces.take(self.identity())?);
+        Ok(Appender { session: self, payer: self.payer(), slot })
     }
 
     /// Reads partitions of any topics by offset, without leases. Returns an outcome for each, in their order. It counts
@@ -129,8 +131,7 @@ impl Session {
         })
     }
 
-    /// Returns the offsets that a partition keeps: from the oldest one to the high watermark. They include the messages
-    /// that were accepted before, unless these take more than a second to arrive.
+    /// Returns the offsets that a partition keeps: from the oldest one to the high watermark.
     ///
     /// # Errors
     /// As a partition in [`read_here`](Self::read_here), but each caller that may see the topic may ask.

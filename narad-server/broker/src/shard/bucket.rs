@@ -1,7 +1,7 @@
 //! Waits for the replica of the data directory, such as a bucket. Except for local topics, the broker acknowledges
 //! nothing until the replica has it.
 
-use std::{future::pending, io, pin::Pin, time::Duration};
+use std::{future::pending, pin::Pin, time::Duration};
 
 use narad_core::{
     internal::{Replica, trace::step},
@@ -108,13 +108,8 @@ impl Bucket {
     /// `Unconfirmed`: it may get there later, or never.
     pub(super) async fn settled(&self) -> Result<(), BrokerError> {
         let Some(replica) = self.replica() else { return Ok(()) };
-        confirmed(replica.settled()).await
-    }
-
-    /// Like [`settled`](Self::settled), for the commits that have succeeded. It does not wait for later changes.
-    pub(super) async fn commits_settled(&self) -> Result<(), BrokerError> {
-        let Some(replica) = self.replica() else { return Ok(()) };
-        confirmed(replica.commits_settled()).await
+        let _step = step("bucket.wait");
+        timeout(PATIENCE, replica.settled()).await.ok().and_then(Result::ok).ok_or(BrokerError::Unconfirmed)
     }
 }
 
@@ -123,11 +118,6 @@ impl Shard {
     /// meanwhile.
     pub(crate) async fn in_a_hurry<T>(&self, work: Pin<&mut impl Future<Output = T>>) -> T {
         self.bucket.hurry(Duration::ZERO, work).await
-    }
-
-    /// Waits until the bucket has the commits that have succeeded.
-    pub(crate) async fn commits_settled(&self) -> Result<(), BrokerError> {
-        self.bucket.commits_settled().await
     }
 
     /// Returns true if the data directory is kept in a bucket.
@@ -148,13 +138,5 @@ impl Shard {
     /// Writes to the bucket. Success proves that no other process had taken the shard over when this call began.
     pub(crate) async fn prove_ownership(&self) -> Result<(), BrokerError> {
         self.bucket.prove_ownership().await
-    }
-}
-
-async fn confirmed(wait: impl Future<Output = io::Result<()>>) -> Result<(), BrokerError> {
-    let _step = step("bucket.wait");
-    match timeout(PATIENCE, wait).await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) | Err(_) => Err(BrokerError::Unconfirmed),
     }
 }

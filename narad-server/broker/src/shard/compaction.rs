@@ -57,11 +57,6 @@ impl Shard {
         blocking(move || plugins.check_compaction(&policy, by_admin)).await?
     }
 
-    /// Waits until the accepted messages of a topic are in their partitions, and no crash can repeat them.
-    pub(crate) async fn finish_topic(&self, hosted: &Hosted) -> Result<(), BrokerError> {
-        self.produce_logs.finish_topic(&hosted.topic).await
-    }
-
     /// Waits until the messages that are being copied from a topic are in its children and its dead-letter topic.
     pub(crate) async fn finish_copies(&self, hosted: &Hosted) -> Result<(), BrokerError> {
         let copies = async {
@@ -81,7 +76,7 @@ impl Shard {
     ) -> Result<Compacted, BrokerError> {
         hosted.check_here(partition)?;
         hosted.compaction()?;
-        self.finish_topic(hosted).await?;
+        self.deliver_old(hosted).await?;
         let turn = Arc::clone(&hosted.state.compacting).lock_owned().await;
         let store = self.store.clone();
         let spec = Arc::clone(hosted.spec()?);

@@ -11,12 +11,11 @@ use narad_core::{
     identity::PartitionId,
     log::Log,
 };
-use narad_produce_log::partitions::with_open_log;
+use narad_queue::partitions::with_open_log;
 
 use super::{
     Hosted, Shard,
     anchor::{Anchor, is_gone},
-    demand::reading,
     reads::failed,
 };
 use crate::{BrokerError, tasks::blocking};
@@ -173,7 +172,6 @@ impl Shard {
     ) -> Result<Option<CreatedAt>, BrokerError> {
         let state = hosted.state_of(partition)?;
         let spec = hosted.spec()?;
-        let _reading = reading(self, hosted).await;
         let search = |log: Log| {
             let times = Arc::clone(state.create_times.get_or_init(Arc::default));
             async move {

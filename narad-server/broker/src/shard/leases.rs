@@ -1,6 +1,6 @@
 //! Leases messages from the queue of a group, and settles the leases.
 
-use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
@@ -12,16 +12,8 @@ use narad_queue::{
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::{
-    Hosted, Shard,
-    demand::{consuming, reading},
-    reads,
-    topics::{groups::InUse, waiting},
-};
+use super::{Hosted, Shard, reads, topics::groups::InUse};
 use crate::{BrokerError, tasks::for_partitions};
-
-/// How long a purge waits for accepted messages to reach their partitions.
-const ARRIVAL: Duration = Duration::from_secs(10);
 
 /// What a consumer does with a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,13 +45,11 @@ impl Shard {
         runs: Option<&Runs>,
     ) -> Result<Vec<Delivery>, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let mut reading = consuming(self, hosted, request).await;
         let consumed = match runs {
-            None => reading.watch(pin!(self.queues.consume(&queue, request))).await,
-            Some(runs) => {
-                reading.watch(Box::pin(self.queues.consume_runs(&queue, request, *runs)).as_mut()).await
-            }
+            None => self.queues.consume(&queue, request).await,
+            Some(runs) => Box::pin(self.queues.consume_runs(&queue, request, *runs)).await,
         };
+        self.common.note_busy();
         match consumed {
             Ok(deliveries) => Ok(deliveries),
             Err(error) => Err(Box::pin(failed(self, hosted, error)).await),
@@ -69,7 +59,6 @@ impl Shard {
     /// Returns true if a consume that does not wait would get nothing. Leases nothing.
     pub(crate) async fn is_empty(&self, hosted: &Hosted, group: Option<&str>) -> Result<bool, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let _reading = reading(self, hosted).await;
         Ok(is_empty(&self.queues, &queue).await?)
     }
 
@@ -142,8 +131,7 @@ impl Shard {
     /// Settles all messages that the partitions have now.
     pub(crate) async fn purge(&self, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
-        let arrived = tokio::time::timeout(ARRIVAL, self.produce_logs.clear_of(hosted.topic.id)).await;
-        arrived.map_err(|_| BrokerError::Waiting("a purge waits for earlier messages".to_owned()))?;
+        self.deliver_old(hosted).await?;
         match for_partitions(hosted.partitions_here(), |one| {
             self.queues.settle_below(&queue, one, Offset::MAX)
         })
@@ -160,22 +148,13 @@ impl Shard {
         hosted: &Hosted,
         since_ms: Option<i64>,
     ) -> Result<Backlog, BrokerError> {
-        let _reading = reading(self, hosted).await;
-        let on_their_way = &self.produce_logs.waiting(Some(hosted.topic.id)).await;
         let count = |partition| async move {
             let from = match since_ms {
                 Some(since_ms) => self.offset_at(hosted, partition, since_ms).await?.offset,
                 None => Offset::ZERO,
             };
             match self.queues.backlog(hosted.queue()?, partition, from, since_ms).await {
-                Ok(mut count) => {
-                    let more = on_their_way.of(hosted.topic.id, partition);
-                    let delayed =
-                        waiting::delayed(self, hosted, partition).saturating_sub(count.delayed).min(more);
-                    count.delayed += delayed;
-                    count.visible += more - delayed;
-                    Ok(count)
-                }
+                Ok(count) => Ok(count),
                 Err(error) => Err(failed(self, hosted, error).await),
             }
         };

@@ -1,4 +1,4 @@
-//! A shard owns one data directory: its store, produce logs, queues, fan-out and idempotency keys.
+//! A shard owns one data directory: its store, journals, queues, fan-out and idempotency keys.
 //!
 //! The rest of the broker calls the methods of [`Shard`], each in the file of its subject. None hands out a log, a queue
 //! or the store, so `routing` can pass them on to another node. A call for all partitions of a topic means those that
@@ -7,35 +7,37 @@
 //! A shard checks no rights and no quotas. No caller tells it what has changed in the metadata: it follows them
 //! (`topics/follow.rs`).
 //!
-//! A message is stored in `writes.rs`, leased in `leases.rs`, and read by offset in `reads.rs`.
+//! A message is stored in `writes/`, leased in `leases.rs`, and read by offset in `reads.rs`.
 
 mod anchor;
 mod appends;
 mod bucket;
 mod compaction;
 mod create_times;
-mod demand;
 mod files;
+mod journals;
 mod leases;
 mod metadata;
 mod offset_groups;
+mod old_messages;
 mod open;
 mod others;
 mod parcel;
 mod pause;
 mod plugins;
 mod present_end;
-mod produce_logs;
 mod reads;
 mod repeats;
 mod reports;
 mod running_calls;
 mod seek;
+mod staged;
 mod startup;
 mod state;
 mod table_file;
 mod tables;
 mod tails;
+mod thread_lender;
 mod topics;
 mod trim;
 mod writes;
@@ -54,6 +56,7 @@ pub use self::{
     },
     seek::{Seek, SeekTo},
     tails::{PartitionRun, RECORD_OVERHEAD_BYTES},
+    writes::Place,
 };
 pub(crate) use self::{
     appends::{Offered, Placed},
@@ -68,7 +71,7 @@ pub(crate) use self::{
     others::OtherShards,
     parcel::Parcel,
     repeats::{
-        idempotency::FirstRun,
+        idempotency::{Attempt, FirstRun},
         once::PURGE,
         shares::{Bookmark, Share, Travelling},
     },
@@ -78,9 +81,11 @@ pub(crate) use self::{
     },
     running_calls::RunningCalls,
     seek::no_such_offset,
+    staged::Staged,
     state::Shard,
     tables::{Scope, Tables},
     tails::{News, counted_bytes},
+    thread_lender::ThreadLender,
     topics::{
         group_expiry::sweep_pause,
         hosted::{Hosted, check_partition},

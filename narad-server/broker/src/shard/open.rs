@@ -11,20 +11,21 @@ use narad_backup::UNFINISHED;
 use narad_core::{
     disk::Disk,
     internal::if_there,
-    plugin::Registry,
+    log::JournalOptions,
+    plugin::{Registry, SyncPolicy},
     runtime::Runtime,
     store::{Store, StoreOptions},
 };
 use narad_meta::{MetaStore, RedbMetaStore, is_local_shard};
-use narad_produce_log::{ThreadLender, partitions::Partitions};
 use narad_queue::{
     fanout::{self, Fanout},
     leases::{DeadLetters, Queues},
+    partitions::Partitions,
 };
 use rustix::process::{Resource, getrlimit};
 
 use super::{
-    Metadata, Shard,
+    Metadata, Shard, ThreadLender,
     bucket::Bucket,
     files::{
         directories,
@@ -32,9 +33,9 @@ use super::{
         unreported::{self, Unreported},
         upgrade::LastRun,
     },
+    old_messages::OldMessages,
     others::Others,
     plugins::{Plugins, WakeRelay},
-    produce_logs::ProduceLogs,
     repeats::idempotency,
     reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
     startup::{self, Startup},
@@ -42,7 +43,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    settings::{BrokerSettings, Storage},
+    settings::{BrokerSettings, MIN_JOURNAL_BYTES, Storage},
     tasks::blocking,
 };
 
@@ -154,7 +155,7 @@ impl Shard {
         Ok(Arc::new(shard))
     }
 
-    /// Builds the parts from the bottom up: plugins, files, queues, catalog, produce logs, fan-out.
+    /// Builds the parts from the bottom up: plugins, files, queues, catalog, fan-out.
     pub(super) async fn open_parts(
         runtime: Runtime,
         common: &Arc<Common>,
@@ -166,12 +167,12 @@ impl Shard {
         // Check the plugins first, so that an invalid configuration leaves the directory untouched.
         let plugins = Plugins::new(Arc::clone(&common.registry), settings.storage.clone())?;
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
-        let sync = plugins.produce_log_sync()?;
+        let sync = plugins.journal_sync()?;
 
-        let Files { store, metadata, metastore, last_run, unreported } = {
+        let Files { store, metadata, metastore, last_run, unreported, old } = {
             let runtime = runtime.clone();
             let common = Arc::clone(common);
-            blocking(move || open_files(&runtime, &common, role, metadata)).await??
+            blocking(move || open_files(&runtime, &common, role, metadata, sync)).await??
         };
         let bucket = Bucket::of(&runtime);
         let meta = Metadata::new(metadata, bucket.clone());
@@ -181,11 +182,10 @@ impl Shard {
         let signals = Arc::<fanout::Signals>::default();
         let own_wakes = [queues.notifier(), Arc::<fanout::Signals>::clone(&signals)];
         let wake = WakeRelay::new(own_wakes, &runtime, configured_wake);
-        let has_notifier = wake.has_configured();
         let plugins = plugins.with_store(store.clone(), role.number(), Arc::new(wake));
 
         let groups = Arc::<Groups>::default();
-        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups), has_notifier };
+        let readers = Readers { queues: Arc::clone(&queues), groups: Arc::clone(&groups) };
         let place = (role, Arc::clone(common));
         let catalog = Arc::new(Catalog::new(
             runtime.clone(),
@@ -194,25 +194,22 @@ impl Shard {
             store.clone(),
             plugins,
             readers,
-            unreported,
+            (unreported, old),
         ));
-        let rolls_by_age = metastore.is_none() || catalog.recognize_unused_topics(last_run).await;
+        if metastore.is_some() {
+            catalog.recognize_unused_topics(last_run).await;
+        }
+        // The first commit to a partition needs the groups.
+        match meta.groups().await {
+            Ok(stored) => groups.load(stored, &**runtime.clock()),
+            Err(error) => {
+                warn_if_unclean(catalog.old.close().await);
+                warn_if_unclean(close_files(metastore.as_deref(), store).await);
+                return Err(error.into());
+            }
+        }
 
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
-        let open_produce_logs = async {
-            // A produce log commits as soon as it is open, and a first commit needs the groups.
-            groups.load(meta.groups().await?, &**runtime.clock());
-            Ok(ProduceLogs::open(&runtime, &store, &partitions, &settings.storage, sync, rolls_by_age)
-                .await?)
-        };
-        let produce_logs = match open_produce_logs.await {
-            Ok(produce_logs) => produce_logs,
-            Err(error) => {
-                warn_if_unclean(close_files(metastore.as_deref(), store).await);
-                return Err(error);
-            }
-        };
-
         let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, (&settings.fanout).into());
         let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
         store.set_followers(Arc::new(needs));
@@ -227,7 +224,8 @@ impl Shard {
             last_check: super::present_end::LastCheck::default(),
             meta,
             catalog,
-            produce_logs,
+            last_pass: parking_lot::Mutex::default(),
+            is_closed: false.into(),
             requests: Arc::default(),
             queues,
             groups,
@@ -284,15 +282,16 @@ impl Shard {
         self.in_a_hurry(pin!(self.copies_stopped.get_or_init(stop))).await;
     }
 
-    /// Closes the shard: first consumes, then the produce logs and the copies, then every log and consumer position.
-    /// The produce logs have up to `deadline` to move their backlog to the partitions.
+    /// Closes the shard: first consumes, then the copies, then every log and consumer position. Running copies have up
+    /// to `deadline`.
     ///
     /// # Errors
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.stop_consumes();
         let close = async {
-            tokio::join!(self.produce_logs.close(deadline), self.stop_copies(deadline));
+            self.stop_copies(deadline).await;
+            self.stop_deliveries().await;
             group_expiry::store_uses(self).await;
             close_files(self.metastore(), self.store.clone()).await
         };
@@ -329,6 +328,9 @@ fn store_options(settings: &Storage) -> StoreOptions {
     options.held_position_files = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
     options.idle_eviction = unless_off(settings.idle_log_eviction_ms);
     options.cold_walk = unless_off(settings.cold_retention_walk_ms);
+    let journal = options.journal.insert(JournalOptions::default());
+    journal.bytes = settings.journal_bytes;
+    journal.prepare_segments = settings.prepare_segments;
     options
 }
 
@@ -339,6 +341,7 @@ struct Files {
     metastore: Option<Arc<RedbMetaStore>>,
     last_run: LastRun,
     unreported: Unreported,
+    old: OldMessages,
 }
 
 /// Opens the store. Without `metadata` from elsewhere, also opens the metastore. Blocks.
@@ -347,14 +350,37 @@ fn open_files(
     common: &Common,
     role: Role,
     metadata: Option<Arc<dyn MetaStore>>,
+    sync: Arc<dyn SyncPolicy>,
 ) -> Result<Files, BrokerError> {
     let dir = &role.dir(&common.settings.storage.data_dir);
     let last_run = LastRun::read(&**runtime.disk(), dir)?;
     let unreported = Unreported::open(runtime, dir, role)?;
-    let store = Store::open(runtime, dir, common.options.clone())?;
+    let was_served = metadata.is_none() && runtime.disk().metadata(&dir.join("journal")).is_ok();
+    let store = Store::open(runtime, dir, with_journal(runtime, common.options.clone(), sync))?;
+    let start = || -> Result<Files, BrokerError> {
+        if metadata.is_none() {
+            refuse_unfinished_restore(&**runtime.disk(), &store)?;
+            refuse_lost_metadata(&**runtime.disk(), &store, was_served)?;
+        }
+        start_store(runtime, store.clone(), metadata, last_run, unreported)
+    };
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
-    start_store(runtime, store.clone(), metadata, last_run, unreported)
-        .inspect_err(|_| warn_if_unclean(store.close()))
+    start().inspect_err(|_| warn_if_unclean(store.close()))
+}
+
+/// Completes the options of the journal for one shard. Call it in a context of tokio.
+fn with_journal(runtime: &Runtime, mut options: StoreOptions, sync: Arc<dyn SyncPolicy>) -> StoreOptions {
+    let journal = options.journal.get_or_insert_default();
+    journal.sync = sync;
+    // The checkpoints of a bucket store all of the journal, and a takeover fetches it.
+    if runtime.disk().replica().is_some() {
+        journal.bytes = (journal.bytes / 8).max(MIN_JOURNAL_BYTES);
+    }
+    // One task wakes all callers of a cycle. That is cheaper than a wake from another thread for each.
+    let tokio = tokio::runtime::Handle::current();
+    journal.answer_with =
+        Some(Arc::new(move |answer: Box<dyn FnOnce() + Send>| drop(tokio.spawn(async move { answer() }))));
+    options
 }
 
 fn start_store(
@@ -364,15 +390,12 @@ fn start_store(
     last_run: LastRun,
     unreported: Unreported,
 ) -> Result<Files, BrokerError> {
-    if metadata.is_none() {
-        refuse_unfinished_restore(&**runtime.disk(), &store)?;
-        refuse_lost_metadata(&**runtime.disk(), &store)?;
-    }
+    let old = OldMessages::read(runtime, &store)?;
     // Which topics have children is unknown until the metadata are open.
     store.set_followers(Arc::new(fanout::NotKnownYet));
     store.start()?;
     if let Some(metadata) = metadata {
-        return Ok(Files { store, metadata, metastore: None, last_run, unreported });
+        return Ok(Files { store, metadata, metastore: None, last_run, unreported, old });
     }
     let metastore = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
     Ok(Files {
@@ -381,6 +404,7 @@ fn start_store(
         metastore: Some(metastore),
         last_run,
         unreported,
+        old,
     })
 }
 
@@ -405,18 +429,28 @@ fn refuse_unfinished_restore(disk: &dyn Disk, store: &Store) -> Result<(), Broke
 }
 
 /// Refuses a data directory that has messages but no metadata. Without metadata, every message would seem to belong to
-/// a deleted topic, and the produce log would be emptied. The metadata are created before the first file of that log,
-/// so if they are missing, they were lost.
-fn refuse_lost_metadata(disk: &dyn Disk, store: &Store) -> Result<(), BrokerError> {
+/// a deleted topic. The metadata are created before the first message, so if they are missing, they were lost.
+fn refuse_lost_metadata(disk: &dyn Disk, store: &Store, was_served: bool) -> Result<(), BrokerError> {
     let meta_dir = store.meta_dir();
     let missing = RedbMetaStore::is_missing(disk, &meta_dir)
         .map_err(|error| narad_core::Error::io("stat", meta_dir, error))?;
-    if !missing || !holds_files(disk, &store.produce_log_dir())? {
+    if !missing || !has_messages(disk, store, was_served)? {
         return Ok(());
     }
     let reason = "the metadata are gone, and messages are there that belong to them: restore the directory from a \
-                  backup, or move its folders ingress and topics away to begin anew";
+                  backup, or move its folders journal, ingress and topics away to begin anew";
     Err(narad_core::Error::Unusable { path: store.meta_dir(), reason: reason.to_owned() }.into())
+}
+
+/// Returns true if a broker has left messages. Unless the directory `was_served` before, its topics wait for an adoption.
+fn has_messages(disk: &dyn Disk, store: &Store, was_served: bool) -> Result<bool, narad_core::Error> {
+    for dir in store.old_produce_logs()? {
+        if holds_files(disk, &dir)? {
+            return Ok(true);
+        }
+    }
+    let has_entries = store.journals().iter().any(|journal| !journal.waiting().is_empty());
+    Ok(has_entries || (was_served && !store.directories()?.is_empty()))
 }
 
 /// Returns true if `dir` has entries.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use crate::shard::Staged;
 use bytes::Bytes;
 use narad_core::{
     format::{Headers, Record},
     identity::PartitionId,
 };
-use narad_produce_log::Staged;
 use narad_queue::{headers::DUE, leases::Queues};
 use serde::{Deserialize, Serialize};
 

@@ -1,16 +1,13 @@
 //! Closes a shard for the last part of a move, and opens it again on the same disk. Its metastore stays open meanwhile.
 //!
-//! A shard never gains or loses a partition while it is open. So no queue, cursor or produce log has to follow a move.
+//! A shard never gains or loses a partition while it is open. So no queue, cursor or journal has to follow a move.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc};
 
 use narad_core::identity::PartitionId;
 
-use super::{Hosted, Shard, ShardFiles, open::close_files, produce_logs::stuck, topics::group_expiry};
+use super::{Hosted, Shard, ShardFiles, open::close_files, topics::group_expiry};
 use crate::{BrokerError, tasks::blocking};
-
-/// How long the backlog of the produce log may take.
-const DEADLINE: Duration = Duration::from_secs(2);
 
 impl Shard {
     pub(crate) fn files(&self) -> ShardFiles {
@@ -18,15 +15,15 @@ impl Shard {
         ShardFiles { disk: Arc::clone(self.runtime.disk()), root }
     }
 
-    /// Fails if a partition cannot leave now: it is damaged or missing, or the produce log would not become empty.
+    /// Fails if a partition cannot leave now: it is damaged or missing, or messages wait for a partition.
     pub(crate) async fn check_may_leave(
         &self,
         hosted: &Hosted,
         partition: PartitionId,
     ) -> Result<(), BrokerError> {
         self.store.log_async(hosted.spec()?, hosted.check_here(partition)?).await?;
-        let failing = self.produce_logs.failing();
-        if failing.is_empty() { Ok(()) } else { Err(stuck(&failing)) }
+        self.check_none_wait()?;
+        Ok(self.catalog.old.remove_if_done().await?)
     }
 
     /// Returns true if the default group has consumed from a partition of the topic in this shard.
@@ -41,18 +38,17 @@ impl Shard {
         // This also saves the leases of consumes that were still reading when the pause began.
         self.stop_consumes();
         let close = async {
-            self.produce_logs.close(DEADLINE).await;
+            self.stop_deliveries().await;
             group_expiry::store_uses(self).await;
             close_files(None, self.store.clone()).await
         };
         self.in_a_hurry(pin!(close)).await
     }
 
-    /// Fails unless the closed shard has all its messages in their partitions. The next open must find none in the
-    /// produce log, because their partition may be gone by then.
-    pub(crate) async fn check_drained(&self) -> Result<(), BrokerError> {
-        let is_drained = self.produce_logs.main.is_drained().await?;
-        if is_drained { Ok(()) } else { Err(stuck(&self.produce_logs.failing())) }
+    /// Fails unless the closed shard has all its messages in their partitions' files. The next open must find none in the
+    /// journal, because their partition may be gone by then.
+    pub(crate) fn check_drained(&self) -> Result<(), BrokerError> {
+        self.check_none_wait()
     }
 
     /// Waits until the bucket has all files, and proves that no other node had taken the shard over before this call.

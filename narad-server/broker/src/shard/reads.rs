@@ -10,21 +10,14 @@ use narad_core::{
     store::TopicSpec,
 };
 use narad_meta::GroupStart;
-use narad_produce_log::partitions::with_open_log;
+use narad_queue::partitions::with_open_log;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Hosted, Shard, demand::reading};
-use crate::{
-    BrokerError,
-    tasks::{for_partitions, while_shrinking},
-};
+use super::{Hosted, Shard};
+use crate::{BrokerError, tasks::for_partitions};
 
 /// How long a caller that needs the ends of a topic waits for the writes that began before it.
 const WRITES_WAIT: Duration = Duration::from_secs(10);
-/// How long a new group or a redrive waits for earlier messages to reach their partitions.
-const ARRIVAL: Duration = Duration::from_secs(1);
-/// A new group waits up to this many times `ARRIVAL`, while the backlog of the produce log shrinks.
-const ARRIVAL_ROUNDS: u32 = 8;
 
 /// What a replay found at an offset.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -78,8 +71,9 @@ impl Shard {
     ) -> Result<Replayed, BrokerError> {
         hosted.check_partition(partition)?;
         let begun = Instant::now();
-        let _reading = reading(self, hosted).await;
-        match with_log(self, hosted.spec()?, partition, |log| log.read_async(offset)).await {
+        let read = with_log(self, hosted.spec()?, partition, |log| log.read_async(offset)).await;
+        self.common.note_busy();
+        match read {
             Ok(record) => Ok(Replayed::Record(record)),
             Err(Error::NotYet { .. }) => self.confirm_end(hosted, begun).await.map(|()| Replayed::PastTheEnd),
             Err(Error::Expired { offset, oldest }) => Err(BrokerError::Expired { offset, oldest }),
@@ -95,7 +89,6 @@ impl Shard {
         hosted.check_partition(partition)?;
         let now = Instant::now();
         let until = now.checked_add(wait).unwrap_or(now);
-        let _reading = reading(self, hosted).await;
         let mut has_no_loss = true;
         loop {
             let read = move |log: &Log| {
@@ -122,6 +115,7 @@ impl Shard {
             let run = Run { records: batch.records, next: batch.next, has_no_loss };
             let is_at_end = run.next == from;
             if !run.records.is_empty() {
+                self.common.note_busy();
                 return Ok(run);
             }
             from = run.next;
@@ -146,7 +140,6 @@ impl Shard {
         unix_ms: i64,
     ) -> Result<OffsetAt, BrokerError> {
         hosted.check_partition(partition)?;
-        let _reading = reading(self, hosted).await;
         match with_log(self, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await {
             Ok(found) => Ok(found),
             Err(error) => Err(failed(self, hosted, error).await),
@@ -155,16 +148,10 @@ impl Shard {
 
     /// Returns the high watermark of a partition.
     pub(crate) async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError> {
-        let _reading = reading(self, hosted).await;
         match self.store.log_async(hosted.spec()?, partition).await {
             Ok(log) => Ok(log.high_watermark()),
             Err(error) => Err(failed(self, hosted, error).await),
         }
-    }
-
-    /// Waits until the accepted messages of a topic are in their partitions, but for at most a second.
-    pub(crate) async fn arrived(&self, hosted: &Hosted) {
-        _ = timeout(ARRIVAL, self.produce_logs.clear_of_working(hosted.topic.id)).await;
     }
 
     /// Returns the end of each partition. Every message that is acknowledged after this returns lies at or after it.
@@ -189,10 +176,8 @@ impl Shard {
                 Ok(oldest.collect::<Option<_>>().unwrap_or_default())
             }
             GroupStart::Latest => {
-                // The group must not get messages that were accepted earlier, so wait for them to reach their partitions.
-                let logs = &self.produce_logs;
-                while_shrinking(logs.clear_of(hosted.topic.id), || logs.backlog(), ARRIVAL, ARRIVAL_ROUNDS)
-                    .await;
+                // The group must not get messages that were accepted earlier.
+                self.deliver_old(hosted).await?;
                 self.ends(hosted).await
             }
             GroupStart::At(unix_ms) => {

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Hosted, Shard,
-    demand::reading,
     leases::{failed, queue_of},
     reads,
 };
@@ -67,7 +66,6 @@ impl Shard {
             Some(partition) => hosted.check_here(partition).map(|_| vec![partition])?,
             None => hosted.partitions_here().collect(),
         };
-        let _reading = reading(self, hosted).await;
         self.before_durable_change(hosted).await?;
         // Stops retention by consumption. If age or a trim passes the offset meanwhile, the group goes to the oldest one.
         let _held = (!request.is_dry_run).then(|| self.hold_retention(hosted.topic.id));

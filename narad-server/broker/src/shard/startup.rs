@@ -9,7 +9,7 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use narad_core::{internal::OpenFailure, runtime::Runtime, store::TopicSpec};
 use parking_lot::Mutex;
 
-use super::{Shard, files::durability, leases, plugins::former_codecs, repeats::note_logs};
+use super::{Shard, files::durability, journals, leases, plugins::former_codecs, repeats::note_logs};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many partitions the startup opens at a time if their files can come from a bucket. It then waits more than it computes.
@@ -89,6 +89,7 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
             let Some(shard) = shard.upgrade() else { return };
             match open_all(&shard).await {
                 Ok(failures) => {
+                    journals::deliver_waiting(&shard).await;
                     let check = tokio::spawn(note_logs::end_all_lost_keys(Arc::clone(&shard)));
                     _ = tokio::time::timeout(KEYS_PATIENCE, check).await;
                     shard.startup.end(Progress::Done(failures));

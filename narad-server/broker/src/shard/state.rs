@@ -1,8 +1,8 @@
 //! The parts of a shard.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
-use narad_core::{runtime::Runtime, store::Store};
+use narad_core::{Error, identity::LogIdentity, runtime::Runtime, store::Store};
 use narad_meta::{GivenSettings, RedbMetaStore, TopicSettings};
 use narad_queue::{fanout::Fanout, leases::Queues};
 
@@ -10,7 +10,6 @@ use super::{
     Common, Hosted, Metadata, Role,
     bucket::Bucket,
     present_end::LastCheck,
-    produce_logs::ProduceLogs,
     repeats::idempotency::Requests,
     reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
     startup::Startup,
@@ -30,7 +29,10 @@ pub(crate) struct Shard {
     pub(super) last_check: LastCheck,
     pub(super) meta: Metadata,
     pub(super) catalog: Arc<Catalog>,
-    pub(super) produce_logs: ProduceLogs,
+    /// The logs that the last pass of [`journals`](super::journals) could not open, each with the cause.
+    pub(super) last_pass: parking_lot::Mutex<Vec<(LogIdentity, Error)>>,
+    /// Set before the store closes.
+    pub(super) is_closed: AtomicBool,
     pub(super) requests: Arc<Requests>,
     pub(super) queues: Arc<Queues>,
     pub(super) groups: Arc<Groups>,

@@ -12,7 +12,6 @@ use narad_core::{
 
 use super::{
     Hosted, Shard,
-    demand::reading,
     reads::{failed, with_log},
 };
 use crate::BrokerError;
@@ -56,34 +55,24 @@ pub(crate) fn counted_bytes(record: &Record) -> usize {
 }
 
 impl Shard {
-    /// Returns the offsets that a partition keeps, and a wait for what is committed after that. If they end before
-    /// `reach`, first waits for the accepted messages that are on their way.
+    /// Returns the offsets that a partition keeps, and a wait for what is committed after that.
     pub(crate) async fn watch(
         self: &Arc<Self>,
-        hosted: &Arc<Hosted>,
+        hosted: &Hosted,
         partition: PartitionId,
-        reach: Offset,
     ) -> Result<(Range<Offset>, BoxFuture<'static, News>), BrokerError> {
         let spec = hosted.spec()?;
-        let _reading = reading(self, hosted).await;
         let look = |log: &Log| {
             // Subscribe before looking at the end, so that no commit is missed in between.
             let seen = (log.subscribe(), bounds(log));
             std::future::ready(if log.is_closed() { Err(Error::Closed) } else { Ok(seen) })
         };
-        let mut seen = with_log(self, spec, partition, look).await;
-        if seen.as_ref().is_ok_and(|(_, kept)| kept.end < reach) {
-            self.arrived(hosted).await;
-            seen = with_log(self, spec, partition, look).await;
-        }
-        let (subscription, kept) = match seen {
+        let (subscription, kept) = match with_log(self, spec, partition, look).await {
             Ok(seen) => seen,
             Err(error) => return Err(failed(self, hosted, error).await),
         };
         let shard = Arc::clone(self);
-        let hosted = Arc::clone(hosted);
         let news = async move {
-            let _reading = reading(&shard, &hosted).await;
             tokio::select! {
                 biased;
                 () = shard.consumes_stopped() => News::Stopped,
@@ -105,7 +94,9 @@ impl Shard {
         skips_damage: bool,
     ) -> Result<PartitionRun, BrokerError> {
         let read = |log: &Log| read_past_gaps(log.clone(), from, max_records, max_bytes, skips_damage);
-        match with_log(self, hosted.spec()?, partition, read).await {
+        let run = with_log(self, hosted.spec()?, partition, read).await;
+        self.common.note_busy();
+        match run {
             Ok(run) => Ok(run),
             Err(source @ (Error::Corrupt { offset, .. } | Error::UnknownCodec { offset, .. })) => {
                 Err(BrokerError::Unreadable { offset, source })

@@ -4,10 +4,9 @@ use std::ops::Range;
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use narad_meta::expects_default_group;
-use narad_produce_log::partitions::with_open_log;
-use narad_queue::{has_default_group, leases::QueueError};
+use narad_queue::{has_default_group, leases::QueueError, partitions::with_open_log};
 
-use super::{Hosted, Shard, demand::reading, leases, reads::failed, topics::waiting};
+use super::{Hosted, Shard, leases, reads::failed, topics::waiting};
 use crate::{
     BrokerError,
     tasks::{for_partitions, within},
@@ -27,7 +26,6 @@ impl Shard {
     ) -> Result<Offset, BrokerError> {
         hosted.spec()?;
         hosted.check_here(partition)?;
-        let _reading = reading(self, hosted).await;
         self.before_durable_change(hosted).await?;
         let oldest = self.trim_log(hosted, partition, before).await?;
         self.after_durable_change(hosted).await.map(|()| oldest)
@@ -37,7 +35,6 @@ impl Shard {
     /// had. A dry run only counts them.
     pub(crate) async fn purge_topic(&self, hosted: &Hosted, is_dry_run: bool) -> Result<u64, BrokerError> {
         hosted.spec()?;
-        let _reading = reading(self, hosted).await;
         self.before_durable_change(hosted).await?;
         let purge = |partition| async move {
             let kept = self.offsets(hosted, partition).await?;
@@ -61,9 +58,7 @@ impl Shard {
         if !hosted.topic.is_beside_bucket() {
             self.bucket.answering().await?;
         }
-        // The caller may count on messages that are still on their way. And a power loss must not dispatch earlier
-        // messages again, with new offsets.
-        self.finish_topic(hosted).await
+        self.deliver_old(hosted).await
     }
 
     /// Waits until the bucket has a change, unless the topic is local.

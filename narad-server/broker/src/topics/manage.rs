@@ -320,8 +320,9 @@ impl Topics {
         }
         self.change(|topics| async move {
             let topic = &entry.topic;
-            let moves = is_shared && topic.is_beside_bucket();
-            let _last_turn = if moves { Some(topics.shards.move_to_bucket(topic).await?) } else { None };
+            if is_shared && topic.is_beside_bucket() {
+                topics.shards.move_to_bucket(topic).await?;
+            }
             let topic = topics
                 .commit(&entry, topics.meta.update_table(&topic.name, topic.id, table, change))
                 .await??;

@@ -80,7 +80,6 @@ impl Topics {
 
     /// Reads the whole topic. Stores and returns the value of [`DELAYED_UNTIL`].
     async fn search_delays(self: Arc<Self>, hosted: Arc<Hosted>) -> Result<i64, BrokerError> {
-        calls::reads::arrived(&self.shards, &hosted).await;
         let mut until_ms = 0;
         for report in calls::reports::stats(&self.shards, &hosted, None, None).await? {
             let partition = report.partition;

@@ -5,10 +5,10 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
+use crate::shard::Staged;
 use bytes::Bytes;
 use narad_core::{identity::Incarnation, internal::trace::step, runtime::Runtime};
 use narad_meta::{SchemaChange, SchemaVersion, Topic, TopicChange};
-use narad_produce_log::Staged;
 use narad_schema::{Checker, Checkers, Schema};
 use narad_security::quotas::Identity;
 

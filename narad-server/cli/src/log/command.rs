@@ -22,7 +22,7 @@ pub type OpenBucket = fn(&str) -> Result<Arc<dyn Disk>, CliError>;
 /// The subcommands of `narad log`.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Print every record of a partition, one JSON object per line
+    /// Print every record of a partition or a journal, one JSON object per line
     Dump(dump::DumpArgs),
     /// Check every frame of a partition, a topic or a data directory
     Verify(verify::VerifyArgs),

@@ -11,12 +11,15 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
 use narad_core::{
     format::{Headers, Offset, RecordParts},
-    internal::inspect::{Inspected, Summary, UnreadableReason},
+    internal::{
+        inspect::{Inspected, Summary, UnreadableReason},
+        journal_entries,
+    },
 };
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::{Reader, target};
+use super::{Reader, entries::Entry, target};
 use crate::{
     error::{CliError, Outcome},
     output::Output,
@@ -32,10 +35,13 @@ use crate::{
         {\"from\",\"to\",\"error\":\"gap\"} with both ends included. Offsets that compaction has removed are \
         {\"from\",\"to\",\"removed\":true}, and trimmed ones are left out. The last line is \
         {\"next_offset\",\"high_watermark\",\"segments\",\"torn_tail_bytes\",\"damaged_tail_bytes\",\
-        \"prepared_bytes\"} as an open would recover them."
+        \"prepared_bytes\"} as an open would recover them.\n\n\
+        The newest messages of a partition can be in data/journal only. A dump of that has a line for each entry: \
+        {\"commit\",\"topic\",\"id\",\"partition\"} with \"reset\":true, or with \"first\", \"count\", \"encrypted\" and, \
+        unless they are encrypted, \"records\". There, --from and --to choose commits."
 )]
 pub struct DumpArgs {
-    /// The directory of one partition, as data/topics/orders/p00000 or s3://bucket/prefix/topics/orders/p00000
+    /// The directory of one partition, as data/topics/orders/p00000 or s3://bucket/prefix/topics/orders/p00000, or data/journal
     #[arg(value_name = "PARTITION_DIR")]
     pub(super) dir: PathBuf,
     /// Begin with this offset
@@ -71,6 +77,7 @@ enum Line<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         payload: Option<Option<String>>,
     },
+    Entry(Entry<'a>),
     Unreadable {
         offset: u64,
         error: &'static str,
@@ -108,6 +115,17 @@ impl DumpArgs {
                 let offset = record.offset.get();
                 if !(self.from..=self.to).contains(&offset) {
                     return Ok(());
+                }
+                if target::is_journal(&self.dir) {
+                    let Ok(entries) = journal_entries(record) else {
+                        return emit(Line::Unreadable { offset, error: "corrupt" });
+                    };
+                    return entries.iter().try_for_each(|entry| {
+                        emit(match Entry::new(offset, entry, self.payload) {
+                            Some(entry) => Line::Entry(entry),
+                            None => Line::Unreadable { offset, error: "corrupt" },
+                        })
+                    });
                 }
                 let RecordParts { key, payload, created_at_ms, .. } = record.parts();
                 emit(Line::Record {
@@ -176,7 +194,7 @@ pub(super) fn run(args: &DumpArgs, reader: &Reader<'_>, out: &mut Output) -> Res
     Ok(Outcome::Complete)
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

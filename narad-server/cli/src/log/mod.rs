@@ -4,6 +4,7 @@
 
 mod command;
 mod dump;
+mod entries;
 mod reader;
 mod target;
 mod verify;

@@ -10,6 +10,8 @@ use narad_core::disk::{DirEntry, Disk, FileKind};
 
 use crate::error::CliError;
 
+const JOURNALS: [&str; 2] = ["journal", "journal-local"];
+
 /// A partition to examine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
@@ -21,8 +23,8 @@ pub(super) struct Target {
     pub(super) bytes: u64,
 }
 
-/// Finds the partitions in `dir`, ordered by shard, topic and number. Includes the produce logs of a data directory. Their
-/// names are relative to `root`.
+/// Finds the partitions in `dir`, ordered by shard, topic and number. Includes the journals and the old produce logs of a
+/// data directory. The names are relative to `root`.
 pub(super) fn find(disk: &dyn Disk, dir: &Path, root: &Path) -> Result<Vec<Target>, CliError> {
     let cannot = |reason: String| CliError::CannotInspect { dir: dir.to_owned(), reason };
     let logs = log_dirs(disk, dir).map_err(|error| cannot(why(&error)))?.ok_or_else(|| {
@@ -54,6 +56,11 @@ pub(super) fn require_single(disk: &dyn Disk, dir: &Path) -> Result<(), CliError
         }
         _ => Ok(()),
     }
+}
+
+/// Returns true if the log in `dir` is a journal of a data directory.
+pub(super) fn is_journal(dir: &Path) -> bool {
+    JOURNALS.iter().any(|name| dir.ends_with(name))
 }
 
 fn why(error: &io::Error) -> String {
@@ -89,14 +96,22 @@ fn log_dirs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Vec<PathBuf>>> {
 }
 
 fn logs_of_shard(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
+    // `ingress/produce` is a plain file beside a journal.
+    let list = |dir: &Path| match disk.list(dir) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            Ok(Vec::new())
+        }
+        listed => listed,
+    };
+    let ingress = dir.join("ingress");
+    let old = sorted(list(&ingress)?).into_iter().map(|entry| ingress.join(entry.name));
+    let old = old
+        .chain([dir.join("ingress-local")])
+        .flat_map(|old| [old.clone(), old.join("parked"), old.join("moved")]);
     let mut logs = Vec::new();
-    for name in ["ingress/produce", "ingress/produce/parked", "ingress-local", "ingress-local/parked"] {
-        let produce_log = dir.join(name);
-        match disk.list(&produce_log) {
-            Ok(entries) if is_partition(&entries) => logs.push(produce_log),
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+    for log in JOURNALS.map(|name| dir.join(name)).into_iter().chain(old) {
+        if is_partition(&list(&log)?) {
+            logs.push(log);
         }
     }
     let topics = dir.join("topics");
@@ -229,6 +244,25 @@ mod tests {
         {
             assert!(require_single(&OsDisk, &several).is_err(), "{several:?}");
         }
+    }
+
+    #[test]
+    fn jn_36_the_journals_and_old_produce_logs_are_found_beside_the_fence() {
+        let root = tempfile::tempdir().unwrap();
+        let logs = [
+            "journal",
+            "journal-local",
+            "ingress/old-1",
+            "ingress/old-1/parked",
+            "ingress-local",
+            "topics/a/p00000",
+        ];
+        make(root.path(), &["ingress/produce"]);
+        for log in logs {
+            make(&root.path().join(log), &["00000000000000000000.log"]);
+        }
+
+        assert_eq!(names(root.path()), logs);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use narad_core::{
     format::Offset,
     internal::{
         inspect::{Inspected, UnreadableReason},
+        journal_entries,
         text::escaped,
     },
 };
@@ -187,8 +188,14 @@ fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
     let mut findings = Findings { partition: target.name.clone(), ..Findings::default() };
     bar.set_message(escaped(&target.name).into_owned());
     let start = bar.position();
+    let is_journal = target::is_journal(&target.dir);
     let walked = reader.walk(&target.dir, &mut |found| {
-        findings.note(&found);
+        match &found {
+            Inspected::Record { record, .. } if is_journal && journal_entries(record).is_err() => {
+                findings.corrupt += 1;
+            }
+            _ => findings.note(&found),
+        }
         if let Inspected::Frame { bytes } = found {
             bar.inc(bytes);
         }

@@ -75,10 +75,10 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
         ("data in topics", format!("{at_least}{}", human_bytes(facts.topic_bytes))),
         ("disk left", known(&facts.available_bytes, human_bytes)),
         ("lag", facts.lag_messages.map_or_else(|| "unknown".to_owned(), |lag| format!("{at_least}{lag}"))),
-        ("not yet dispatched", known(&facts.backlog_records, |number| number.to_string())),
+        ("waiting records", known(&facts.backlog_records, |number| number.to_string())),
         (
-            "produce log",
-            match facts.produce_log_failed {
+            "journal",
+            match facts.journal_failed {
                 Some(true) => "FAILED: nothing can be produced",
                 Some(false) => "ok",
                 None => "unknown",

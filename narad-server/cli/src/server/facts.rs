@@ -46,7 +46,7 @@ pub(super) struct Facts {
     pub(super) available_bytes: Option<u64>,
     pub(super) backlog_records: Option<u64>,
     #[serde(rename = "wal_failed")]
-    pub(super) produce_log_failed: Option<bool>,
+    pub(super) journal_failed: Option<bool>,
     pub(super) requests_in_flight: Option<u64>,
     /// `None` if the broker has no bucket, or its metrics are unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -151,7 +151,7 @@ impl Facts {
             metrics,
             available_bytes: gauge(&text, "narad_data_dir_available_bytes"),
             backlog_records: gauge(&text, "narad_ingress_dispatch_backlog_records"),
-            produce_log_failed: gauge(&text, "narad_ingress_wal_failed").map(|failed| failed != 0),
+            journal_failed: gauge(&text, "narad_ingress_wal_failed").map(|failed| failed != 0),
             requests_in_flight: gauge(&text, "narad_http_requests_in_flight"),
             bucket: BucketFacts::of(&text),
             errors: errors(&text),

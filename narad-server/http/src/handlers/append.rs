@@ -37,10 +37,8 @@ pub(super) async fn append(
     let Some(partition) = messages.iter().find_map(|message| message.partition) else {
         return Err(ApiError::bad_request("expected_offset: needs a message with `partition`"));
     };
-    let offsets = producer.append_at(partition, expected, messages).await.map_err(|error| match error {
-        BrokerError::Message { source, .. } if !is_batch => *source,
-        error => error,
-    })?;
+    let offsets = producer.append_at(partition, expected, messages).await;
+    let offsets = if is_batch { offsets } else { offsets.map_err(BrokerError::without_index) }?;
     let appended =
         Appended { partition: partition.0, offset: offsets.start.get(), next_offset: offsets.end.get() };
     Ok(Json(appended).into_response())

@@ -5,10 +5,10 @@ mod binary;
 use std::{borrow::Cow, fmt, time::Duration};
 
 use axum::{
-    Extension, Json,
+    Extension,
     extract::State,
-    http::{HeaderMap, StatusCode, Uri},
-    response::{IntoResponse, Response},
+    http::{HeaderMap, Uri},
+    response::Response,
 };
 use bytes::Bytes;
 use narad_broker::{
@@ -18,12 +18,12 @@ use narad_broker::{
 use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
-    Deserialize, Deserializer, Serialize,
+    Deserialize, Deserializer,
     de::{SeqAccess, Visitor},
 };
 use serde_json::value::RawValue;
 
-use super::{append::append, messages::deliver};
+use super::{append::append, messages::deliver, stored};
 use crate::{
     ApiError, App,
     gate::body::MAX_BATCH_BYTES,
@@ -71,12 +71,6 @@ pub(crate) struct Batch<'a> {
     messages: Vec<MessageBody<'a>>,
     /// Store the messages only if the first gets this offset. They go to the one partition that they name.
     expected_offset: Option<GivenOffset>,
-}
-
-/// How many messages were accepted.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Accepted {
-    accepted: usize,
 }
 
 // Rare fields are in boxes, because each message of a batch is moved several times.
@@ -140,8 +134,8 @@ pub(crate) async fn produce(
     if let Some(expected) = expected {
         return append(&producer, expected, messages, true).await;
     }
-    let accepted = producer.produce_batch(messages).await?;
-    Ok((StatusCode::ACCEPTED, Json(Accepted { accepted })).into_response())
+    let accepted = messages.len();
+    Ok(stored::of_batch(accepted, &producer.send(messages).await?))
 }
 
 /// Reads the messages one by one, and returns an error for the first that is refused.

@@ -10,7 +10,8 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{
-    Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, Offset, Producer, SHORTEST_LEASE, Session,
+    BrokerError, Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, Offset, Producer, SHORTEST_LEASE,
+    Session,
 };
 use narad_core::units::duration::{self, DurationError, WithUnits};
 use narad_queue::leases::{Consume, Delivery, Settle};
@@ -20,7 +21,7 @@ use super::{
     append, groups,
     message_json::{Lease, Object},
     message_list::{self, List},
-    replay,
+    replay, stored,
 };
 use crate::{
     ApiError, App, Link,
@@ -60,8 +61,8 @@ impl Outgoing {
         if let Some(expected) = self.expected {
             return Box::pin(append::append(producer, expected, vec![self.message], false)).await;
         }
-        producer.produce(self.message).await?;
-        Ok(StatusCode::ACCEPTED.into_response())
+        let places = producer.send([self.message]).await.map_err(BrokerError::without_index)?;
+        Ok(stored::of_message(places.first()))
     }
 }
 

@@ -24,6 +24,7 @@ pub(crate) mod restores;
 pub(crate) mod schemas;
 pub(crate) mod seek;
 pub(crate) mod settle;
+pub(crate) mod stored;
 pub(crate) mod tokens;
 pub(crate) mod topics;
 pub(crate) mod trim;

@@ -14,7 +14,7 @@ use crate::{
     ACK, App, CONSUME, METRICS, PRODUCE, PRODUCE_BATCH, error,
     handlers::{
         append, batch, children, compaction, groups, message_json, messages, redrive, replay, schemas,
-        settle, topics, trim,
+        settle, stored, topics, trim,
     },
 };
 
@@ -348,7 +348,12 @@ static ROUTES: &[Route] = &[
             ],
             body: Body::Bytes(MAX_PAYLOAD_BYTES),
             repeatable: true,
-            answers: &[APPENDED, Answer::empty(202, "It is synced to disk")],
+            answers: &[
+                APPENDED,
+                Answer::json(202, "It is synced to disk", |answers| {
+                    answers.subschema_for::<stored::StoredMessage>()
+                }),
+            ],
             errors: &[404, 409, 422],
             ..POST
         }],
@@ -364,7 +369,7 @@ static ROUTES: &[Route] = &[
             answers: &[
                 APPENDED,
                 Answer::json(202, "They are synced to disk", |answers| {
-                    answers.subschema_for::<batch::Accepted>()
+                    answers.subschema_for::<stored::Accepted>()
                 }),
             ],
             errors: &[404, 409, 415, 422],

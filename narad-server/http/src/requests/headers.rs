@@ -5,7 +5,7 @@ use std::{borrow::Cow, fmt};
 use axum::http::{HeaderMap, HeaderName, header::CONTENT_ENCODING};
 use narad_broker::{MAX_HEADERS, check_headers};
 use narad_core::format::Headers;
-use narad_produce_log::spans;
+use narad_queue::spans;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer,

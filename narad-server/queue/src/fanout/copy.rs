@@ -8,6 +8,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use crate::partitions::{Lookup, on_log, with_open_log};
 use futures_util::future::join_all;
 use narad_core::{
     Error,
@@ -16,7 +17,6 @@ use narad_core::{
     log::{Log, Salvaged},
     store::TopicSpec,
 };
-use narad_produce_log::partitions::{Lookup, on_log, with_open_log};
 
 use super::{
     cursor::{Cursor, Partial, Progress},

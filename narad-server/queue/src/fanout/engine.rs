@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use crate::partitions::{Lookup, Partitions};
 use futures_util::future::join_all;
 use narad_core::{
     identity::{Incarnation, PartitionId},
@@ -16,7 +17,6 @@ use narad_core::{
     runtime::Runtime,
     store::Store,
 };
-use narad_produce_log::partitions::{Lookup, Partitions};
 use parking_lot::RwLock;
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -208,9 +208,4 @@ pub async fn set_links_of(fanout: &Fanout, parents: &[Incarnation], links: Vec<L
         active.map(|active| active.epoch).collect()
     };
     fanout.replace(before, links).await;
-}
-
-/// Returns the parent of a link.
-pub fn parent_of(fanout: &Fanout, epoch: u64) -> Option<Incarnation> {
-    Some(fanout.shared.links.read().by_epoch.get(&epoch)?.link().parent_id)
 }

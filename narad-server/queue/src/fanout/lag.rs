@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use crate::partitions::Lookup;
 use narad_core::store::{Store, TopicSpec};
-use narad_produce_log::partitions::Lookup;
 
 use super::{Lag, LinkStats, PartitionLag, link::ActiveLink, shared::Shared};
 

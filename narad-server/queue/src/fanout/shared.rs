@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
+use crate::partitions::Partitions;
 use narad_core::{
     identity::{Incarnation, PartitionId},
     runtime::Runtime,
     store::Store,
 };
-use narad_produce_log::partitions::Partitions;
 use parking_lot::RwLock;
 use tokio::{sync::Semaphore, time::Instant};
 

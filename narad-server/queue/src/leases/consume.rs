@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use crate::partitions::with_open_log;
 use futures_util::future::join_all;
 use narad_core::{
     Error,
@@ -10,7 +11,6 @@ use narad_core::{
     internal::trace::step,
     log::{Log, Salvaged},
 };
-use narad_produce_log::partitions::with_open_log;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 

@@ -6,6 +6,7 @@
 
 use std::{fmt::Debug, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+use crate::partitions::with_open_log;
 use async_trait::async_trait;
 use futures_util::{FutureExt, future::join_all};
 use narad_core::{
@@ -15,7 +16,6 @@ use narad_core::{
     internal::trace::Scope,
     store::TopicSpec,
 };
-use narad_produce_log::partitions::with_open_log;
 
 use super::{Group, QueueError, Queues, Receipt, consume::detach, shared::Shared, topic::TopicQueue};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::partitioner;
 use narad_core::format::{Headers, Record};
-use narad_produce_log::partitioner;
 
 use super::{Receipt, due::Due, partition::PartitionQueue, shared::Shared, topic::State};
 use crate::headers::{GROUP, own};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use crate::partitioner;
 use narad_core::{
     Error,
     format::{Offset, Record},
     identity::PartitionId,
     log::Log,
 };
-use narad_produce_log::partitioner;
 
 use super::{
     Delivery, QueueError, QueueTopic, Queues, Receipt,

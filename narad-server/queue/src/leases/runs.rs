@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
+use crate::{partitioner, partitions::with_open_log};
 use narad_core::{format::Record, internal::trace::step};
-use narad_produce_log::{partitioner, partitions::with_open_log};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,

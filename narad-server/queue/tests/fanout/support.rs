@@ -24,8 +24,10 @@ use narad_core::{
     store::{Store, StoreOptions, TopicSpec},
     testkit::{ManualClock, SimDisk},
 };
-use narad_produce_log::partitions::{Lookup, Partitions};
-use narad_queue::fanout::{Fanout, FanoutOptions, Link, Signals};
+use narad_queue::{
+    fanout::{Fanout, FanoutOptions, Link, Signals},
+    partitions::{Lookup, Partitions},
+};
 use parking_lot::Mutex;
 
 use crate::newest_segment::NewestSegment;
@@ -96,10 +98,6 @@ impl Partitions for Directory {
         let Lookup::Here(spec) = self.topic(topic, id).await else { return Lookup::Gone };
         let log = self.2.get().unwrap().log_async(&spec, partition).await;
         log.map_or_else(Lookup::Unavailable, Lookup::Here)
-    }
-
-    fn count(&self, _: &str, _: Incarnation) -> u32 {
-        PARTITIONS
     }
 }
 

@@ -57,13 +57,14 @@ pub(super) fn restore_all(
 }
 
 /// Returns true if the backup has messages that belong on a disk: in the local shards of a cluster, or in the local
-/// topics of a single broker and their produce log.
+/// topics of a single broker and their journal. Earlier releases have `ingress-local` in its place.
 fn has_local_topics(backup: &BackupDir, manifest: &Manifest) -> io::Result<bool> {
     for file in &manifest.files {
         if file.path.starts_with("shards/local-") || Path::new(&file.path).ends_with(NOT_IN_BUCKET) {
             return Ok(true);
         }
-        if file.path.starts_with("ingress-local/") && SegmentName::of(file.path.as_ref()).is_some() {
+        let is_local = ["journal-local/", "ingress-local/"].iter().any(|dir| file.path.starts_with(dir));
+        if is_local && SegmentName::of(file.path.as_ref()).is_some() {
             // A segment without frames is empty, or preallocated.
             let mut head = [0; 8];
             backup.disk.open(&backup.data().join(&file.path), OpenMode::Read)?.read_full_at(&mut head, 0)?;

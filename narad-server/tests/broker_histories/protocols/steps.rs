@@ -186,7 +186,7 @@ impl Run {
         let patience = Patience::new();
         for broker in self.machine.brokers() {
             while broker.gauges().await.backlog > 0 {
-                patience.wait("the produce log keeps a backlog").await;
+                patience.wait("the journal keeps a backlog").await;
             }
         }
         for report in session.describe(TOPIC, None, None).await.unwrap().partitions {

@@ -1,4 +1,4 @@
-//! Messages that cannot reach their partition, for a moment or for long.
+//! Messages that cannot reach the files of their partition.
 
 use std::time::Duration;
 
@@ -14,8 +14,7 @@ use crate::{
 fn a_broken_partition_makes_no_other_repeat_after_a_stop() {
     run(ON_A_DISK, async |history| {
         history.make_orders_plain().await;
-        history.break_partition(Some(CallKind::Create)).await;
-        // Unlike a lone message, a batch goes through the produce log.
+        history.break_partition(Some(CallKind::Write)).await;
         let ids = [(); 2].map(|()| history.compose(Duration::ZERO, false));
         history.send(&ids).await;
         history.catch_up().await;
@@ -47,7 +46,7 @@ fn the_messages_of_a_broken_partition_are_counted_and_survive() {
 }
 
 #[test]
-fn a_message_counts_while_its_commit_hangs() {
+fn a_message_counts_as_soon_as_it_is_accepted() {
     run(ON_A_DISK, async |history| {
         history.make_orders_plain().await;
         while history.model.link_ms.is_none_or(|delay_ms| delay_ms == 0) {

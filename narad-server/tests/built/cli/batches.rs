@@ -111,7 +111,7 @@ async fn a_key_keeps_the_order_of_the_file_around_the_lines_that_a_schema_refuse
     let narad =
         broker_with_topic(&json!({"name": "t", "partitions": 1, "ordered": true, "schema": schema})).await;
     let (bad, failed) = ([1, 700, 701, 1500], tempfile::NamedTempFile::new().unwrap());
-    // Small batches go through the produce log, and large ones straight to the partition.
+    // Small batches go through the journal, and large ones straight to the partition.
     let line = |n: usize| match n {
         _ if bad.contains(&n) => format!("bad {n}"),
         _ => json!({"n": n, "pad": "x".repeat(if n.is_multiple_of(150) { 70_000 } else { 1 })}).to_string(),

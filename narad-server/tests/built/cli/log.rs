@@ -5,11 +5,15 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Output, Stdio},
+    sync::Arc,
 };
 
+use narad_core::{
+    format::Batch,
+    log::{Log, LogOptions},
+    runtime::Runtime,
+};
 use serde_json::{Value, json};
-
-use crate::http_support::{Answer, Narad};
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../narad-core/tests/fixtures/golden").join(name)
@@ -149,24 +153,22 @@ fn told(found: &Value) -> [u64; 4] {
         .map(|field| found[field].as_u64().unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn beside_a_running_broker_verify_tells_frames_from_the_zeros_behind_them() {
-    let broker = Narad::start().await;
-    broker.ready().await;
-    broker.create("t").await;
-    let stats = |answer: &Answer| answer.json()["partition_stats"][0].clone();
-    let mut size_bytes = Value::Null;
-    for produced in 1..=10 {
-        broker.post("/v1/topics/t/produce?partition=1", "x".repeat(100)).await.is(202);
-        // Each message is one commit. The partition is preallocated after it has grown a few times.
-        let committed = |answer: &Answer| stats(answer)["high_watermark"] == produced;
-        size_bytes = stats(&broker.until("/v1/topics/t?partition=1", committed).await)["size_bytes"].clone();
+#[test]
+fn beside_an_open_log_verify_tells_frames_from_the_zeros_behind_them() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("topics/t/p00001");
+    fs::create_dir_all(&dir).unwrap();
+    let mut options = LogOptions::new("t/1", Arc::new(narad_codecs::None));
+    options.prepare_segments = true;
+    let log = Log::open(&Runtime::default(), &dir, options).unwrap();
+    // The segment is preallocated after it has grown a few times.
+    for _ in 0..10 {
+        log.commit(Batch::of(b"", &[b'x'; 100])).unwrap();
     }
 
-    let dir = broker.dir.path().join("topics/t/p00001");
     let found = objects(&narad(&["--json", "log", "verify"], &dir)).pop().unwrap();
     let [bytes, torn, prepared, _] = told(&found);
-    assert_eq!((&found["records"], json!(bytes)), (&json!(10), size_bytes), "{found}");
+    assert_eq!(found["records"], 10, "{found}");
     assert!(torn == 0 && prepared > 0, "{found}");
     assert_eq!(vec![bytes + prepared], lengths(&dir));
     let table = String::from_utf8(narad(&["log", "verify"], &dir).stdout).unwrap();

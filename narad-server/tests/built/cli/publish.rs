@@ -111,7 +111,7 @@ async fn one_bad_line_does_not_keep_the_others_from_going() {
     let stub = Stub::start(|asked| match &asked.body[..] {
         _ if asked.is_batch() => Answer::status(400),
         b"bad" => Answer::body(400, r#"{"error":"schema says no"}"#),
-        b"lost" => Answer::body(500, r#"{"error":"the produce log failed"}"#),
+        b"lost" => Answer::body(500, r#"{"error":"the journal failed"}"#),
         _ => Answer::status(ACCEPTED),
     })
     .await;
@@ -119,7 +119,7 @@ async fn one_bad_line_does_not_keep_the_others_from_going() {
     assert_eq!(ran.status, 1);
     assert!(ran.stderr.contains("lines 2-3: not accepted: schema says no"), "{}", ran.stderr);
     assert!(
-        ran.stderr.contains("line 4: unknown: the produce log failed"),
+        ran.stderr.contains("line 4: unknown: the journal failed"),
         "a 500 may have been written: {}",
         ran.stderr
     );
@@ -184,7 +184,7 @@ async fn failed_lines_are_kept_and_resent_byte_for_byte() {
     let (failed, again) = (dir.path().join("failed"), dir.path().join("again"));
     let stub = Stub::start(|asked| match &asked.body[..] {
         b"bad\r" | b" b\xFFd" => Answer::body(400, r#"{"error":"schema says no"}"#),
-        b"lost" => Answer::body(500, r#"{"error":"the produce log failed"}"#),
+        b"lost" => Answer::body(500, r#"{"error":"the journal failed"}"#),
         _ => Answer::status(ACCEPTED),
     })
     .await;

@@ -286,6 +286,11 @@ impl File for OpenFile {
         self.local().map_or(Ok(()), |local| local.file.sync_data())
     }
 
+    fn sync_in_order(&self) -> io::Result<()> {
+        // The bucket gets all changes in order.
+        if self.opened.shared.is_copy(self.opened.file)? { Ok(()) } else { self.sync_data() }
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         let describe = |known: &mut FileState| {
             known.padded_len = len;

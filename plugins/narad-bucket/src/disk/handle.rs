@@ -331,10 +331,6 @@ impl Replica for BucketDisk {
         Box::pin(self.shared.settled())
     }
 
-    fn commits_settled(&self) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send + '_>> {
-        Box::pin(self.shared.stored_up_to(|state| state.lazily_synced))
-    }
-
     fn away_for(&self) -> Duration {
         self.shared.away_for()
     }

@@ -3,7 +3,7 @@
 //! [`BucketDisk`] gives narad-core a directory whose content is in a bucket. The local files are a copy. Every change
 //! of the directory goes to a log in the bucket, in order. So the bucket always has the directory as it was a moment
 //! ago, as if the process had been killed then. When a sync returns, the bucket has the file. The exceptions are the
-//! state files of narad-core and the files in [`Options::lazy_sync`](crate::Options::lazy_sync).
+//! state files of narad-core and [`sync_in_order`](narad_core::disk::File::sync_in_order).
 //!
 //! # How it works
 //!

@@ -33,8 +33,8 @@ use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
 /// see. Each directory below `shards` has a prefix of its own.
-const LOCAL_ONLY: [&str; 6] =
-    ["LOCK", "admin-password", "ingress-local", "shards", SET_ASIDE, super::note::NAME];
+const LOCAL_ONLY: [&str; 7] =
+    ["LOCK", "admin-password", "journal-local", "ingress-local", "shards", SET_ASIDE, super::note::NAME];
 /// The folder to which startup moves local entries that the bucket does not have.
 pub(super) const SET_ASIDE: &str = "set-aside";
 /// Writes block while more than this many bytes are queued for the bucket.
@@ -125,8 +125,6 @@ pub(super) struct State {
     pub(super) awaited: u64,
     /// The changes before this one do not wait for the write interval.
     pub(super) urgent: u64,
-    /// The number after the last change that a lazy sync has covered.
-    pub(super) lazily_synced: u64,
     /// How many async calls wait for the next entry. Syncs do not count: their number
     /// varies with the partitions, and each log keeps its own callers together.
     pub(super) waiting: usize,
@@ -350,16 +348,25 @@ impl Shared {
         let known = state.tree.file(file).filter(|file| !file.is_excluded);
         let Some(known) = known else { return Ok(false) };
         let is_copy = !state.is_joining(&known.path);
-        let mut end = if sync_waits(&known.path) { known.changed + 1 } else { 0 };
+        // A file that came with the first checkpoint has no change of its own to wait for.
+        let end = if sync_waits(&known.path) { state.next.min(known.changed + 1) } else { 0 };
         let is_commit = known.is_segment() && known.len > 0;
-        if (self.options.lazy_sync)(&known.path) {
-            (state.lazily_synced, end) = (state.lazily_synced.max(end), 0);
-        }
         if !is_commit {
             self.urge(&mut state, end);
         }
         self.wait(&mut state, end)?;
         Ok(is_copy)
+    }
+
+    /// Returns true if the bucket keeps the file, and the local file is only a copy.
+    ///
+    /// # Errors
+    /// Another process has taken over, so the bucket gets no more changes of that copy.
+    pub(super) fn is_copy(&self, file: u64) -> io::Result<bool> {
+        let state = self.state.lock();
+        let is_copy =
+            state.tree.file(file).is_some_and(|file| !file.is_excluded && !state.is_joining(&file.path));
+        if is_copy && state.is_replaced { Err(replaced()) } else { Ok(is_copy) }
     }
 
     /// Waits until all changes before `end` are in the bucket.
@@ -405,16 +412,10 @@ impl Shared {
 
     /// Waits until everything that was recorded before this call is in the bucket.
     pub(super) async fn settled(&self) -> io::Result<()> {
-        let end = self.state.lock().next;
-        self.urge(&mut self.state.lock(), end);
-        self.stored_up_to(|state| state.next).await
-    }
-
-    /// Waits until all changes before `end` are in the bucket.
-    pub(super) async fn stored_up_to(&self, end: fn(&State) -> u64) -> io::Result<()> {
         let end = {
             let state = &mut *self.state.lock();
-            let end = end(state);
+            let end = state.next;
+            self.urge(state, end);
             if state.stored < end {
                 state.waiting += usize::from(state.sending.as_ref().is_none_or(|entry| entry.end < end));
                 self.demand(state, end);

@@ -8,20 +8,21 @@ use std::{
 use narad_codec_aead::{Aead, AeadError, Cipher};
 use narad_core::{
     Error,
-    format::{Batch, CodecNumber, Offset, RecordParts},
+    format::{Batch, CodecNumber, Offset},
     identity::Incarnation,
     internal::{
         FrameHeader, HEADER_LEN,
         testkit::{CallKind, Failure, Fault},
+        write_extended_codec,
     },
-    log::{Log, LogOptions},
+    log::{Journal, JournalOptions, Log, LogOptions},
     plugin::{Codec, FrameContext, MissingResource, PluginError},
     runtime::Runtime,
     store::TopicSpec,
     testkit::{ManualClock, SimDisk},
 };
 
-use crate::support::{ONE, OTHER_ONE, TWO, aead, log};
+use crate::support::{ONE, OTHER_ONE, TWO, aead, log, place};
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -234,11 +235,41 @@ fn a_detached_record_is_bound_to_its_topic_and_waits_for_its_key() {
         let codec = Arc::new(aead(keys, Cipher::Aes256Gcm));
         TopicSpec::new("orders", Incarnation::new(id), 3, codec)
     };
-    let stored = topic(7, &[ONE]).encode_detached(RecordParts::new(b"customer", b"secret")).unwrap().into();
+    // As an old produce log has it: the codec's flags, the uncompressed length, and a frame's payload.
+    let (codec, record) = (one(), Batch::of(b"customer", b"secret"));
+    let mut stored = vec![codec.number().header_id()];
+    stored.extend((record.size() as u32).to_be_bytes());
+    write_extended_codec(codec.number(), &mut stored);
+    let detached = log("orders", 7, u32::MAX);
+    codec.encode(&place(&detached, 0, 1, record.size()), record.as_bytes(), &mut stored).unwrap();
+    let stored = stored.into();
 
     let decode = |topic: TopicSpec| topic.decode_detached(Offset::ZERO, &stored);
     let record = decode(topic(7, &[ONE, TWO])).unwrap();
     assert_eq!((&*record.key, &*record.payload), (&b"customer"[..], &b"secret"[..]));
     assert!(matches!(decode(topic(7, &[TWO])), Err(Error::Lacking { .. })));
     assert!(matches!(decode(topic(8, &[ONE])), Err(Error::InvalidArgument { .. })));
+}
+
+#[test]
+fn jn_03_an_entry_of_the_journal_is_encrypted_and_waits_for_its_key() {
+    let disk = SimDisk::new(1);
+    let open = |keys: &[&str]| {
+        let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(ManualClock::new()));
+        let mut options = LogOptions::for_log(log("orders", 7, 0), Arc::new(aead(keys, Cipher::Aes256Gcm)));
+        let journal = Journal::open(&runtime, Path::new("/journal"), JournalOptions::default())?;
+        options.journal = Some(journal.clone());
+        Log::open(&runtime, Path::new("/p0"), options).map(|log| (journal, log))
+    };
+    let (_journal, first) = open(&[ONE]).unwrap();
+    first.commit(Batch::of(b"customer", b"secret")).unwrap();
+    disk.power_loss();
+
+    for bytes in disk.paths().iter().filter_map(|path| disk.contents(path)) {
+        assert!(!bytes.windows(6).any(|window| window == b"secret" || window == b"custom"));
+    }
+    assert!(matches!(open(&[TWO]), Err(Error::Lacking { .. })));
+    disk.power_loss();
+    let (_journal, again) = open(&[ONE, TWO]).unwrap();
+    assert_eq!(read(&again, 0).unwrap(), b"secret");
 }

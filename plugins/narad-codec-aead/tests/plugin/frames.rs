@@ -203,7 +203,7 @@ fn reading_none(codec: Aead) -> Aead {
 }
 
 #[test]
-fn only_small_messages_in_the_produce_log_are_not_compressed() {
+fn only_small_entries_of_the_journal_are_not_compressed() {
     let codec = reading_none(aead(&[ONE], Cipher::Aes256Gcm));
     for (partition, len, is_compressed) in [(u32::MAX, 2048, false), (u32::MAX, 2049, true), (0, 2048, true)]
     {

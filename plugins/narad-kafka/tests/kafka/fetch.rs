@@ -10,7 +10,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, Consume, DeliverTime, Message, Offset, PartitionId, Settle};
-use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use serde_json::json;
 
 use crate::{
@@ -135,14 +135,15 @@ async fn ka_30_an_answer_has_at_most_16_mib() {
 
 #[tokio::test]
 async fn ka_30_compacted_offsets_are_skipped_and_damaged_ones_after_an_error() {
-    let bed = Bed::start().await;
+    let mut bed = Bed::start().await;
     create_compacted(&bed, "compacted").await;
     bed.create_topic_with("damaged", json!({"partitions": 1, "codec": "none"})).await;
-    let mut client = bed.client().await;
     for (key, value) in [("a", "first"), ("b", "broken"), ("b", "last")] {
         for topic in ["compacted", "damaged"] {
-            client.put(topic, Batch::of(&[keyed(key, value)])).await.unwrap();
+            bed.client().await.put(topic, Batch::of(&[keyed(key, value)])).await.unwrap();
         }
+        // A stop flushes, so each record gets a frame of its own.
+        bed = bed.restart().await;
     }
     bed.session.compact(&bed.session.topic("compacted").await.unwrap()).await.unwrap();
     let is_segment = |path: &std::path::PathBuf| {
@@ -194,37 +195,6 @@ async fn ka_31_a_partition_whose_files_are_missing_is_never_out_of_range() {
     assert_eq!(client.fetch_all(fetch_request(&[("t", 0, 2)])).await[0].error_code, KafkaStorageError.code());
     assert_eq!(list(&mut client, 7, "t", -1).await.0, KafkaStorageError.code());
     assert_eq!(client.put("t", Batch::of_values(&["c"])).await, Err(KafkaStorageError.code()));
-}
-
-#[tokio::test]
-async fn ka_31_the_end_of_a_partition_is_judged_after_the_messages_in_the_lane() {
-    let bed = Bed::start_with(|broker, _| broker.storage.direct_produce = false).await;
-    bed.create_topic("t", 1).await;
-    let mut reader = bed.client().await;
-    let mut lister = bed.client().await;
-    reader.put("t", Batch::of_values(&["first"])).await.unwrap();
-    let gate = Gate::new();
-    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
-    let message = Message { payload: "accepted".into(), ..Message::default() };
-    bed.session.producer("t").unwrap().produce(message).await.unwrap();
-    until(async || gate.arrived() > 0).await;
-
-    let (found, end, ()) = without_timers(async {
-        let release = async {
-            // Each of these fetches takes the same steps as the others, but need not wait.
-            let mut other = bed.client().await;
-            for _ in 0..10 {
-                assert_eq!(other.get("t", 0).await.values(), ["first"]);
-            }
-            gate.open();
-        };
-        let beyond = reader.fetch_all(fetch_request(&[("t", 0, 2)]));
-        tokio::join!(beyond, list(&mut lister, 7, "t", -1), release)
-    })
-    .await;
-
-    assert_eq!((found[0].error_code, found[0].high_watermark), (0, 2));
-    assert_eq!(end, (0, 2, -1));
 }
 
 #[tokio::test]
@@ -315,17 +285,17 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
     assert_eq!(list(&mut client, 6, "t", -3).await.0, UnsupportedVersion.code());
     let message = Message { payload: "v1".into(), ..Message::default() };
     bed.session.producer("t").unwrap().produce(message).await.unwrap();
-    // The wait for the lane has a timeout.
-    assert_eq!(without_timers(list(&mut client, 7, "t", 71)).await, (0, 6, bed.broker.unix_ms()));
+    assert_eq!(list(&mut client, 7, "t", 71).await, (0, 6, bed.broker.unix_ms()));
 }
 
 #[tokio::test]
 async fn ka_33_a_search_leads_to_a_damaged_record_before_its_answer() {
-    let bed = Bed::start().await;
+    let mut bed = Bed::start().await;
     bed.create_topic_with("t", json!({"partitions": 1, "codec": "none"})).await;
-    let mut client = bed.client().await;
     for (base_timestamp, value) in [(10, "first"), (20, "broken"), (30, "third"), (40, "last")] {
-        client.put("t", Batch { base_timestamp, ..Batch::of_values(&[value]) }).await.unwrap();
+        bed.client().await.put("t", Batch { base_timestamp, ..Batch::of_values(&[value]) }).await.unwrap();
+        // A stop flushes, so each record gets a frame of its own.
+        bed = bed.restart().await;
     }
     bed.disk.alter("/data/topics/t/p00000/00000000000000000000.log", |bytes| {
         let at = bytes.windows(6).position(|part| part == b"broken").unwrap();

@@ -68,7 +68,9 @@ async fn ka_20_batches_keep_their_order_and_those_that_wait_share_an_fsync() {
     bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
 
     for number in 0..50 {
-        client.send_batch("t", Batch::of_values(&[&number.to_string()]).by(7, 0, number)).await;
+        // The first batch is so large that it goes straight to its partition.
+        let value = number.to_string().repeat(if number == 0 { 100_000 } else { 1 });
+        client.send_batch("t", Batch::of_values(&[&value]).by(7, 0, number)).await;
     }
     // The broker reads on while partition 0 commits, and partition 1 does not wait for it.
     client.send(9, produce_request("t", &[(1, Batch::of_values(&["other"]))])).await;
@@ -83,7 +85,7 @@ async fn ka_20_batches_keep_their_order_and_those_that_wait_share_an_fsync() {
 
 #[tokio::test]
 async fn ka_20_a_batch_never_overtakes_a_message_that_was_accepted() {
-    let bed = Bed::start_with(|broker, _| broker.storage.direct_produce = false).await;
+    let bed = Bed::start().await;
     bed.create_topic("t", 1).await;
     let mut client = bed.client().await;
 
@@ -181,7 +183,7 @@ async fn ka_22_a_failed_commit_can_be_tried_again_and_an_unknown_outcome_is_a_ti
         (Failure::Io, 9, KafkaStorageError),
         (Failure::Io, 3, NotLeaderOrFollower),
     ] {
-        bed.disk.inject(Fault::fail(CallKind::Write, failure).named("p00000/*.log").onwards());
+        bed.disk.inject(Fault::fail(CallKind::Write, failure).named("journal/*.log").onwards());
         let answer = client.call(version, produce_request("t", &[(0, batch(1))])).await;
         bed.disk.clear_faults();
         let answer = &answer.responses[0].partition_responses[0];
@@ -189,7 +191,7 @@ async fn ka_22_a_failed_commit_can_be_tried_again_and_an_unknown_outcome_is_a_ti
         assert!(!answer.error_message.as_deref().unwrap_or_default().contains("/data"));
     }
     let gate = Gate::new();
-    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("journal/*.log").onwards());
     client.send(9, produce_request("t", &[(0, batch(1))]).with_timeout_ms(1)).await;
     assert_eq!(client.put_answer().await, refused(RequestTimedOut));
     client.send_batch("t", batch(1)).await;

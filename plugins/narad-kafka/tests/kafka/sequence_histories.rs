@@ -139,7 +139,7 @@ impl History {
         if self.random.random_bool(0.3) {
             // The frame of the failed commit stays in the page cache.
             for kind in [CallKind::SyncData, CallKind::SetLen] {
-                self.disk.inject(Fault::fail(kind, Failure::Io).named("p00000/*.log").onwards());
+                self.disk.inject(Fault::fail(kind, Failure::Io).named("*.log").onwards());
             }
         } else {
             self.disk.inject(Fault::fail_all(Failure::Io).at(self.random.random_range(1..12)).onwards());
@@ -186,8 +186,7 @@ impl History {
         let failure = [Failure::Io, Failure::NoSpace][self.random.random_range(0..2)];
         match self.random.random_range(0..10) {
             0 | 1 => {
-                let fault =
-                    Fault::fail(kind, failure).named("p00000/*.log").at(self.random.random_range(1..3));
+                let fault = Fault::fail(kind, failure).named("*.log").at(self.random.random_range(1..3));
                 self.disk.inject(fault);
                 self.send(0.3).await;
                 self.disk.clear_faults();

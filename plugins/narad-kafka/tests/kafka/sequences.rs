@@ -83,7 +83,7 @@ async fn ka_23_a_batch_does_not_overtake_a_first_batch_that_failed() {
     assert_eq!(client.put_answer().await, refused(CorruptMessage));
     assert_eq!(client.put_answer().await, refused(NotLeaderOrFollower));
 
-    bed.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("p00000/*.log").onwards());
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("journal/*.log").onwards());
     assert_eq!(client.put("t", pair(9, 10)).await, refused(NotLeaderOrFollower));
     assert_eq!(client.put("t", pair(9, 10)).await, refused(KafkaStorageError));
     bed.disk.clear_faults();
@@ -98,7 +98,7 @@ async fn ka_23_a_batch_does_not_overtake_a_first_batch_that_failed_before_a_rest
     let bed = with_topic().await;
     let mut client = bed.client().await;
     client.put("t", pair(8, 0)).await.unwrap();
-    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("journal/*.log").onwards());
     client.put("t", pair(7, 0)).await.unwrap_err();
     bed.disk.clear_faults();
     let bed = bed.restart().await;
@@ -114,7 +114,7 @@ async fn ka_23_a_gap_behind_a_batch_that_will_come_again_does_not_make_the_clien
     let bed = with_topic().await;
     let mut client = bed.client().await;
     client.put("t", pair(7, 0)).await.unwrap();
-    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("p00000/*.log").onwards());
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("journal/*.log").onwards());
     client.put("t", pair(7, 2)).await.unwrap_err();
     bed.disk.clear_faults();
 
@@ -169,8 +169,10 @@ async fn ka_24_sequences_survive_a_restart_a_power_loss_and_the_loss_of_their_su
 #[tokio::test]
 async fn ka_24_a_confirmed_repeat_of_a_batch_whose_fsync_failed_survives_a_power_loss() {
     let bed = with_topic().await;
+    bed.client().await.put("t", pair(7, 0)).await.unwrap();
+    // After a restart, no flush comes before the large batch.
+    let bed = bed.restart().await;
     let mut client = bed.client().await;
-    client.put("t", pair(7, 0)).await.unwrap();
     for kind in [CallKind::SyncData, CallKind::SetLen] {
         bed.disk.inject(Fault::fail(kind, Failure::Io).named("p00000/*.log").onwards());
     }
@@ -331,8 +333,9 @@ async fn ka_24_a_partition_forgets_the_batches_that_its_log_has_lost() {
     bed.client().await.put("t", pair(7, 2)).await.unwrap();
     // A trim writes the summary, which then names both batches.
     bed.session.trim(&bed.session.topic("t").await.unwrap(), PartitionId(0), Offset::from(1)).await.unwrap();
-    bed.disk.plant(segment(&bed), shorter);
-    let bed = bed.crash().await;
+    // After a crash, the journal would bring the batch back.
+    let (disk, segment) = (bed.disk.clone(), segment(&bed));
+    let bed = bed.restart_after(|| disk.plant(segment, shorter)).await;
     let mut client = bed.client().await;
 
     assert_eq!(client.put("t", Batch::of_values(&["other", "records"])).await, Ok(2));

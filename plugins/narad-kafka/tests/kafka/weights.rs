@@ -38,7 +38,8 @@ async fn ka_05_answers_that_wait_keep_their_memory_and_stop_their_connection_but
     let gate = Gate::new();
     bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("p00000/*.log").onwards());
 
-    client.send_batch("t", Batch::of_values(&["no answer can pass this one"])).await;
+    // A large batch goes straight to its partition.
+    client.send_batch("t", Batch::of_values(&[&"no answer can pass this one".repeat(3000)])).await;
     client.send(9, wide(4000)).await;
     client.send(9, wide(4000)).await;
     client.send(9, to_second()).await;

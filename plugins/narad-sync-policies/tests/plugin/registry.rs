@@ -35,9 +35,7 @@ fn the_logs_of_one_registry_take_turns_within_one_budget() {
     assert_eq!(waits.first(), Some(&Duration::ZERO), "an idle disk");
     assert!(waits.is_sorted_by(|one, next| *next >= *one + Duration::from_millis(5)), "{waits:?}");
     let later = Duration::from_secs(1);
-    assert_eq!(wait(0, NextCommit::copy(later, 1)), Duration::ZERO, "a lone message");
-    assert!(wait(0, NextCommit::copy(later, 64)) > Duration::from_millis(50));
-    assert_eq!(wait(1, NextCommit::new(later, 64)), Duration::ZERO, "a copy takes no slot");
+    assert_eq!(wait(1, NextCommit::new(later, 64)), Duration::ZERO, "the slots have passed");
 }
 
 #[test]

@@ -108,13 +108,10 @@ impl Call for ReadKeys {
 
     async fn run(self, at: &At) -> Result<Travelling, BrokerError> {
         let topic = (&*self.topic.name, self.topic.id);
-        if self.is_frozen {
-            return at.shard().keys_of(topic, self.partition, self.from).await;
+        if !self.is_frozen {
+            at.topic(&self.topic).await?;
         }
-        at.topic(&self.topic).await?;
-        let keys = at.shard().keys_of(topic, self.partition, self.from).await?;
-        // A key whose message this node takes with it in a crash would make the target drop the repeat.
-        at.shard().commits_settled().await.map(|()| keys)
+        at.shard().keys_of(topic, self.partition, self.from).await
     }
 }
 
@@ -184,7 +181,7 @@ impl Freeze {
         at.served.check_no_backup()?;
         let has_default_group = at.shard().has_consumers(hosted).await?;
         at.shard().close_partitions().await?;
-        at.shard().check_drained().await?;
+        at.shard().check_drained()?;
         // The target learns from the metadata what the partition has.
         at.shard().report(Some(hosted.topic.id)).await?;
         // A node that takes the shard over from now on finds the attempt switching, and ends it.

@@ -235,6 +235,9 @@ impl Job<'_> {
 
         served.pause().await;
         served.check_no_backup()?;
+        // The journal may have entries from an earlier stay of a partition that was given up.
+        let id = Some(self.topic.id);
+        served.shard.discard_waiting(|log| log.incarnation == id && log.partition == partition).await?;
         served.shard.close_partitions().await?;
         let (Copy { files, staging, .. }, topic) = (copy.take().ok_or_else(ended)?, Arc::clone(&self.hosted));
         on_files(&files, move |files| files.install(&staging, &topic, partition)).await?;

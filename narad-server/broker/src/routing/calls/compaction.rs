@@ -39,7 +39,7 @@ pub(crate) fn check_compaction(
     })
 }
 
-/// See [`crate::shard::Shard::finish_topic`] and [`crate::shard::Shard::finish_copies`].
+/// See [`crate::shard::Shard::deliver_old`] and [`crate::shard::Shard::finish_copies`].
 pub(crate) async fn finish_topic(shards: &Arc<Shards>, hosted: &Hosted) -> Result<(), BrokerError> {
     let finish = |partition| shards.at_partition(&hosted.topic, partition, Finish);
     for_partitions(hosted.partitions(), finish).await.map(drop)
@@ -83,7 +83,7 @@ impl PartitionCall for Finish {
     type Answer = ();
 
     async fn run(self, at: &At, topic: &Arc<Hosted>, _: PartitionId) -> Result<Self::Answer, BrokerError> {
-        at.shard().finish_topic(topic).await?;
+        at.shard().deliver_old(topic).await?;
         at.shard().finish_copies(topic).await
     }
 }

@@ -1,20 +1,27 @@
 //! Stores the small requests for a partition that reach a node together as one batch. A call to a shard costs more than a
 //! small message, above all between nodes.
 
-use std::{mem::take, pin::pin, sync::Arc, time::Duration};
+use std::{mem::take, ops::Range, pin::pin, sync::Arc, time::Duration};
 
 use foldhash::HashMap;
 use narad_core::{identity::PartitionId, internal::trace::Scope};
 use narad_meta::Topic;
-use narad_produce_log::{Staged, spans};
+use narad_queue::spans;
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
 use tracing::Span;
 
-use super::{writes, writes::Origin};
-use crate::{BrokerError, routing::Shards, shard::Parcel};
+use super::{
+    writes,
+    writes::{Origin, Stored},
+};
+use crate::{
+    BrokerError,
+    routing::Shards,
+    shard::{Parcel, Place, Staged},
+};
 
-/// A batch stays below the size with which it would skip the produce log, and could hang with its partition.
+/// A batch stays below the size with which it would skip the journal, and could hang with its partition.
 const MOST_BYTES: usize = 48 << 10;
 /// While a shared call to another node runs, the next batch gathers for this long. The owner is busy with a write anyway.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -41,7 +48,7 @@ struct Batch {
 /// What has become of a request.
 pub(super) enum Outcome {
     /// It was part of a batch, with this result.
-    Shared(Result<(), BrokerError>),
+    Shared(Result<Vec<Place>, BrokerError>),
     /// Nothing is stored. It needs a call of its own.
     Alone(Vec<Parcel>),
 }
@@ -126,17 +133,24 @@ async fn store_batch(shards: Arc<Shards>, topic: Arc<Topic>, target: Target, Bat
         // None of the requests is traced, so their commit must not begin a trace.
         stored = Some(Scope::of_request(Span::none()).run(store).await);
     }
+    let mut next = 0;
     for (parcels, answer) in requests {
-        let shared = stored.as_ref().and_then(for_each_request);
+        let messages = next..next + parcels.len();
+        next = messages.end;
+        let shared = stored.as_ref().and_then(|stored| for_request(stored, messages));
         // The producer may have gone.
         _ = answer.send(shared.map_or(Outcome::Alone(parcels), Outcome::Shared));
     }
 }
 
-/// Returns the result of a batch for one of its requests. `None` after a refusal whose cause may be another request.
-fn for_each_request(stored: &Result<bool, BrokerError>) -> Option<Result<(), BrokerError>> {
+/// Returns the result of a batch for the request that has these of its `messages`. `None` after a refusal whose cause
+/// may be another request.
+fn for_request(
+    stored: &Result<Stored, BrokerError>,
+    messages: Range<usize>,
+) -> Option<Result<Vec<Place>, BrokerError>> {
     Some(Err(match stored {
-        Ok(_) => return Some(Ok(())),
+        Ok(stored) => return Some(Ok(stored.places.get(messages).unwrap_or_default().to_vec())),
         Err(BrokerError::InDoubt(why)) => BrokerError::InDoubt(why.clone()),
         Err(BrokerError::Away(why)) => BrokerError::Away(why.clone()),
         Err(BrokerError::Unconfirmed) => BrokerError::Unconfirmed,

@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use narad_core::identity::PartitionId;
-use narad_produce_log::Staged;
 use narad_queue::leases::Backlog;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +13,7 @@ use crate::{
         At, Shards, answered,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
-    shard::{Hosted, Once, Parcel},
+    shard::{Hosted, Once, Parcel, Staged},
 };
 
 /// See [`crate::shard::Shard::store_once`]. The messages are for one partition, and `names` has an entry for each.
@@ -30,10 +29,9 @@ pub(crate) async fn store_once(
         .await
 }
 
-/// Like [`arrived`](super::reads::arrived). Returns true if a partition has as many leases as it may have.
+/// Returns true if a partition has as many leases as it may have.
 pub(crate) async fn prepare_receive(shards: &Arc<Shards>, hosted: &Hosted, group: Option<&str>) -> bool {
     if shards.is_direct(hosted) {
-        shards.home.arrived(hosted).await;
         return shards.home.is_at_limit(hosted, group);
     }
     let call = PrepareReceive { group: group.map(str::to_owned) };
@@ -101,7 +99,6 @@ impl TopicCall for Count {
     type Answer = Backlog;
 
     async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
-        at.shard().arrived(topic).await;
         let counted = at.shard().backlog(topic, self.since_ms).await?;
         if counted.leased == 0 || topic.topic.settings.dead_letter.is_none() {
             return Ok(counted);
@@ -137,7 +134,6 @@ impl TopicCall for PrepareReceive {
     type Answer = bool;
 
     async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
-        at.shard().arrived(topic).await;
         Ok(at.shard().is_at_limit(topic, self.group.as_deref()))
     }
 }

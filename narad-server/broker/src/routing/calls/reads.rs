@@ -50,11 +50,6 @@ pub(crate) async fn read_run(
     }
 }
 
-/// See [`crate::shard::Shard::arrived`].
-pub(crate) async fn arrived(shards: &Arc<Shards>, hosted: &Hosted) {
-    shards.at_each_shard(&hosted.topic, Arrive, Duration::ZERO).await;
-}
-
 /// Returns where a new group begins in each partition. Without `start`, returns their [ends](crate::shard::Shard::ends).
 ///
 /// # Errors
@@ -160,20 +155,6 @@ impl PartitionCall for EndOf {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Arrive;
-
-impl TopicCall for Arrive {
-    const NAME: &'static str = "arrive";
-    const NEEDS_PROOF: bool = false;
-    type Answer = ();
-
-    async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
-        at.shard().arrived(topic).await;
-        Ok(())
-    }
-}
-
-#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Starts {
     start: Option<GroupStart>,
     /// The moves that the caller knows. It takes the answer for the partitions that it believes to be here.
@@ -200,6 +181,5 @@ answered!(
     ForPartition<ReadMany>,
     ForPartition<FindTime>,
     ForPartition<EndOf>,
-    ForTopic<Arrive>,
     ForTopic<Starts>
 );

@@ -1,11 +1,10 @@
 //! Splits messages by shard and stores each part. A message that may go to any partition avoids shards that are away.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, iter::zip, mem::take, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
-use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +19,7 @@ use crate::{
         At, Call, HAND_OVER, RETRY, Shards, TAKEOVER, TopicRef, answered,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
-    shard::{FirstRun, Hosted, IdempotencyKey, Parcel, Share},
+    shard::{Attempt, FirstRun, Hosted, IdempotencyKey, Parcel, Place, Share, Staged},
     tasks::run_to_completion,
 };
 
@@ -36,14 +35,13 @@ pub(crate) enum Origin {
     Topic,
 }
 
-/// What is known of an idempotency key before its messages are staged.
-pub(crate) enum KeyState {
-    /// The messages of its request are stored already.
-    Stored,
-    /// It is new, and the caller has claimed it for [`produce`].
-    Claimed(Box<FirstRun>),
-    /// Each shard knows the key only for its own part. Pass it to [`store`].
-    PerShard,
+/// The answer to a request that has succeeded.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    /// False if all messages were stored before under their key.
+    pub(crate) is_new: bool,
+    /// The place of each message. Empty only for a repeat whose places are unknown.
+    pub(crate) places: Vec<Place>,
 }
 
 /// Stores a producer's messages, and the key of `first_run` with them. See [`store`].
@@ -52,23 +50,26 @@ pub(crate) async fn produce(
     hosted: &Hosted,
     staged: Vec<Staged>,
     first_run: Option<Box<FirstRun>>,
-) -> Result<(), BrokerError> {
+) -> Result<Vec<Place>, BrokerError> {
     if !shards.is_direct(hosted) {
-        return store(shards, hosted, staged, None, Origin::Producer).await.map(drop);
+        return store(shards, hosted, staged, None, Origin::Producer).await.map(|stored| stored.places);
     }
     shards.home.store(hosted, staged, first_run.map_or_else(Vec::new, |first_run| vec![*first_run])).await
 }
 
-/// Claims an idempotency key, if one shard has the whole topic. See [`crate::shard::Shard::first_run`].
+/// Claims the idempotency key of `count` messages for [`produce`]. See [`crate::shard::Shard::first_run`].
+///
+/// Returns `None` if each shard knows the key only for its own part. Pass the key to [`store`] then.
 pub(crate) async fn claim_key(
     shards: &Shards,
     hosted: &Hosted,
     key: &IdempotencyKey,
-) -> Result<KeyState, BrokerError> {
+    count: usize,
+) -> Result<Option<Attempt>, BrokerError> {
     if !shards.is_direct(hosted) {
-        return Ok(KeyState::PerShard);
+        return Ok(None);
     }
-    Ok(shards.home.first_run(hosted, key).await?.map_or(KeyState::Stored, KeyState::Claimed))
+    shards.home.first_run(hosted, key, count).await.map(Some)
 }
 
 /// Returns true if a disk or a bucket that refuses one partition of the topic refuses all of them.
@@ -76,8 +77,7 @@ pub(crate) fn has_one_disk(shards: &Shards, hosted: &Hosted) -> bool {
     shards.is_direct(hosted)
 }
 
-/// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once. Returns
-/// false if all were stored before.
+/// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once.
 ///
 /// # Errors
 /// `InDoubt` and `Unconfirmed` if some may be stored. After any other error, none is.
@@ -87,7 +87,7 @@ pub(crate) fn store<'a>(
     staged: Vec<Staged>,
     key: Option<&'a IdempotencyKey>,
     origin: Origin,
-) -> BoxFuture<'a, Result<bool, BrokerError>> {
+) -> BoxFuture<'a, Result<Stored, BrokerError>> {
     Box::pin(async move {
         let may_move = key.is_none() && staged.iter().all(|message| !message.pinned);
         let may_share = shards.is_node() && key.is_none() && origin == Origin::Producer;
@@ -95,7 +95,7 @@ pub(crate) fn store<'a>(
         let mut parcels = shards.home.pack(staged);
         if let Some(target) = target {
             match gather::gather(shards, &hosted.topic, target, parcels).await {
-                Outcome::Shared(stored) => return stored.map(|()| true),
+                Outcome::Shared(stored) => return stored.map(|places| Stored { is_new: true, places }),
                 Outcome::Alone(returned) => parcels = returned,
             }
         }
@@ -110,21 +110,22 @@ pub(crate) fn store_parcels<'a>(
     key: Option<&'a IdempotencyKey>,
     origin: Origin,
     may_move: bool,
-) -> BoxFuture<'a, Result<bool, BrokerError>> {
+) -> BoxFuture<'a, Result<Stored, BrokerError>> {
     Box::pin(async move {
+        let partitions: Vec<PartitionId> = parcels.iter().map(|parcel| parcel.partition).collect();
         let mut parts: BTreeMap<u32, Vec<Parcel>> = BTreeMap::new();
         for parcel in parcels {
             parts.entry(topic.shard_of(parcel.partition)).or_default().push(parcel);
         }
+        let numbers: Vec<u32> = parts.keys().copied().collect();
         if parts.len() > 1 && !may_move {
             // Refuse the whole batch now, if a part is sure to fail.
-            let numbers: Vec<u32> = parts.keys().copied().collect();
             let refusal = match key {
                 Some(key) => {
                     let used =
                         key.shares(topic, parts.values().flatten().map(|one| (one.partition, &*one.key)));
-                    let mut errors =
-                        ask_stored(shards, topic, used, key).await.into_iter().filter_map(Result::err);
+                    let answers = ask_stored(shards, topic, used, &partitions, key).await;
+                    let mut errors = answers.into_iter().filter_map(|(_, answer)| answer.err());
                     errors.find(|error| !matches!(error, BrokerError::Moved(_)))
                 }
                 None => {
@@ -154,8 +155,23 @@ pub(crate) fn store_parcels<'a>(
             }
             stored
         };
-        joined(join_all(parts.into_iter().map(store)).await)
+        let stored = joined(join_all(parts.into_iter().map(store)).await)?;
+        let is_new = stored.iter().any(|part| part.is_new);
+        let places = zip(numbers, stored.into_iter().map(|part| part.places)).collect();
+        Ok(Stored { is_new, places: in_order(topic, &partitions, places) })
     })
+}
+
+/// Puts the places that each shard has answered in the order of the messages, which were for `partitions`. Returns
+/// none if one is missing.
+fn in_order(topic: &Topic, partitions: &[PartitionId], mut parts: Vec<(u32, Vec<Place>)>) -> Vec<Place> {
+    if let [(_, only)] = parts.as_mut_slice() {
+        return take(only);
+    }
+    let mut parts: BTreeMap<_, _> =
+        parts.into_iter().map(|(shard, places)| (shard, places.into_iter())).collect();
+    let places = partitions.iter().map(|&partition| parts.get_mut(&topic.shard_of(partition))?.next());
+    places.collect::<Option<_>>().unwrap_or_default()
 }
 
 /// Returns the current record of a topic, if its part for `shard` has failed with `error` because of a move.
@@ -174,7 +190,7 @@ async fn store_anywhere(
     topic: &Topic,
     first: u32,
     mut call: Store,
-) -> Result<bool, BrokerError> {
+) -> Result<Stored, BrokerError> {
     let (begun, numbers) = (Instant::now(), topic.shards());
     call.has_alternative = shards.is_node() && numbers.len() > 1;
     let mut doubt = None;
@@ -219,31 +235,40 @@ async fn store_anywhere(
     }
 }
 
-/// Returns true if each shard has stored its part of the request with this key and these `shares`.
-pub(crate) async fn is_stored(
+/// Returns the places of the request with this key and these `shares`, if each shard has stored its part. `partitions`
+/// has that of each message.
+pub(crate) async fn stored_before(
     shards: &Arc<Shards>,
     hosted: &Hosted,
     shares: Vec<Share>,
+    partitions: &[PartitionId],
     key: &IdempotencyKey,
-) -> bool {
-    let answers = ask_stored(shards, &hosted.topic, shares, key).await;
-    !answers.is_empty() && answers.iter().all(|answer| matches!(answer, Ok(true)))
+) -> Option<Vec<Place>> {
+    let answers = ask_stored(shards, &hosted.topic, shares, partitions, key).await;
+    let parts = answers.into_iter().map(|(shard, answer)| Some((shard, answer.ok()??)));
+    let parts: Vec<_> = parts.collect::<Option<_>>()?;
+    (!parts.is_empty()).then(|| in_order(&hosted.topic, partitions, parts))
 }
 
+/// Returns each shard's answer to [`IsStored`].
 async fn ask_stored(
     shards: &Arc<Shards>,
     topic: &Topic,
     shares: Vec<Share>,
+    partitions: &[PartitionId],
     key: &IdempotencyKey,
-) -> Vec<Result<bool, BrokerError>> {
-    let mut parts: BTreeMap<u32, Vec<Share>> = BTreeMap::new();
+) -> Vec<(u32, Result<Option<Vec<Place>>, BrokerError>)> {
+    let mut parts: BTreeMap<u32, (Vec<Share>, Vec<PartitionId>)> = BTreeMap::new();
     for share in shares {
-        parts.entry(topic.shard_of(share.partition)).or_default().push(share);
+        parts.entry(topic.shard_of(share.partition)).or_default().0.push(share);
+    }
+    for &partition in partitions {
+        parts.entry(topic.shard_of(partition)).or_default().1.push(partition);
     }
     let mut calls = Vec::new();
-    for (shard, shares) in parts {
-        let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), shares };
-        calls.push(shards.call(shard, call, HAND_OVER));
+    for (shard, (shares, partitions)) in parts {
+        let call = IsStored { topic: TopicRef::of(topic), key: key.clone(), shares, partitions };
+        calls.push(async move { (shard, shards.call(shard, call, HAND_OVER).await) });
     }
     join_all(calls).await
 }
@@ -286,14 +311,14 @@ fn is_in_doubt(error: &BrokerError) -> bool {
 }
 
 /// Returns the outcome of a batch from those of its parts.
-fn joined(parts: Vec<Result<bool, BrokerError>>) -> Result<bool, BrokerError> {
-    let (count, is_any_new) = (parts.len(), parts.iter().any(|part| matches!(part, Ok(true))));
-    let mut errors: Vec<BrokerError> = parts.into_iter().filter_map(Result::err).collect();
+fn joined<T>(parts: Vec<Result<T, BrokerError>>) -> Result<Vec<T>, BrokerError> {
+    let mut errors = Vec::new();
+    let stored: Vec<T> =
+        parts.into_iter().filter_map(|part| part.map_err(|error| errors.push(error)).ok()).collect();
     errors.sort_by_key(is_in_doubt);
-    let is_any_stored = errors.len() < count;
     match errors.pop() {
-        None => Ok(is_any_new),
-        Some(error) if is_any_stored => {
+        None => Ok(stored),
+        Some(error) if !stored.is_empty() => {
             Err(BrokerError::InDoubt(format!("only a part of the batch is stored: {error}")))
         }
         Some(error) => Err(error),
@@ -330,7 +355,6 @@ pub(super) async fn admit<'a>(
     Ok((staged, None))
 }
 
-/// Returns false if the messages were stored before under their key.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Store {
     topic: TopicRef,
@@ -344,9 +368,9 @@ pub(super) struct Store {
 impl Call for Store {
     const NAME: &'static str = "store";
     const CAN_REPEAT: bool = false;
-    type Answer = bool;
+    type Answer = Stored;
 
-    async fn run(mut self, at: &At) -> Result<bool, BrokerError> {
+    async fn run(mut self, at: &At) -> Result<Stored, BrokerError> {
         if self.has_alternative && at.shard().misses_bucket() {
             return Err(BrokerError::ReplicaAway);
         }
@@ -360,34 +384,43 @@ impl Call for Store {
                 // The consumer that has rejected a message waits for its dead letter.
                 Origin::Topic => at.shard().in_a_hurry(store).await,
             };
-            return stored.map(|()| true);
+            return stored.map(|places| Stored { is_new: true, places });
         };
-        let Some(first_run) = at.shard().first_run_of_part(&hosted, key, &mut self.parcels).await? else {
-            return Ok(false);
+        let (attempt, earlier) = at.shard().first_run_of_part(&hosted, key, &mut self.parcels).await?;
+        let first_run = match attempt {
+            Attempt::First(first_run) => first_run,
+            Attempt::Repeat(places) => return Ok(Stored { is_new: false, places: earlier.merge(places) }),
         };
         let (staged, _) = admit(at, &hosted, self.parcels, self.origin).await?;
         let (shard, patience) = (Arc::clone(at.shard()), at.shard().patience());
         // It runs to its end, or a repeat could be stored too.
         let store = run_to_completion(async move { shard.store(&hosted, staged, vec![*first_run]).await });
-        crate::tasks::within(patience.map(|patience| patience * 2), store).await?.map(|()| true)
+        let places = crate::tasks::within(patience.map(|patience| patience * 2), store).await??;
+        Ok(Stored { is_new: true, places: earlier.merge(places) })
     }
 }
 
+/// Returns the places of the messages, if all were stored before under their key.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct IsStored {
     topic: TopicRef,
     key: IdempotencyKey,
     shares: Vec<Share>,
+    /// The partition of each message.
+    partitions: Vec<PartitionId>,
 }
 
 impl Call for IsStored {
     const NAME: &'static str = "is_stored";
-    type Answer = bool;
+    type Answer = Option<Vec<Place>>;
 
-    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let hosted = at.topic(&self.topic).await?;
         check_not_moved(at, &hosted.topic, self.shares.iter().map(|share| share.partition))?;
-        Ok(at.shard().first_run_of_shares(&hosted, self.key, self.shares).await?.is_none())
+        Ok(match at.shard().first_run_of_shares(&hosted, self.key, self.shares, self.partitions).await? {
+            (Attempt::First(_), _) => None,
+            (Attempt::Repeat(places), earlier) => Some(earlier.merge(places)),
+        })
     }
 }
 
@@ -447,8 +480,7 @@ mod tests {
     fn cl_05_a_batch_is_refused_only_if_no_part_of_it_can_be_stored() {
         let kind = |parts: Vec<Result<bool, BrokerError>>| joined(parts).map_err(|error| error.kind());
         let (away, lost) = (|| Err(BrokerError::Away(String::new())), || Err(BrokerError::Unconfirmed));
-        assert_eq!(kind(vec![Ok(false), Ok(true)]), Ok(true));
-        assert_eq!(kind(vec![Ok(false), Ok(false)]), Ok(false));
+        assert_eq!(kind(vec![Ok(false), Ok(true)]), Ok(vec![false, true]));
         assert_eq!(kind(vec![away(), away()]), Err(ErrorKind::Unavailable));
         assert_eq!(kind(vec![away(), Ok(true)]), Err(ErrorKind::Failed));
         assert_eq!(kind(vec![lost(), away()]), Err(ErrorKind::Failed));

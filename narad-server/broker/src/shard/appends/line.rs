@@ -2,12 +2,14 @@
 //!
 //! One task commits them, in rounds. A round takes what has come during the last one, so these batches share an fsync.
 //! A round always runs to its end: the next one must know what the log has.
+//!
+//! A batch without a sequence skips an empty line if its partition is ready. The log keeps the order of such commits.
 
 use std::{any::Any, collections::VecDeque, ops::Range, panic::AssertUnwindSafe, sync::Arc};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use narad_core::{Error, format::Offset, identity::PartitionId, internal::trace::Scope, log::Log};
-use narad_produce_log::{Staged, partitions::with_open_log};
+use narad_queue::partitions::with_open_log;
 use tokio::sync::oneshot;
 
 use super::{
@@ -17,7 +19,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Shard, reads::failed, topics::hosted::PartitionState},
+    shard::{Hosted, Shard, Staged, reads::failed, topics::hosted::PartitionState},
     tasks::blocking,
 };
 
@@ -46,11 +48,10 @@ pub(crate) struct Offered {
     /// How many records it has, at least 1.
     pub(crate) count: u32,
     pub(crate) sequence: Option<Sequence>,
-    pub(crate) scope: Scope,
 }
 
-/// The answer that a batch in the line will get.
-pub(crate) type Placed = oneshot::Receiver<Result<Appended, BrokerError>>;
+/// The answer that a batch will get. The batch is committed even if this is dropped.
+pub(crate) type Placed = BoxFuture<'static, Result<Appended, BrokerError>>;
 
 #[derive(Default)]
 pub(in crate::shard) struct Line {
@@ -67,6 +68,7 @@ impl std::fmt::Debug for Line {
 
 struct Waiting {
     batch: Offered,
+    scope: Scope,
     hosted: Arc<Hosted>,
     bytes: usize,
     answer: oneshot::Sender<Result<Appended, BrokerError>>,
@@ -113,12 +115,18 @@ impl Shard {
     /// # Errors
     /// `Invalid` for a partition that is not in this shard; `Overloaded`.
     pub(crate) fn offer(
-        self: &Arc<Self>,
-        hosted: &Arc<Hosted>,
+        self: Arc<Self>,
+        hosted: Arc<Hosted>,
         mut batch: Offered,
         running: impl Any + Send,
     ) -> Result<Placed, BrokerError> {
         let partition = batch.partition;
+        if let (None, Ok(staged)) = (batch.sequence, &batch.records)
+            && hosted.partition(partition).is_some_and(|state| !state.line.lock().has_task)
+            && let Some(log) = self.log_at_once(&hosted, partition, staged)
+        {
+            return Ok(self.append_at_once(hosted, partition, log, staged, running));
+        }
         let state = hosted.state_of(partition)?;
         let mark = batch.mark();
         let records = batch.records.as_deref_mut().unwrap_or_default();
@@ -128,26 +136,26 @@ impl Shard {
         let bytes =
             size_of::<Waiting>() + size_of_val(records) + records.iter().map(Staged::size).sum::<usize>();
         let (answer, placed) = oneshot::channel();
+        let scope = Scope::current();
         let mut line = state.line.lock();
         if line.bytes >= MAX_WAITING_BYTES {
             return Err(BrokerError::Overloaded);
         }
         line.bytes += bytes;
-        let hosted = Arc::clone(hosted);
-        line.waiting.push_back(Waiting { batch, hosted, bytes, answer, _running: Box::new(running) });
+        line.waiting.push_back(Waiting { batch, scope, hosted, bytes, answer, _running: Box::new(running) });
         let has_task = std::mem::replace(&mut line.has_task, true);
         drop(line);
         if !has_task {
-            tokio::spawn(Arc::clone(self).commit_rounds(state, partition));
+            tokio::spawn(self.commit_rounds(state, partition));
         }
-        Ok(placed)
+        Ok(Box::pin(async { placed.await.unwrap_or(Err(BrokerError::Stopped)) }))
     }
 
     async fn commit_rounds(self: Arc<Self>, state: Arc<PartitionState>, partition: PartitionId) {
         loop {
             let round = state.line.lock().next_round();
             let Some((first, last)) = round.first().zip(round.last()) else { return };
-            let scope = first.batch.scope.clone();
+            let scope = first.scope.clone();
             let hosted = Arc::clone(&last.hosted);
             let has_sequences = round.iter().any(|one| one.batch.sequence.is_some());
             let work = Box::pin(self.commit_round(&hosted, &state, round));
@@ -201,10 +209,13 @@ impl Shard {
             }
         }
 
-        let (first, outcome) = match staged.is_empty() {
-            true => (None, Ok(())),
-            false => self.append_to_the_end(hosted, staged).await,
+        let outcome = match staged.is_empty() {
+            true => Ok(None),
+            false => self.append_to_the_end(hosted, &staged).await.map(Some),
         };
+        drop(staged);
+        let first = outcome.as_ref().ok().copied().flatten();
+        let outcome = outcome.map(drop);
         let start_of = |before: u64| first.map(|first| first.saturating_add(before));
         if has_sequences {
             let stored = new.iter().filter_map(|(one, before)| one.batch.mark().zip(start_of(*before)));
@@ -214,11 +225,7 @@ impl Shard {
         for (one, before) in new {
             one.finish(&outcome, start_of(before).unwrap_or_default(), oldest, false);
         }
-        if !repeats.is_empty() {
-            // The answer to the original may have been that the bucket has not confirmed it.
-            let outcome = if hosted.topic.is_beside_bucket() { Ok(()) } else { self.commits_settled().await };
-            repeats.into_iter().for_each(|(one, first)| one.finish(&outcome, first, oldest, true));
-        }
+        repeats.into_iter().for_each(|(one, first)| one.finish(&Ok(()), first, oldest, true));
     }
 
     /// Begins a commit of the partition's [`Sequences`](super::Sequences), and loads them first if necessary.

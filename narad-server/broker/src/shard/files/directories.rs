@@ -89,6 +89,10 @@ impl Shard {
     pub(crate) async fn adopt(&self, directory: &TopicDirectory, topic: &Topic) -> Result<(), BrokerError> {
         // The topic may have been deleted here. The catalog must have seen that, or it would end the new leases later.
         self.catalog.read(&topic.name).await?;
+        // The journal's entries continue the files that were served here, and no others.
+        if self.restored_record(directory).await?.is_some() || is_deleted(self, topic.id).await? {
+            self.forget_messages(topic.id).await?;
+        }
         durability::place(self, &directory.entry, topic.settings.durability).await?;
         let (store, directory, id) = (self.store.clone(), directory.clone(), topic.id);
         blocking(move || store.adopt(&directory, id)).await??;

@@ -1,23 +1,16 @@
 //! Puts the directory of a topic in the bucket or only on the local disk, and moves local topics to the bucket.
 
-use std::{
-    io,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{io, sync::Arc, time::Instant};
 
-use narad_core::{Error, identity::PartitionId};
+use narad_core::Error;
 use narad_meta::{Durability, GivenSettings, MetaError, Topic, TopicChange};
-use tokio::{sync::OwnedRwLockWriteGuard, time::timeout};
+use narad_queue::partitions::{Lookup, Partitions};
 
 use crate::{
     BrokerError,
-    shard::{Hosted, Role, Shard, produce_logs::stuck},
-    tasks::blocking,
+    shard::{Hosted, Role, Shard},
+    tasks::{blocking, for_partitions},
 };
-
-/// How long the producers of a topic wait while its last local messages reach their partitions.
-const MOVE_WAIT: Duration = Duration::from_secs(5);
 
 /// Includes a directory below `topics/` in the bucket, or excludes it.
 pub(in crate::shard) async fn place(
@@ -43,6 +36,7 @@ async fn set_place(
     if durability != Some(Durability::Local) {
         if let Some(replica) = disk.replica() {
             replica.include(dir.clone()).await.map_err(failed)?;
+            leave_local_journal(shard, directory).await?;
         }
         return Ok(());
     }
@@ -51,60 +45,54 @@ async fn set_place(
     blocking(exclude).await?.map_err(failed)
 }
 
+/// Closes the logs of a topic that has joined the bucket, if they have the local journal. They open with the other one.
+async fn leave_local_journal(shard: &Shard, name: &str) -> Result<(), BrokerError> {
+    let Some(hosted) = shard.catalog.get(name) else { return Ok(()) };
+    let Ok(spec) = hosted.spec() else { return Ok(()) };
+    let mut open = hosted.partitions_here().filter_map(|partition| shard.store.opened(spec, partition));
+    if !open.any(|log| shard.store.is_local(&log)) {
+        return Ok(());
+    }
+    let store = shard.store.clone();
+    let name = name.to_owned();
+    blocking(move || store.close_logs(&name)).await??;
+    // A flush does not wait for the bucket.
+    shard.bucket.settled().await
+}
+
 impl Shard {
-    /// Copies a local topic to the bucket. Its producers wait until the returned guard is dropped: later messages go
-    /// through the other produce log, and must not overtake earlier ones. Hold it until the metastore has the new
-    /// durability.
+    /// Copies a local topic to the bucket. Call it before the metastore gets the new durability.
     ///
     /// # Errors
-    /// `Missing` if a part of the topic is on another disk, and `Waiting` if earlier messages do not reach their
-    /// partitions.
-    pub(crate) async fn move_to_bucket(
-        &self,
-        topic: &Topic,
-    ) -> Result<OwnedRwLockWriteGuard<()>, BrokerError> {
+    /// `Missing` if a part of the topic is on another disk, and `Waiting` if a partition cannot store its messages.
+    pub(crate) async fn move_to_bucket(&self, topic: &Topic) -> Result<(), BrokerError> {
         let begun = Instant::now();
         let entry = self.catalog.same(topic).await?;
-        require_all_files(self, &entry).await?;
-        if let Some(log) = &self.produce_logs.local
-            && !log.failing().is_empty()
-            && !log.is_clear_of(topic.id)
-        {
-            return Err(stuck(&log.failing()));
-        }
+        // The bucket must not get an incomplete topic.
+        open_all(self, &entry).await?;
         place(self, &topic.name, Some(Durability::Shared)).await?;
-        let last_turn = Arc::clone(&entry.state.turns).write_owned().await;
-        messages_arrived(self, topic).await?;
+        open_all(self, &entry).await?;
         tracing::info!(topic = %topic.name, took = ?begun.elapsed(), "the bucket has the topic");
-        Ok(last_turn)
+        Ok(())
     }
 }
 
-/// Waits until the accepted messages of a local topic are in their partitions. Then tries to keep a crash from repeating
-/// them.
-async fn messages_arrived(shard: &Shard, topic: &Topic) -> Result<(), BrokerError> {
-    let Some(log) = &shard.produce_logs.local else { return Ok(()) };
-    timeout(MOVE_WAIT, log.clear_of(topic.id)).await.map_err(|_| stuck(&log.failing()))?;
-    let cause = match timeout(MOVE_WAIT, log.sync_checkpoint()).await {
-        Ok(Ok(true)) => return Ok(()),
-        Ok(Ok(false)) => stuck(&log.failing()).to_string(),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the disk is slow".to_owned(),
+/// Opens all partitions of a topic, so that no message waits for one. Fails unless each takes commits.
+async fn open_all(shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
+    entry.check_served()?;
+    let name = &entry.topic.name;
+    let open = |partition| async move {
+        let failure = match Partitions::partition(&*shard.catalog, name, entry.topic.id, partition).await {
+            Lookup::Here(log) => log.failure(),
+            Lookup::Gone => return Err(BrokerError::NoTopic(name.to_string())),
+            Lookup::Unavailable(Error::Missing { .. }) => return Err(BrokerError::Missing(Arc::clone(name))),
+            Lookup::Unavailable(error) => Some(error),
+        };
+        failure.map_or(Ok(()), |cause| {
+            Err(BrokerError::Waiting(format!("messages wait for {name}/{partition}: {cause}")))
+        })
     };
-    tracing::warn!(topic = %topic.name, cause, "a crash may repeat the last local messages");
-    Ok(())
-}
-
-/// Fails if files of a partition are missing, because the bucket would get an incomplete topic.
-async fn require_all_files(shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
-    let (store, spec) = (shard.store.clone(), Arc::clone(entry.spec()?));
-    let look = move || {
-        (0..spec.partitions).try_for_each(|partition| store.stats(&spec, PartitionId(partition)).map(drop))
-    };
-    match blocking(look).await? {
-        Err(Error::Missing { .. }) => Err(BrokerError::Missing(Arc::clone(&entry.topic.name))),
-        looked => Ok(looked?),
-    }
+    for_partitions(entry.partitions_here(), open).await.map(drop)
 }
 
 /// Makes the records of all topics agree with the places of their directories, once after a start.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use crate::shard::Staged;
 use narad_core::{
     Error,
     format::Offset,
@@ -15,7 +16,6 @@ use narad_core::{
     store::TopicSpec,
 };
 use narad_meta::{Durability, Learned, MetaError, MetaStore, Topic};
-use narad_produce_log::Staged;
 use parking_lot::Mutex;
 
 use super::{durability, unreported::News};

@@ -13,8 +13,8 @@ use narad_core::{
     internal::Replica,
 };
 
-/// A disk with a replica that does nothing. So a shard on it never changes what a real bucket keeps. It also trusts its
-/// commit notes, which is right for a backup: all its files are from one instant.
+/// A disk with a replica that does nothing. So a shard on it never changes what a real bucket keeps. It also trusts the
+/// commit notes of an old produce log, which is right for a backup: all its files are from one instant.
 #[derive(Debug)]
 pub(super) struct Scratch(pub(super) Arc<dyn Disk>);
 
@@ -71,6 +71,10 @@ impl Replica for Scratch {
 
     fn away_for(&self) -> Duration {
         Duration::ZERO
+    }
+
+    fn keeps(&self, _: &Path) -> bool {
+        true
     }
 
     fn exclude(&self, _: &Path) -> io::Result<()> {

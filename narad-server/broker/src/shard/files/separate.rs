@@ -1,7 +1,7 @@
 //! Extracts one topic from a data directory, so that a broker can adopt it.
 //!
-//! Some of its messages may still be only in the produce logs. So each shard of the topic is opened alone, with metadata
-//! that know no other topic, until they are in their partitions. Then all partitions move to one directory.
+//! Some of its messages may still be only in a journal. So each shard of the topic is opened alone, with metadata that
+//! know no other topic, until they are in their partitions. Then all partitions move to one directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +13,7 @@ use std::{
 
 use narad_backup::TopicRecord;
 use narad_core::{
-    disk::{Disk, OsDisk},
+    disk::{Disk, FileKind, OsDisk},
     format::Offset,
     identity::{Incarnation, PartitionId},
     internal::{DiskExt, if_there, mark_directory},
@@ -23,37 +23,31 @@ use narad_core::{
 };
 use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TableChange, Topic};
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
 
 use super::scratch::Scratch;
 use crate::{
     BrokerError,
     settings::BrokerSettings,
-    shard::{
-        Common, Hosted, Positions, Role, Scope, Shard, ShardFiles, produce_logs::stuck, startup,
-        table_file::TableFile,
-    },
+    shard::{Common, Hosted, Positions, Role, Scope, Shard, ShardFiles, startup, table_file::TableFile},
     tasks::blocking,
 };
 
-/// How long messages may wait for a partition that fails.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How often the backlog is looked at.
-const LOOK: Duration = Duration::from_millis(10);
+/// The folders of a shard that a topic needs besides its own. Earlier releases keep messages in the last two.
+const NEEDED: [&str; 6] = ["meta", "coordinators", "journal", "journal-local", "ingress", "ingress-local"];
 
 /// Returns true if [`separate_topic`] needs this path of a backup.
 pub fn is_needed_for(topic: &str, path: &Path) -> bool {
     let above = if path.starts_with("shards") { 2 } else { 0 };
     let in_shard: PathBuf = path.iter().skip(above).collect();
-    ["meta", "coordinators", "ingress", "ingress-local"].iter().any(|dir| in_shard.starts_with(dir))
+    NEEDED.iter().any(|dir| in_shard.starts_with(dir))
         || in_shard.starts_with(Path::new("topics").join(topic))
 }
 
 /// Prepares the directory of the topic `name` for [adoption](crate::Session::adopt_topic), which then restores its
 /// messages, its settings, and its groups of each kind with their positions.
 ///
-/// The data directory in `settings` must contain `meta`, and of each shard `coordinators`, the produce logs and
-/// `topics/<name>`, and no other topic.
+/// The data directory in `settings` must contain `meta`, and of each shard `coordinators`, the journals, `ingress`
+/// and `topics/<name>`, and no other topic.
 /// Afterwards, only its `topics/<name>` is usable, which has all partitions. Returns true if the topic's
 /// codecs are available and none of its frames is encrypted.
 ///
@@ -68,7 +62,7 @@ pub async fn separate_topic(
     separate_on(Arc::new(OsDisk), registry, settings, name).await
 }
 
-/// Like [`separate_topic`], for files that are all from one instant. Then no message is stored twice.
+/// Like [`separate_topic`], for files that are all from one instant. Then no message of an old produce log is stored twice.
 ///
 /// # Errors
 /// As [`separate_topic`].
@@ -207,9 +201,13 @@ fn alone_in(shard: u32, topic: &Topic, record: &TopicRecord) -> Topic {
 /// Gives a shard new metadata, which have only `topic`.
 async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerError> {
     on_files(files, |files| {
-        // The commit notes count, whichever run of a machine wrote them: see `Scratch`.
+        // The commit notes of an old produce log count, whichever run of a machine wrote them: see `Scratch`.
         if files.disk.replica().is_some() {
-            if_there(files.disk.remove_file(&files.root.join("ingress/produce/committed-boot")))?;
+            let ingress = files.root.join("ingress");
+            let entries = if_there(files.disk.list(&ingress))?.unwrap_or_default();
+            for log in entries.iter().filter(|entry| entry.kind == FileKind::Directory) {
+                if_there(files.disk.remove_file(&ingress.join(&log.name).join("committed-boot")))?;
+            }
         }
         files.remove_all(&files.root.join("meta"))?;
         files.disk.create_dir_all_durable(&files.root.join("meta"))
@@ -221,7 +219,7 @@ async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerEr
     Ok(created.map(drop)?)
 }
 
-/// Moves the messages of a shard's produce logs to their partitions, and adds their `ends`. Also returns true if no
+/// Moves the messages in a shard's journals to their partitions, and adds their `ends`. Also returns true if no
 /// frame there is encrypted.
 async fn drain(
     runtime: &Runtime,
@@ -230,14 +228,15 @@ async fn drain(
     ends: &mut BTreeMap<PartitionId, Offset>,
 ) -> Result<(Arc<Hosted>, bool), BrokerError> {
     let shard = Shard::open(runtime.clone(), common, Role::First, None).await?;
-    startup::open_partitions(&shard);
     let drain = async {
         let hosted = shard.catalog.topic(name).await?;
+        shard.discard_waiting(|log| log.incarnation != Some(hosted.topic.id)).await?;
+        startup::open_partitions(&shard);
         let spec = hosted.spec().ok().map(|spec| TopicSpec::clone(spec));
         let (store, opened) = (shard.store.clone(), spec.clone());
         // The files state a partition's high watermark only after it was opened and closed.
         blocking(move || store.open_all(opened.as_slice(), None)).await?;
-        empty_produce_logs(&shard).await?;
+        shard.open_waiting(&hosted, shard.waiting_messages()).await?;
         let end =
             |partition| Some((partition, shard.store.open_stats(spec.as_ref()?, partition)?.high_watermark?));
         ends.extend(hosted.partitions_here().filter_map(end));
@@ -250,28 +249,15 @@ async fn drain(
             let hosted = Arc::clone(&hosted);
             blocking(move || shard.sum_up_for_copy(&hosted)).await??;
         }
-        Ok((hosted, is_plain))
+        Ok::<_, BrokerError>((hosted, is_plain))
     };
     let drained = drain.await;
-    shard.close(PATIENCE).await?;
-    drained
+    shard.close(Duration::ZERO).await?;
+    drained.and_then(|drained| shard.check_drained().map(|()| drained))
 }
 
 /// Returns true if it is certain that no frame of the topic is encrypted, whatever codec the topic has today.
 fn has_only_plain_frames(store: &Store, spec: &TopicSpec) -> bool {
     let is_plain = |number| spec.readable.get(number).is_some_and(|codec| !codec.encrypts());
     store.codecs_in_use(spec).ok().flatten().is_some_and(|used| used.into_iter().all(is_plain))
-}
-
-/// Waits until every message is in its partition.
-async fn empty_produce_logs(shard: &Shard) -> Result<(), BrokerError> {
-    let begun = Instant::now();
-    while shard.produce_logs.backlog() > 0 {
-        let failing = shard.produce_logs.failing();
-        if !failing.is_empty() && begun.elapsed() > PATIENCE {
-            return Err(stuck(&failing));
-        }
-        sleep(LOOK).await;
-    }
-    Ok(())
 }

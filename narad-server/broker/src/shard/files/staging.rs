@@ -3,7 +3,7 @@
 //! They are prepared in `topics/~restoring-~NAME`, which the store and backups never look at. That folder stays until
 //! the metastore has the topic. So each open of the shard finds what an interrupted restore has left, and removes it.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc};
 
 use narad_backup::{BackupDir, Manifest, TopicRecord, damaged_in_backup, restore_until};
 use narad_core::{
@@ -11,7 +11,7 @@ use narad_core::{
     internal::{DiskExt, RESTORING, if_there, mark_directory},
 };
 use serde_json::Value;
-use tokio::{sync::oneshot, time::timeout};
+use tokio::sync::oneshot;
 
 use super::{
     directories::{delete_files, is_deleted},
@@ -20,12 +20,10 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Role, Shard, ShardFiles, produce_logs::stuck},
+    shard::{Role, Shard, ShardFiles},
     tasks::blocking,
 };
 
-/// How long the produce log may take to drop the messages of a deleted topic.
-const DROP_WAIT: Duration = Duration::from_secs(5);
 const NO_COPY: &str = "a copy could not read the topic's encrypted messages, because they belong to its id";
 
 /// One topic of a backup, and the name that it is to get.
@@ -166,15 +164,11 @@ impl Shard {
             return Ok(());
         }
         self.catch_up_by_name(&name, id).await?;
-        let logs = &self.produce_logs;
-        if timeout(DROP_WAIT, logs.clear_of(id)).await.is_err() {
-            return Err(stuck(&logs.failing()));
-        }
-        logs.sync_checkpoints().await?;
         // A single broker keeps a directory that was put in place to be adopted.
         if self.role != Role::First {
             delete_files(Arc::clone(self), name, id).await?;
         }
+        self.forget_messages(id).await?;
         self.bucket.settled().await
     }
 }

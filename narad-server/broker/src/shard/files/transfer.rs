@@ -266,7 +266,7 @@ impl ShardFiles {
     }
 
     /// Removes a directory with its content, if it exists.
-    pub(super) fn remove_all(&self, dir: &Path) -> io::Result<()> {
+    pub(in crate::shard) fn remove_all(&self, dir: &Path) -> io::Result<()> {
         if_there(self.disk.metadata(dir))?.map_or(Ok(()), |found| self.remove_tree(dir, found.kind))
     }
 

@@ -17,7 +17,6 @@ use narad_core::{
     internal::{PartitionHistory, if_there},
 };
 use narad_meta::{Learned, Topic};
-use narad_produce_log::Dispatched;
 
 use crate::{BrokerError, shard::topics::catalog::Catalog, tasks::blocking};
 
@@ -34,7 +33,7 @@ pub(in crate::shard) struct LastRun {
 }
 
 impl LastRun {
-    /// Call it before the store opens, because each start writes to `LOCK`. Blocking.
+    /// Call it before the store opens, because that writes to `LOCK` and renames the produce log. Blocking.
     pub(in crate::shard) fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Self, Error> {
         let modified_ms = |name: &str| {
             let path = data_dir.join(name);
@@ -48,12 +47,18 @@ impl LastRun {
         // A bucket does not keep the times of directories, and some archives give all files the same time.
         let starts_ms = modified_ms("ingress")?.zip(modified_ms("LOCK")?);
         let starts_ms = starts_ms.filter(|(first, last)| first != last && disk.replica().is_none());
-        Ok(Self { is_later_release: modified_ms("ingress/produce/committed-boot")?.is_some(), starts_ms })
+        let mut is_later_release = false;
+        // The produce log is `produce` or `old-N`. If the directory cannot be listed, `Store::open` says so.
+        for entry in disk.list(&data_dir.join("ingress")).unwrap_or_default() {
+            let boot = format!("ingress/{}/committed-boot", entry.name.to_string_lossy());
+            is_later_release |= modified_ms(&boot)?.is_some();
+        }
+        Ok(Self { is_later_release, starts_ms })
     }
 
     /// Returns true if a topic without a history must have had a directory.
     fn had_directory(self, topic: &Topic) -> bool {
-        // In a copy with new times, the first start seems to be later than every topic.
+        // In a copy with new times, or once the produce log is renamed, the first start seems to be later than every topic.
         let starts = self.starts_ms.filter(|&(first, _)| first <= topic.created_at_ms);
         let by_time = starts.is_some_and(|(_, last)| {
             // A later release gives each new topic a history, unless it adopts a directory. A start of 4db3d01 opened
@@ -75,15 +80,18 @@ impl LastRun {
 }
 
 impl Catalog {
-    /// Gives topics without a history the one that the data directory proves. Call it before the produce log opens and any
+    /// Gives topics without a history the one that the data directory proves. Call it before old messages move and any
     /// topic is looked up. After a failure, topics without a directory count as missing until the next start.
     ///
-    /// Returns false if the next start still needs the old messages of the produce log to decide about a topic.
-    pub(in crate::shard) async fn recognize_unused_topics(&self, last_run: LastRun) -> bool {
-        self.try_to_recognize_unused_topics(last_run).await.unwrap_or_else(|error| {
+    /// Keeps the old produce log if the next start still needs it to decide about a topic.
+    pub(in crate::shard) async fn recognize_unused_topics(&self, last_run: LastRun) {
+        let is_final = self.try_to_recognize_unused_topics(last_run).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "unused topics of an earlier release could not be recognized; the next start tries again");
             false
-        })
+        });
+        if !is_final {
+            self.old.keep();
+        }
     }
 
     async fn try_to_recognize_unused_topics(&self, mut last_run: LastRun) -> Result<bool, BrokerError> {
@@ -104,11 +112,8 @@ impl Catalog {
         if absent.is_empty() && present.is_empty() {
             return Ok(is_final);
         }
-        let (disk, dir) = (Arc::clone(self.runtime().disk()), self.store().produce_log_dir());
-        let Some(dispatched) = blocking(move || Dispatched::read(&*disk, &dir)).await?? else {
-            // The produce log is lost too. Record the loss now, because the next start finds an empty log.
-            return self.start_histories(&absent, |_, _| true).await.map(|()| true);
-        };
+        // Without the produce log, nothing shows that a topic is unused.
+        let Some(dispatched) = self.old.dispatched().await? else { return Ok(true) };
         // The directory of one partition can be lost too. The start adds the partitions that the log does not name.
         present.retain(|topic| dispatched.reached(topic.id, None));
         self.start_histories(&present, |topic, partition| dispatched.reached(topic.id, Some(partition)))

@@ -20,9 +20,11 @@ pub(in crate::shard) async fn forget_unused(shard: &Shard) {
 
 /// Forgets the topic's unused codecs and returns the updated topic. A failure is harmless: this is retried later.
 pub(in crate::shard) async fn without_unused(shard: &Shard, entry: Arc<Hosted>) -> Arc<Hosted> {
-    // A message in the produce log may be encrypted with a former codec, so wait for the backlog. An unserved topic
-    // is the exception: its messages wait until it is served again, which may require forgetting a codec.
-    let may_be_needed = entry.queue().is_ok() && shard.produce_logs.backlog() > 0;
+    // A message of an old produce log may be encrypted with a former codec. An unserved topic is the exception: its
+    // messages wait until it is served again, which may require forgetting a codec.
+    let has_old =
+        || shard.catalog.old.waiting().iter().any(|(log, _)| log.incarnation == Some(entry.topic.id));
+    let may_be_needed = entry.queue().is_ok() && has_old();
     // A shard sees only its own frames.
     let has_all_frames = || entry.partitions_here().count() == entry.partitions().count();
     if entry.topic.former_codecs.is_empty() || may_be_needed || !has_all_frames() {

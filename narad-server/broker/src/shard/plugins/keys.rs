@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use narad_core::{
-    format::{CodecNumber, Offset, RecordParts},
+    format::{CodecNumber, Offset},
     identity::{Incarnation, LogIdentity},
     plugin::{Codec, FrameContext, PluginError, RegistryError, StoredFrames},
     store::{Store, TopicSpec},
@@ -13,6 +13,7 @@ use narad_core::{
 use narad_meta::{Topic, TopicName, TopicSettings, plugin_name};
 use serde_json::Value;
 
+use super::probe;
 use crate::{
     BrokerError,
     shard::{Hosted, Shard},
@@ -80,7 +81,8 @@ impl Shard {
         if !spec.codec.encrypts() {
             return Ok(None);
         }
-        Ok(Some(blocking(move || spec.encode_detached(RecordParts::new(b"", b"probe"))).await??.into()))
+        let encoded = blocking(move || probe::encode(&*spec.codec)).await?;
+        Ok(Some(encoded.map_err(|error| BrokerError::invalid("codec", error.to_string()))?.into()))
     }
 
     /// Decodes the probes of other nodes. Returns for each why that fails, if it does.
@@ -90,10 +92,7 @@ impl Shard {
         probes: Vec<Bytes>,
     ) -> Result<Vec<Option<String>>, BrokerError> {
         let spec = self.probe_spec(codec).await?;
-        let failure = move |probe: &Bytes| match spec.decode_detached(Offset::ZERO, probe).err()? {
-            narad_core::Error::Lacking { source, .. } => Some(source.to_string()),
-            error => Some(error.to_string()),
-        };
+        let failure = move |one: &Bytes| probe::check(&spec, one).err().map(|error| error.to_string());
         blocking(move || probes.iter().map(failure).collect()).await
     }
 
@@ -116,7 +115,9 @@ impl Shard {
         codec: Option<&Value>,
         topic: Option<&Topic>,
     ) -> Result<(), BrokerError> {
-        let has_backlog = topic.is_some_and(|topic| !self.produce_logs.is_clear_of(topic.id));
+        let has_backlog = topic.is_some_and(|topic| {
+            self.waiting_messages().iter().any(|(log, _)| log.incarnation == Some(topic.id))
+        });
         self.check_keys_of_others(codec)?;
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
         changed.settings.codec = codec.cloned();

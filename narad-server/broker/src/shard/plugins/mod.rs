@@ -5,6 +5,7 @@ pub(super) mod former_codecs;
 mod keys;
 mod new_keys;
 mod of_topic;
+mod probe;
 mod stored_units;
 mod wake;
 

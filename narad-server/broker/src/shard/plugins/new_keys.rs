@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use narad_core::{
-    format::{Offset, RecordParts},
-    store::{Store, TopicSpec},
-};
+use narad_core::store::{Store, TopicSpec};
 use narad_meta::Topic;
 
+use super::probe;
 use crate::{
     shard::{Hosted, Shard, plugins::Plugins},
     tasks::blocking,
@@ -52,11 +50,10 @@ impl Shard {
 }
 
 /// Makes the checks of a start. The key that has encrypted so far must also still be there, because messages in the
-/// produce log need it. Blocks.
+/// journal need it. Blocks.
 fn with_new_codecs(plugins: &Plugins, topic: &Topic, old: &TopicSpec) -> Result<TopicSpec, Failure> {
     if old.codec.encrypts() {
-        let probe = old.encode_detached(RecordParts::new(b"", b"probe"))?.into();
-        plugins.try_out(topic, Store::check_keys)?.decode_detached(Offset::ZERO, &probe)?;
+        probe::check(&plugins.try_out(topic, Store::check_keys)?, &probe::encode(&*old.codec)?)?;
     }
     let (new, mut spec) = (plugins.spec(topic, None)?, old.clone());
     (spec.codec, spec.readable) = (new.codec, new.readable);

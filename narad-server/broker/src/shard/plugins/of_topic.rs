@@ -90,12 +90,12 @@ impl Plugins {
         self.registry.build_wake(&self.settings.wake, &context)
     }
 
-    /// Builds the sync policy of the produce logs.
+    /// Builds the sync policy of the journals.
     ///
     /// # Errors
     /// As [`new`](Self::new).
-    pub(crate) fn produce_log_sync(&self) -> Result<Arc<dyn SyncPolicy>, RegistryError> {
-        self.registry.build_sync(&self.settings.sync, &PluginContext::new(LogIdentity::named("ingress")))
+    pub(crate) fn journal_sync(&self) -> Result<Arc<dyn SyncPolicy>, RegistryError> {
+        self.registry.build_sync(&self.settings.sync, &PluginContext::new(LogIdentity::named("journal")))
     }
 
     /// Builds the store's description of `topic`. `before` is an earlier state of a topic of that name. Its plugins are

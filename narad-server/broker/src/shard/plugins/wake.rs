@@ -31,11 +31,6 @@ impl WakeRelay {
         let configured = (!is_silent).then(|| (runtime.clone(), runtime.metrics().timed_wake(configured)));
         Self { own, configured }
     }
-
-    /// Returns true if the configuration has a notifier.
-    pub(crate) fn has_configured(&self) -> bool {
-        self.configured.is_some()
-    }
 }
 
 impl WakeNotifier for WakeRelay {

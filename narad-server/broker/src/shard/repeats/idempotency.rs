@@ -1,36 +1,40 @@
 //! Idempotent produces: a request with an idempotency key is stored once, even if the client sends it again.
 //!
-//! A note of the request goes into the produce log in the same batch as its messages, so a crash keeps both or neither.
-//! The note is then dispatched like a message, to a dedicated log that is stored like a topic. The broker reads that
-//! log after a restart. Requests without a key have no overhead.
+//! A note of the request is part of the commit of its messages, so a crash keeps both or neither. It goes to a
+//! dedicated log that is stored like a topic. The broker reads that log after a restart. Requests without a key have no
+//! overhead.
 //!
 //! A key ends with its messages: when its topic is restored, when the loss of a partition is accepted, or when a start
 //! finds that a log has lost its end.
 
 use std::{
     collections::{HashMap, VecDeque},
+    mem::take,
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
 
-use bytes::Bytes;
 use narad_core::{
-    clock::Clock, format::Headers, identity::PartitionId, internal::trace::step, units::duration::millis,
+    format::{Batch, Headers, Offset},
+    identity::PartitionId,
+    internal::trace::step,
+    units::duration::millis,
 };
-use narad_produce_log::Staged;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{OnceCell, watch};
 
 use super::{
     key::IdempotencyKey,
-    note_logs::{ID, LOCAL_NOTES, NOTES, end_lost_keys, load},
+    note::{Note, Starts},
+    note_logs::{end_lost_keys, load},
+    places::{self, Whereabouts},
     reach::{Reach, Reached},
-    shares::{Share, Shares},
+    shares::Shares,
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Shard, topics::reused_offsets::lost_ends},
+    shard::{Hosted, Place, Shard, Staged, writes::Layout},
     tasks::periodically,
 };
 
@@ -38,67 +42,6 @@ use crate::{
 pub(super) const KEPT: Duration = Duration::from_secs(600);
 /// How often the memory of older requests is freed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The stored record of a request whose messages were accepted.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Note {
-    /// The hash of the topic and the key.
-    pub(super) name: u128,
-    pub(super) content: u128,
-    pub(super) at_ms: i64,
-    #[serde(default)]
-    pub(super) place: Place,
-    /// The reach of the first message's partition, and of all that the messages can be in.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) reach: Option<[Reach; 2]>,
-    /// The names that travel with their partitions. One of them can be `name`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) shares: Vec<Share>,
-}
-
-impl Note {
-    /// Returns the note as a message for its log.
-    pub(super) fn staged(&self, is_local: bool) -> Result<Staged, BrokerError> {
-        let payload = serde_json::to_vec(self)
-            .map_err(|error| BrokerError::invalid("Idempotency-Key", error.to_string()))?;
-        Ok(Staged {
-            topic: if is_local { LOCAL_NOTES } else { NOTES }.into(),
-            id: ID,
-            partition: PartitionId(0),
-            pinned: true,
-            encrypt_for: None,
-            key: Bytes::new(),
-            payload: payload.into(),
-            headers: Headers::default(),
-            created_at_ms: None,
-            null_key: false,
-            null_payload: false,
-        })
-    }
-}
-
-/// Where the messages of a request are stored.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
-    /// `None` if they can be in any partition.
-    partition: Option<u32>,
-    /// The sum of the offsets at which the logs of these partitions began, and of [`lost_ends`]. Each loss changes it.
-    starts: u64,
-}
-
-impl Place {
-    pub(super) fn now(entry: &Hosted, partition: Option<u32>) -> Self {
-        let starts = match partition {
-            Some(partition) => entry.history.of(PartitionId(partition)).start.get(),
-            None => entry.history.all().iter().map(|one| one.start.get()).fold(0, u64::wrapping_add),
-        };
-        Self { partition, starts: starts.wrapping_add(lost_ends(&entry.topic)) }
-    }
-
-    pub(super) fn is_lost(self, entry: &Hosted) -> bool {
-        self != Self::now(entry, self.partition)
-    }
-}
 
 /// The recent requests.
 #[derive(Debug, Default)]
@@ -129,15 +72,18 @@ pub(super) enum Request {
     Accepted {
         content: u128,
         at_ms: i64,
-        place: Place,
+        starts: Starts,
+        whereabouts: Whereabouts,
     },
 }
 
 impl Known {
-    pub(super) fn accept(&mut self, note: &Note, at_ms: i64) {
-        let others = note.shares.iter().map(|share| share.name).filter(|&name| name != note.name);
-        for name in others.chain([note.name]) {
-            self.by_name.insert(name, Request::Accepted { content: note.content, at_ms, place: note.place });
+    pub(super) fn accept(&mut self, note: &Note, whereabouts: Whereabouts, at_ms: i64) {
+        let Note { content, starts, .. } = *note;
+        let shares = note.shares.iter().map(|share| (share.name, Whereabouts::of(share.first)));
+        let is_share = note.shares.iter().any(|share| share.name == note.name);
+        for (name, whereabouts) in shares.chain((!is_share).then_some((note.name, whereabouts))) {
+            self.by_name.insert(name, Request::Accepted { content, at_ms, starts, whereabouts });
             self.by_age.push_back((at_ms, name));
         }
         self.shares.add(&note.shares, at_ms);
@@ -162,46 +108,92 @@ impl Known {
     }
 }
 
-/// The first attempt of a request. If this is dropped before [`accepted`](Self::accepted), the next request with the
-/// same key runs as a first attempt.
+/// The first attempt of a request. If this is dropped before [`accepted`], the next request with the same key runs as
+/// a first attempt.
 pub(crate) struct FirstRun {
     requests: Arc<Requests>,
     pub(super) note: Note,
+    /// True if it stands for all messages of its commit, and a repeat gets their places.
+    has_places: bool,
+    /// What [`notes`] has last written into its note.
+    starts: Mutex<Starts>,
     /// The claims of the shares that have names of their own.
     pub(super) claims: Vec<Self>,
     _ended: watch::Sender<()>,
 }
 
-impl FirstRun {
-    /// Returns the note to store with the messages in `staged`.
-    pub(in crate::shard) fn note(
-        &mut self,
-        shard: &Shard,
-        entry: &Hosted,
-        staged: &[Staged],
-        is_local: bool,
-    ) -> Result<Staged, BrokerError> {
-        let current = current(shard, entry);
-        let entry = current.as_deref().unwrap_or(entry);
-        // A message that is not pinned may be rerouted to any partition.
-        let is_only =
-            |partition: &PartitionId| staged.iter().all(|one| one.pinned && one.partition == *partition);
-        let partition = staged.first().map(|first| first.partition).filter(is_only);
-        self.note.place = Place::now(entry, partition.map(|partition| partition.0));
-        // A bucket brings back the files that it keeps.
-        let first = staged.first().filter(|_| is_local || shard.bucket.replica().is_none());
-        self.note.reach = first.map(|first| {
-            if partition.is_some() {
-                return [Reach::of(shard, entry, first.partition, staged.len()); 2];
-            }
-            [Reach::of(shard, entry, first.partition, 0), Reach::of_all(shard, entry, staged.len())]
-        });
-        self.note.staged(is_local)
-    }
+/// Which attempt of a request has come.
+pub(crate) enum Attempt {
+    /// The first one. The caller has claimed its key.
+    First(Box<FirstRun>),
+    /// A repeat, with the places of the stored messages. There are none if they are unknown.
+    Repeat(Vec<Place>),
+}
 
-    /// Called once the messages and the note are stored.
-    pub(in crate::shard) fn accepted(self, clock: &dyn Clock) {
-        self.requests.known.lock().accept(&self.note, millis(clock.monotonic()));
+/// Returns a function that makes the notes of `first_runs`, once the parts of `staged` have their offsets.
+pub(in crate::shard) fn notes(
+    shard: &Shard,
+    entry: &Hosted,
+    staged: &[Staged],
+    first_runs: &[FirstRun],
+    layout: Arc<Layout>,
+) -> impl FnOnce(&[Range<Offset>]) -> Batch + Send + use<> {
+    let current = current(shard, entry);
+    let entry = current.as_deref().unwrap_or(entry);
+    // A message that is not pinned may be rerouted to any partition.
+    let is_only =
+        |partition: &PartitionId| staged.iter().all(|one| one.pinned && one.partition == *partition);
+    let partition = staged.first().map(|first| first.partition).filter(is_only);
+    let starts = Starts::now(entry, partition.map(|partition| partition.0));
+    // A bucket brings back the files that it keeps.
+    let can_be_short = shard.bucket.replica().is_none() || entry.topic.is_beside_bucket();
+    let reach = staged.first().filter(|_| can_be_short).map(|first| {
+        if partition.is_some() {
+            return [Reach::of(shard, entry, first.partition, staged.len()); 2];
+        }
+        [Reach::of(shard, entry, first.partition, 0), Reach::of_all(shard, entry, staged.len())]
+    });
+    let note = |first_run: &FirstRun| {
+        *first_run.starts.lock() = starts;
+        (Note { starts, reach, ..first_run.note.clone() }, first_run.has_places)
+    };
+    let notes: Vec<_> = first_runs.iter().map(note).collect();
+    move |offsets: &[Range<Offset>]| {
+        let mut batch = Batch::new();
+        for (mut note, has_places) in notes {
+            let mut headers = Headers::default();
+            if has_places {
+                note.locate(&layout, offsets);
+                if note.first.is_none() {
+                    headers = places::headers(&layout, offsets);
+                }
+            }
+            note.push_to(&mut batch, &headers);
+        }
+        batch
+    }
+}
+
+/// Remembers the keys of a commit that has succeeded. The last of `offsets` are those of its notes.
+pub(in crate::shard) fn accepted(
+    shard: &Shard,
+    first_runs: Vec<FirstRun>,
+    layout: &Layout,
+    offsets: &[Range<Offset>],
+    is_local: bool,
+) {
+    let Some(notes) = offsets.last() else { return };
+    for (index, mut first_run) in (0..).zip(first_runs) {
+        let shares = take(&mut first_run.note.shares);
+        let mut note = Note { starts: *first_run.starts.get_mut(), shares, ..first_run.note };
+        let mut whereabouts = Whereabouts::Unknown;
+        if first_run.has_places {
+            note.locate(layout, offsets);
+            let noted = Whereabouts::Noted { is_local, offset: notes.start.saturating_add(index) };
+            whereabouts = note.first.map_or(noted, Whereabouts::From);
+        }
+        let now_ms = millis(shard.runtime.clock().monotonic());
+        shard.requests.known.lock().accept(&note, whereabouts, now_ms);
     }
 }
 
@@ -215,8 +207,7 @@ impl Drop for FirstRun {
 }
 
 impl Shard {
-    /// Claims an idempotency key for a write. Returns `None` if the messages of this request are stored already. Waits
-    /// while the same request runs.
+    /// Claims an idempotency key for a write of `count` messages. Waits while the same request runs.
     ///
     /// # Errors
     /// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
@@ -224,26 +215,33 @@ impl Shard {
         &self,
         entry: &Hosted,
         request: &IdempotencyKey,
-    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
-        let first_run = self.claim_for(entry, request, request.name(&entry.topic)).await?;
-        if first_run.is_none() {
-            // The first answer may have failed because the bucket did not confirm the messages.
-            self.bucket.settled().await?;
+        count: usize,
+    ) -> Result<Attempt, BrokerError> {
+        match self.claim_for(entry, request, request.name(&entry.topic)).await? {
+            Claim::First(mut first_run) => {
+                first_run.has_places = true;
+                Ok(Attempt::First(first_run))
+            }
+            Claim::Before { whereabouts, .. } => {
+                // The first answer may have failed because the bucket did not confirm the messages.
+                self.bucket.settled().await?;
+                Ok(Attempt::Repeat(whereabouts.places(self, count).await))
+            }
         }
-        Ok(first_run)
     }
 
-    /// Claims one of the names of `request`. Returns `None` if the request was stored under it.
+    /// Claims one of the names of `request`. Fails if another request was stored under it.
     pub(super) async fn claim_for(
         &self,
         entry: &Hosted,
         request: &IdempotencyKey,
         name: u128,
-    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+    ) -> Result<Claim, BrokerError> {
         match claim(self, entry, name, request.content, KEPT).await? {
-            Claim::First(first_run) => Ok(Some(first_run)),
-            Claim::Before(content) if content == request.content => Ok(None),
-            Claim::Before(_) => Err(BrokerError::KeyReused(request.key.clone())),
+            Claim::Before { content, .. } if content != request.content => {
+                Err(BrokerError::KeyReused(request.key.clone()))
+            }
+            claim => Ok(claim),
         }
     }
 
@@ -258,7 +256,7 @@ pub(in crate::shard) enum Claim {
     /// It is new, and the caller has it now.
     First(Box<FirstRun>),
     /// Messages were stored under it, with this content.
-    Before(u128),
+    Before { content: u128, whereabouts: Whereabouts },
 }
 
 /// Claims `name`, unless messages were stored under it within the last `window`. Waits while another request has it.
@@ -279,10 +277,10 @@ pub(super) async fn claim(
             let now_ms = millis(clock.monotonic());
             known.forget_old(now_ms);
             match known.by_name.get(&name) {
-                Some(&Request::Accepted { content, at_ms, place })
-                    if !place.is_lost(entry) && now_ms.saturating_sub(at_ms) < millis(window) =>
+                Some(&Request::Accepted { content, at_ms, starts, whereabouts })
+                    if !starts.is_lost(entry) && now_ms.saturating_sub(at_ms) < millis(window) =>
                 {
-                    return Ok(Claim::Before(content));
+                    return Ok(Claim::Before { content, whereabouts });
                 }
                 Some(Request::Running(ended)) => ended.clone(),
                 Some(Request::Accepted { .. }) | None => {
@@ -293,6 +291,8 @@ pub(super) async fn claim(
                     return Ok(Claim::First(Box::new(FirstRun {
                         requests,
                         note,
+                        has_places: false,
+                        starts: Mutex::default(),
                         claims: Vec::new(),
                         _ended: ending,
                     })));
@@ -318,8 +318,8 @@ mod tests {
     fn ms_70_a_sweep_frees_the_memory_of_old_keys() {
         let mut known = Known::default();
         let note = |name| Note { name, ..Note::default() };
-        (0..1000).for_each(|name| known.accept(&note(name), 0));
-        known.accept(&note(1000), 1);
+        (0..1000).for_each(|name| known.accept(&note(name), Whereabouts::Unknown, 0));
+        known.accept(&note(1000), Whereabouts::Unknown, 1);
 
         known.sweep(millis(KEPT));
 

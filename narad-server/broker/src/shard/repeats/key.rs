@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use narad_core::identity::PartitionId;
 use narad_meta::Topic;
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -2,7 +2,9 @@
 
 pub(super) mod idempotency;
 pub(super) mod key;
+mod note;
 pub(super) mod note_logs;
 pub(super) mod once;
+pub(super) mod places;
 pub(super) mod reach;
 pub(super) mod shares;

@@ -1,9 +1,10 @@
 //! The logs that keep the notes of [idempotent requests](super::idempotency). A start reads them.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use narad_core::{
     Error,
+    format::{Offset, Record},
     identity::{Incarnation, PartitionId},
     log::Log,
     runtime::Runtime,
@@ -11,12 +12,8 @@ use narad_core::{
     units::duration::millis,
 };
 use narad_meta::Durability;
-use tokio::time::timeout;
 
-use super::{
-    idempotency::{KEPT, Note},
-    reach::Reached,
-};
+use super::{idempotency::KEPT, note::Note, places::Whereabouts, reach::Reached};
 use crate::{
     BrokerError,
     shard::{Hosted, Shard, files::durability},
@@ -24,13 +21,11 @@ use crate::{
 };
 
 /// The directory of the notes, below `topics/`. No topic can have this name.
-pub(super) const NOTES: &str = "idempotency keys";
+const NOTES: &str = "idempotency keys";
 /// The directory of the notes for topics that are only on this disk.
-pub(super) const LOCAL_NOTES: &str = "idempotency keys (local)";
+const LOCAL_NOTES: &str = "idempotency keys (local)";
 /// The incarnation of both note logs.
 pub(in crate::shard) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7465);
-/// How long the first request after a start waits until the notes can be read.
-const PATIENCE: Duration = Duration::from_secs(10);
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 1 << 20;
 
@@ -57,9 +52,6 @@ pub(in crate::shard) async fn end_all_lost_keys(shard: Arc<Shard>) -> Result<(),
 
 /// Reads the notes of an earlier process.
 pub(super) async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
-    let not_yet =
-        || BrokerError::Waiting("requests with an Idempotency-Key wait for earlier messages".to_owned());
-    timeout(PATIENCE, shard.produce_logs.clear_of(ID)).await.map_err(|_| not_yet())?;
     if shard.bucket.replica().is_some() {
         match durability::place(shard, LOCAL_NOTES, Some(Durability::Local)).await {
             // A new bucket gets the whole of a restored directory.
@@ -68,23 +60,35 @@ pub(super) async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
         }
     }
     let mut notes = Vec::new();
-    for name in [NOTES, LOCAL_NOTES] {
+    for is_local in [false, true] {
+        let name = directory(is_local);
+        if shard.catalog.old.waiting().iter().any(|(log, _)| &*log.name == name) {
+            for_commit(shard, is_local).await?;
+        }
         if shard.store.has_files(name)? {
-            read_notes(&open(&shard.store, name).await?, &mut notes).await?;
+            read_notes(&open(&shard.store, name).await?, is_local, &mut notes).await?;
         }
     }
-    notes.sort_by_key(|note| note.at_ms);
+    notes.sort_by_key(|(note, _)| note.at_ms);
     let mut known = shard.requests.known.lock();
     let clock = shard.runtime.clock();
     let (unix_ms, now_ms) = (clock.unix_ms(), millis(clock.monotonic()));
     let mut reached = Reached::default();
-    for note in notes {
+    for (note, whereabouts) in notes {
         note.reach.into_iter().flatten().for_each(|reach| reached.add(reach));
         let age_ms = unix_ms.saturating_sub(note.at_ms).max(0);
-        known.accept(&note, now_ms.saturating_sub(age_ms));
+        known.accept(&note, whereabouts, now_ms.saturating_sub(age_ms));
     }
     known.forget_old(now_ms);
     Ok(reached)
+}
+
+/// Returns the log that takes the notes of local topics, or of all others. It has the notes of old produce logs.
+pub(in crate::shard) async fn for_commit(shard: &Shard, is_local: bool) -> Result<Log, BrokerError> {
+    let name = directory(is_local);
+    let log = open_for_commit(&shard.runtime, &shard.store, name).await?;
+    shard.catalog.old.deliver(&spec(name), PartitionId(0), &log).await?;
+    Ok(log)
 }
 
 /// Like [`open`], but returns only when a crash can no longer take the directory away.
@@ -103,15 +107,32 @@ pub(in crate::shard) async fn open_for_commit(
     Ok(log)
 }
 
-/// Opens the log of the notes in the directory `name`.
-async fn open(store: &Store, name: &str) -> Result<Log, Error> {
+fn directory(is_local: bool) -> &'static str {
+    if is_local { LOCAL_NOTES } else { NOTES }
+}
+
+/// Describes the log of the notes in the directory `name`.
+pub(in crate::shard) fn spec(name: &str) -> TopicSpec {
     let mut spec = TopicSpec::new(name, ID, 1, Arc::new(narad_codecs::None));
     spec.retention = narad_retention::from_retention_ms(KEPT.as_millis() as u64);
     spec.segment_bytes = 1 << 20;
-    store.log_async(&spec, PartitionId(0)).await
+    spec.is_local = name == LOCAL_NOTES;
+    spec
 }
 
-async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
+/// Opens the log of the notes in the directory `name`.
+async fn open(store: &Store, name: &str) -> Result<Log, Error> {
+    store.log_async(&spec(name), PartitionId(0)).await
+}
+
+/// Returns the record of one note, or `None` if it cannot be read.
+pub(super) async fn read_one(shard: &Shard, is_local: bool, offset: Offset) -> Option<Record> {
+    let log = open(&shard.store, directory(is_local)).await.ok()?;
+    let read = log.salvage_async(offset, 1, READ_BYTES).await.ok()?;
+    read.records.into_iter().find(|record| record.offset == offset)
+}
+
+async fn read_notes(log: &Log, is_local: bool, notes: &mut Vec<(Note, Whereabouts)>) -> Result<(), Error> {
     let mut next = log.oldest_offset();
     while next < log.high_watermark() {
         let batch = match log.salvage_async(next, READ_RECORDS, READ_BYTES).await {
@@ -121,10 +142,16 @@ async fn read_notes(log: &Log, notes: &mut Vec<Note>) -> Result<(), Error> {
             }
             read => read?,
         };
-        // Unreadable notes are ignored.
-        notes.extend(
-            batch.records.iter().filter_map(|record| serde_json::from_slice::<Note>(&record.payload).ok()),
-        );
+        for record in &batch.records {
+            // Unreadable notes are ignored.
+            let Ok(note) = serde_json::from_slice::<Note>(&record.payload) else { continue };
+            let whereabouts = if record.headers.is_empty() {
+                Whereabouts::of(note.first)
+            } else {
+                Whereabouts::Noted { is_local, offset: record.offset }
+            };
+            notes.push((note, whereabouts));
+        }
         next = batch.next.max(next.saturating_add(1));
     }
     Ok(())

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use narad_meta::Topic;
-use narad_produce_log::Staged;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -13,7 +12,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Shard},
+    shard::{Hosted, Shard, Staged},
     tasks::{run_to_completion, within},
 };
 
@@ -64,10 +63,10 @@ impl Shard {
         let (mut marks, mut first_runs) = (BTreeMap::new(), Vec::new());
         for (name, (own, indexes)) in names {
             let (mark, new) = match claim(self, hosted, name, own, WINDOW).await? {
-                Claim::Before(mark) => (mark, 0),
+                Claim::Before { content: mark, .. } => (mark, 0),
                 Claim::First(mut first_run) => {
                     let first = indexes.first().and_then(|&index| messages.get(index));
-                    let share = |partition| Share { topic: hosted.topic.id, partition, name };
+                    let share = |partition| Share { topic: hosted.topic.id, partition, name, first: None };
                     first_run.note.shares.extend(first.map(|(staged, _)| share(staged.partition)));
                     first_runs.push(*first_run);
                     (own, 1)
@@ -85,12 +84,12 @@ impl Shard {
         let (shard, hosted, patience) = (Arc::clone(self), Arc::clone(hosted), self.bucket.patience());
         // It runs to its end, or a repeat could be stored too.
         let store = run_to_completion(async move { shard.store(&hosted, staged, first_runs).await });
-        within(patience.map(|patience| patience * 2), store).await?.map(|()| answer)
+        within(patience.map(|patience| patience * 2), store).await?.map(|_| answer)
     }
 
     /// Returns true if [`store_once`](Self::store_once) would leave out a message with this name.
     pub(crate) async fn is_repeat(&self, hosted: &Hosted, once: Once) -> Result<bool, BrokerError> {
         let claim = claim(self, hosted, once.name_in(&hosted.topic), once.mark, WINDOW);
-        Ok(matches!(within(self.bucket.patience(), claim).await??, Claim::Before(_)))
+        Ok(matches!(within(self.bucket.patience(), claim).await??, Claim::Before { .. }))
     }
 }

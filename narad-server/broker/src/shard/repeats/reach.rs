@@ -3,7 +3,7 @@
 //! A partition's own files cannot show such a loss after a crash, or if an older copy has replaced them all. A [`Reach`]
 //! is a lower bound, so a crash alone never looks like a loss.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
 use narad_core::{
     identity::PartitionId,
@@ -11,16 +11,12 @@ use narad_core::{
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use super::key::digest;
 use crate::{
     BrokerError,
     shard::{Hosted, Shard, topics::reused_offsets::lost_ends},
 };
-
-/// How long a check waits for messages in the produce log. After that, the keys stay.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 /// How far some logs reach at least, once the messages of a request are in them.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -107,12 +103,6 @@ impl Reached {
     async fn end_keys_if_short(&self, shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
         let all: Vec<PartitionId> = entry.partitions_here().collect();
         for partitions in all.chunks(1).chain([all.as_slice()]) {
-            if !self.is_short(shard, entry, partitions).await {
-                continue;
-            }
-            if timeout(PATIENCE, shard.produce_logs.clear_of(entry.topic.id)).await.is_err() {
-                break;
-            }
             if self.is_short(shard, entry, partitions).await {
                 tracing::warn!(topic = %entry.topic.name, "accepted messages are missing; the topic's idempotency keys end");
                 return shard.catalog.end_keys(&entry.topic).await;
@@ -126,7 +116,12 @@ impl Reached {
         let (Some(&noted), Ok(spec)) = (self.0.get(&name(entry, partitions)), entry.spec()) else {
             return false;
         };
-        let mut end: u64 = 0;
+        // The messages of an old produce log are still to come. Counting them first never gives too small a sum.
+        let mut coming = shard.catalog.old.waiting();
+        coming.retain(|(log, _)| {
+            log.incarnation == Some(entry.topic.id) && partitions.contains(&log.partition)
+        });
+        let mut end = coming.iter().map(|&(_, count)| count).fold(0, u64::saturating_add);
         for &partition in partitions {
             let Ok(log) = shard.store.log_async(spec, partition).await else { return false };
             end = end.saturating_add(log.high_watermark().get());

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use narad_core::{
+    format::{Batch, Headers},
     identity::{Incarnation, PartitionId},
     units::duration::millis,
 };
@@ -14,12 +15,16 @@ use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    idempotency::{FirstRun, Note, Place, Request},
+    idempotency::{Attempt, Claim, Request},
     key::{IdempotencyKey, digest},
+    note::{Note, Starts},
+    note_logs,
+    places::Earlier,
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Parcel, Shard},
+    shard::{Hosted, Parcel, Place, Shard},
+    tasks::within,
 };
 
 /// The most shares that one page returns, and that it looks at.
@@ -32,6 +37,9 @@ pub(crate) struct Share {
     pub(super) topic: Incarnation,
     pub(crate) partition: PartitionId,
     pub(super) name: u128,
+    /// The place of its first message, once it is stored. The others follow it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) first: Option<Place>,
 }
 
 impl IdempotencyKey {
@@ -51,7 +59,7 @@ impl IdempotencyKey {
         let share = |(partition, keys): (PartitionId, Vec<&[u8]>)| {
             let number = partition.0.to_be_bytes();
             let name = digest([whole.as_slice(), &number].into_iter().chain(keys.iter().copied()));
-            Share { topic: topic.id, partition, name }
+            Share { topic: topic.id, partition, name, first: None }
         };
         keys.into_iter().map(share).collect()
     }
@@ -111,38 +119,49 @@ impl Shard {
         hosted: &Hosted,
         request: IdempotencyKey,
         parcels: &mut Vec<Parcel>,
-    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+    ) -> Result<(Attempt, Earlier), BrokerError> {
         let shares = request.shares(&hosted.topic, parcels.iter().map(|one| (one.partition, &*one.key)));
-        let first_run = self.first_run_of_shares(hosted, request, shares).await?;
-        let new = first_run.as_ref().map(|first_run| first_run.note.shares.as_slice()).unwrap_or_default();
-        parcels.retain(|parcel| new.binary_search_by_key(&parcel.partition, |share| share.partition).is_ok());
-        Ok(first_run)
+        let partitions = parcels.iter().map(|one| one.partition).collect();
+        let (attempt, earlier) = self.first_run_of_shares(hosted, request, shares, partitions).await?;
+        parcels.retain(|parcel| !earlier.firsts.contains_key(&parcel.partition));
+        Ok((attempt, earlier))
     }
 
-    /// Claims the shares that are new. Returns `None` if there are none.
+    /// Claims the shares that are new, and returns the others as [`Earlier`]. `partitions` has that of each message.
     pub(crate) async fn first_run_of_shares(
         &self,
         hosted: &Hosted,
         request: IdempotencyKey,
         shares: Vec<Share>,
-    ) -> Result<Option<Box<FirstRun>>, BrokerError> {
+        partitions: Vec<PartitionId>,
+    ) -> Result<(Attempt, Earlier), BrokerError> {
         let (mut new, mut claims) = (Vec::new(), Vec::new());
+        let mut earlier = Earlier { partitions, firsts: BTreeMap::new() };
         // They are in the order of their partitions, so two repeats never wait for each other.
         for share in shares {
-            if let Some(claim) = self.claim_for(hosted, &request, share.name).await? {
-                new.push(share);
-                claims.push(*claim);
+            match self.claim_for(hosted, &request, share.name).await? {
+                Claim::First(claim) => {
+                    new.push(share);
+                    claims.push(*claim);
+                }
+                Claim::Before { whereabouts, .. } => {
+                    earlier.firsts.insert(share.partition, whereabouts.first());
+                }
             }
         }
         if new.is_empty() {
             // The first answer may have failed because the bucket did not confirm the messages.
-            return self.bucket.settled().await.map(|()| None);
+            self.bucket.settled().await?;
+            return Ok((Attempt::Repeat(Vec::new()), earlier));
         }
         let part = request.for_part(&hosted.topic, new.iter().map(|share| share.partition));
-        let Some(mut first_run) = self.first_run(hosted, &part).await? else { return Ok(None) };
-        first_run.note.shares = new;
-        first_run.claims = claims;
-        Ok(Some(first_run))
+        let count = earlier.partitions.iter().filter(|&one| !earlier.firsts.contains_key(one)).count();
+        let mut attempt = self.first_run(hosted, &part, count).await?;
+        if let Attempt::First(first_run) = &mut attempt {
+            first_run.note.shares = new;
+            first_run.claims = claims;
+        }
+        Ok((attempt, earlier))
     }
 
     /// Returns the shares of a partition from a bookmark on. Works in a closed shard too, after
@@ -164,12 +183,14 @@ impl Shard {
         for &(_, share) in recent.iter().skip(passed).take(SEARCHED) {
             passed += 1;
             if (share.topic, share.partition) == (id, partition)
-                && let Some(&Request::Accepted { content, at_ms, place }) = known.by_name.get(&share.name)
-                && !place.is_lost(&hosted)
+                && let Some(&Request::Accepted { content, at_ms, starts, whereabouts }) =
+                    known.by_name.get(&share.name)
+                && !starts.is_lost(&hosted)
             {
-                let place = Place::now(&hosted, Some(partition.0));
+                let starts = Starts::now(&hosted, Some(partition.0));
                 let at_ms = at_ms.saturating_sub(now_ms);
-                let note = Note { name: share.name, content, at_ms, place, reach: None, shares: vec![share] };
+                let shares = vec![Share { first: whereabouts.first(), ..share }];
+                let note = Note { name: share.name, content, at_ms, starts, shares, ..Note::default() };
                 // A partition that has come back has some of its shares twice.
                 notes.insert(share.name, note);
             }
@@ -181,14 +202,17 @@ impl Shard {
         Ok(Travelling { notes: notes.into_values().collect(), next, is_last: passed >= recent.len() })
     }
 
-    /// Stores the shares of a partition that is about to arrive. They count from the shard's next opening on. This does
-    /// not wait for the bucket.
+    /// Stores the shares of a partition that is about to arrive. They count from the shard's next opening on.
     pub(crate) async fn take_keys(&self, page: Travelling) -> Result<(), BrokerError> {
         let now_ms = self.runtime.clock().unix_ms();
-        let stage = |note: Note| Note { at_ms: now_ms.saturating_add(note.at_ms), ..note }.staged(false);
-        let staged = page.notes.into_iter().map(stage).collect::<Result<Vec<_>, _>>()?;
-        if !staged.is_empty() {
-            self.produce_logs.main.produce(staged).await?;
+        let mut batch = Batch::new();
+        for note in page.notes {
+            Note { at_ms: now_ms.saturating_add(note.at_ms), ..note }
+                .push_to(&mut batch, &Headers::default());
+        }
+        if !batch.is_empty() {
+            let log = note_logs::for_commit(self, false).await?;
+            within(self.bucket.patience(), log.commit_async(batch)).await??;
         }
         Ok(())
     }

@@ -6,11 +6,12 @@ use narad_core::{
     Error,
     identity::PartitionId,
     internal::{Ailment, OpenFailure},
+    log::{Journal, Log},
 };
 use narad_queue::leases::Blocked;
 
 use super::stats::available_bytes;
-use crate::{BrokerError, shard::Shard};
+use crate::{BrokerError, shard::Shard, tasks::blocking};
 
 /// How long the metastore or a partition may take to answer before it counts as failed.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -47,6 +48,21 @@ impl Shard {
         since < FULL_FOR || available_bytes(self).await.is_some_and(|bytes| bytes < SOME_ROOM)
     }
 
+    /// Returns why a journal fails. A write that was refused for lack of space counts only while the disk `is_full`:
+    /// no further write may come to show that there is room.
+    pub(super) fn journal_failure(&self, is_full: bool) -> Option<Error> {
+        let mut failures = self.store.journals().iter().filter_map(Journal::failure);
+        failures.find(|error| is_full || !matches!(error, Error::DiskFull { .. }))
+    }
+
+    /// Flushes logs that a full disk has left stuck, if it has room again. So the next write need not wait for the
+    /// journal's own attempt.
+    pub(in crate::shard) async fn flush_if_room(&self, logs: Vec<Log>) {
+        if available_bytes(self).await.is_some_and(|bytes| bytes >= SOME_ROOM) {
+            _ = blocking(move || logs.iter().try_for_each(Log::flush)).await;
+        }
+    }
+
     /// Returns whether the start has finished, and what does not work.
     pub(crate) async fn readiness(&self) -> Readiness {
         let failures = match self.startup.failures() {
@@ -56,8 +72,9 @@ impl Shard {
         let mut degraded = still_failing(self, failures).await;
         degraded.extend(still_missing(self).await);
         degraded.extend(self.catalog.unserved().await.iter().map(ToString::to_string));
-        degraded.extend(self.produce_logs.failure().map(|error| format!("produce log: {error}")));
-        if self.is_disk_full().await {
+        let is_full = self.is_disk_full().await;
+        degraded.extend(self.journal_failure(is_full).map(|error| format!("journal: {error}")));
+        if is_full {
             degraded.push("disk: it is full, and refuses writes".to_owned());
         }
         let away = self.bucket.away_for();
@@ -115,27 +132,29 @@ async fn still_missing(shard: &Shard) -> Vec<String> {
     still
 }
 
-/// Adds the partitions that acknowledged messages cannot be written to, unless `degraded` names them already.
+/// Adds the partitions that messages cannot be written to, unless `degraded` names them already.
 fn add_failing(shard: &Shard, degraded: &mut Vec<String>) {
-    for failing in shard.produce_logs.failing() {
-        let place = format!("{}/{}: ", failing.topic, failing.partition);
+    let undelivered = shard.undelivered().into_iter().map(|(log, error)| (log.name, log.partition, error));
+    for (topic, partition, error) in shard.failing().into_iter().chain(undelivered) {
+        let place = format!("{topic}/{partition}: ");
         if !degraded.iter().any(|entry| entry.starts_with(&place)) {
-            degraded.push(format!("{place}{}", failing.error));
+            degraded.push(format!("{place}{error}"));
         }
     }
 }
 
-/// Returns the logs that take no messages, including the produce log if its disk hangs.
+/// Returns the logs that take no messages, including a journal if its disk hangs.
 fn ailing(shard: &Shard) -> Vec<String> {
     let hangs = |time: Duration| format!("a commit has waited for the disk for {} s", time.as_secs());
-    let produce_log = shard.produce_logs.committing_for().filter(|time| *time >= DISK_PATIENCE);
+    let longest = shard.store.journals().iter().filter_map(Journal::committing_for).max();
+    let journal = longest.filter(|time| *time >= DISK_PATIENCE);
     let ailments = shard.store.ailments(DISK_PATIENCE).into_iter();
     let partitions = ailments.map(|(topic, partition, ailment)| match ailment {
-        Ailment::Poisoned(error) => format!("{topic}/{partition}: {error}"),
+        Ailment::Poisoned(error) | Ailment::Stuck(error) => format!("{topic}/{partition}: {error}"),
         Ailment::Hangs(time) => format!("{topic}/{partition}: {}", hangs(time)),
         _ => format!("{topic}/{partition}: takes no messages"),
     });
-    produce_log.map(|time| format!("produce log: {}", hangs(time))).into_iter().chain(partitions).collect()
+    journal.map(|time| format!("journal: {}", hangs(time))).into_iter().chain(partitions).collect()
 }
 
 /// Describes a partition that gives out nothing new because too many of its messages have failed.

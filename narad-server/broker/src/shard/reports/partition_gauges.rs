@@ -17,7 +17,6 @@ use narad_core::{
     store::{Store, TopicSpec},
 };
 use narad_meta::expects_default_group;
-use narad_produce_log::Waiting;
 use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
@@ -134,7 +133,6 @@ impl PartitionGaugeCache {
         reading: Duration,
         census: Arc<Census>,
     ) -> Vec<PartitionGauges> {
-        let waiting = shard.produce_logs.waiting(None).await;
         let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
         let opens = logs.iter().filter_map(|log| {
             let identity = log.identity();
@@ -151,7 +149,6 @@ impl PartitionGaugeCache {
                 queues: &queues,
                 groups: &groups,
                 census: &census,
-                waiting,
                 now_ms,
                 opens,
                 until,
@@ -180,7 +177,6 @@ struct Look<'a> {
     queues: &'a Queues,
     groups: &'a Groups,
     census: &'a Census,
-    waiting: Waiting,
     now_ms: i64,
     opens: HashMap<(Incarnation, PartitionId), u64>,
     /// The deadline for reading records.
@@ -252,17 +248,16 @@ impl Look<'_> {
         let is_beyond = stats.high_watermark.is_some_and(|end| after(frontier.flatten()) > end);
         seen.frontier = if queue.is_some() || is_beyond { None } else { frontier };
         let known_heads = std::mem::take(&mut seen.heads);
-        let on_their_way = self.waiting.of(entry.topic.id, partition);
         let mut behind = |frontier: Option<Option<Offset>>| {
             let Some((head, end)) = frontier.map(|frontier| head(frontier, &stats)).zip(stats.high_watermark)
             else {
                 return (None, None);
             };
             if head >= end {
-                return (Some(on_their_way), Some(Duration::ZERO));
+                return (Some(0), Some(Duration::ZERO));
             }
             seen.heads.extend(known_heads.get(&head).map(|committed| (head, *committed)));
-            (Some(end.since(head) + on_their_way), self.age(spec, partition, head, &stats, &mut seen.heads))
+            (Some(end.since(head)), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
         let (lag, oldest_age) = behind(frontier);
         let lowest = self.census.unread_from(&entry.topic, partition);

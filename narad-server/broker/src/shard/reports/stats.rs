@@ -2,26 +2,23 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use narad_core::{
     Error,
     format::Offset,
     identity::PartitionId,
     internal::{PartitionStats, StoreCounts},
+    log::Journal,
     store::{Store, TopicSpec},
 };
 use narad_meta::expects_default_group;
-use narad_queue::{
-    fanout::{Lag, LinkStats},
-    parent_of,
-};
+use narad_queue::fanout::{Lag, LinkStats};
 use tokio::time::timeout;
 
 use super::data_dir::Seen;
 use crate::{
     BrokerError,
     cluster::Member,
-    shard::{Census, Hosted, PartitionGauges, Shard, demand::reading, leases},
+    shard::{Census, Hosted, PartitionGauges, Shard, leases},
 };
 
 /// How long a measurement waits for the disk.
@@ -48,8 +45,6 @@ pub struct PartitionReport {
     pub stats: Option<PartitionStats>,
     /// The highest offset up to which everything is acked; `None` if nothing is acked or it is not known.
     pub frontier: Option<Offset>,
-    /// How many accepted messages are still on their way to it.
-    pub(crate) waiting: u64,
     /// How many of its messages the group has leased; `None` if that is not known.
     pub leased: Option<u64>,
     /// True if the topic's default group has consumed from this partition's shard, or is expected to.
@@ -74,7 +69,6 @@ impl PartitionReport {
             partition,
             stats: None,
             frontier: None,
-            waiting: 0,
             leased: None,
             has_default_group: false,
             status,
@@ -103,10 +97,10 @@ impl PartitionReport {
         unacked.clamp(self.oldest(), self.end().max(self.oldest()))
     }
 
-    /// Returns how many messages there are from the oldest that is not acked to the end, plus the accepted ones that have
-    /// not reached the partition. This is meaningless without [`stats`](Self::stats): the lag is unknown then, not 0.
+    /// Returns how many messages there are from the oldest that is not acked to the end. This is meaningless without
+    /// [`stats`](Self::stats): the lag is unknown then, not 0.
     pub fn lag(&self) -> u64 {
-        self.end().since(self.unacked()).saturating_add(self.waiting)
+        self.end().since(self.unacked())
     }
 }
 
@@ -114,10 +108,14 @@ impl PartitionReport {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Gauges {
-    /// Messages acknowledged and not yet in their partitions.
+    /// Acknowledged messages that their partitions cannot store now.
     pub backlog: u64,
-    /// True while the produce log takes no messages.
-    pub produce_log_failed: bool,
+    /// True while a journal takes no messages.
+    pub journal_failed: bool,
+    /// The bytes of messages that wait in memory for a flush to their partitions.
+    pub tail_bytes: u64,
+    /// The age of the oldest entry of a journal that no checkpoint has passed.
+    pub checkpoint_age: Duration,
     /// The free bytes of the data directory's file system; `None` if it does not answer.
     pub available_bytes: Option<u64>,
     /// The state of every link between topics; empty if the disk does not answer.
@@ -132,7 +130,9 @@ impl Gauges {
     /// Adds the values of another shard of this process. Both have the same `errors`.
     pub(crate) fn and(mut self, other: Self) -> Self {
         self.backlog += other.backlog;
-        self.produce_log_failed |= other.produce_log_failed;
+        self.journal_failed |= other.journal_failed;
+        self.tail_bytes += other.tail_bytes;
+        self.checkpoint_age = self.checkpoint_age.max(other.checkpoint_age);
         for link in other.links {
             match self.links.iter_mut().find(|known| known.child == link.child && known.parent == link.parent)
             {
@@ -201,8 +201,6 @@ impl Shard {
                 return Ok(wanted.into_iter().map(report).collect());
             }
         };
-        let _reading = reading(self, hosted).await;
-        let waiting = self.produce_logs.waiting(Some(hosted.topic.id)).await;
         let is_expected = expects_default_group(&hosted.topic);
         let (store, spec) = (self.store.clone(), Arc::clone(spec));
         let is_default = group.is_none();
@@ -217,7 +215,6 @@ impl Shard {
         let queue = group.as_ref().map(|group| group.queue().clone()).unwrap_or_default();
         let queues = self.queues.group_stats(hosted.topic.id, &queue);
         for report in &mut reports {
-            report.waiting = waiting.of(hosted.topic.id, report.partition);
             let used = queues.binary_search_by_key(&report.partition, |queue| queue.partition);
             report.leased =
                 Some(used.ok().and_then(|at| queues.get(at)).map_or(0, |queue| queue.in_flight as u64));
@@ -234,18 +231,11 @@ impl Shard {
 
     /// Returns what the child of each link has not received yet. All links have the same parent.
     pub(crate) async fn lags(&self, epochs: &[u64]) -> Vec<Lag> {
-        let waiting = match epochs.iter().find_map(|&epoch| parent_of(&self.fanout, epoch)) {
-            Some(parent) => self.produce_logs.waiting(Some(parent)).await.of_topic(parent),
-            None => 0,
-        };
-        let mut lags = self.fanout.lags(epochs).await;
-        lags.iter_mut().for_each(|lag| lag.messages = lag.messages.saturating_add(waiting));
-        lags
+        self.fanout.lags(epochs).await
     }
 
     /// Returns how many bytes the topics store; `None` if the disk does not answer.
     pub(crate) async fn stored_bytes(&self, topics: Vec<Arc<Hosted>>) -> Option<u64> {
-        join_all(topics.iter().map(|hosted| reading(self, hosted))).await;
         let store = self.store.clone();
         let look = move || {
             // A topic that cannot be measured cannot accept messages either.
@@ -267,11 +257,14 @@ impl Shard {
 
     /// Reports the shard as a whole. Answers within seconds, even if the disk hangs.
     pub(crate) async fn gauges(&self) -> Gauges {
+        let journals = self.store.journals();
         Gauges {
-            backlog: self.produce_logs.backlog(),
-            produce_log_failed: self.produce_logs.failure().is_some() || self.is_disk_full().await,
+            backlog: self.waiting_messages().iter().map(|(_, count)| count).sum(),
+            journal_failed: self.is_disk_full().await || self.journal_failure(false).is_some(),
+            tail_bytes: journals.iter().map(Journal::tail_bytes).sum(),
+            checkpoint_age: journals.iter().map(Journal::checkpoint_age).max().unwrap_or_default(),
             available_bytes: available_bytes(self).await,
-            links: links(self).await,
+            links: timeout(PATIENCE, self.fanout.stats()).await.unwrap_or_default(),
             store: self.store.counts(),
             errors: self.runtime.metrics().errors(),
         }
@@ -281,19 +274,6 @@ impl Shard {
     pub(crate) async fn usage(&self) -> Usage {
         Usage { startup: self.startup.took(), files: self.data_dir.look(&self.runtime).await }
     }
-}
-
-async fn links(shard: &Shard) -> Vec<LinkStats> {
-    let waiting = shard.produce_logs.waiting_now(None);
-    let mut links = timeout(PATIENCE, shard.fanout.stats()).await.unwrap_or_default();
-    for link in &mut links {
-        for lag in &mut link.partitions {
-            lag.messages = lag
-                .messages
-                .map(|lag_in_log| lag_in_log.saturating_add(waiting.of(link.parent_id, lag.partition)));
-        }
-    }
-    links
 }
 
 pub(super) async fn available_bytes(shard: &Shard) -> Option<u64> {

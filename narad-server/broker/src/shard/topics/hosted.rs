@@ -14,7 +14,6 @@ use narad_core::{
     store::TopicSpec,
 };
 use narad_meta::{Topic, keeps_latest};
-use narad_produce_log::Staged;
 use narad_queue::leases::{Group, QueueTopic};
 use parking_lot::Mutex;
 
@@ -23,12 +22,12 @@ use crate::{
     BrokerError,
     keys::Homes,
     shard::{
-        Role,
+        Role, Staged,
         appends::{Line, Sequences},
         create_times::CreateTimes,
-        demand::Demand,
         repeats::reach::CachedName,
         running_calls::RunningCalls,
+        writes::Health,
     },
 };
 
@@ -74,10 +73,6 @@ pub(in crate::shard) struct TopicState {
     pub(super) caught_up: AtomicU64,
     /// Writes that have not been answered yet.
     pub(in crate::shard) writes: RunningCalls,
-    pub(in crate::shard) demand: Demand,
-    /// Each write holds the read lock. A move to the bucket holds the write lock, because the topic then switches to
-    /// the other produce log.
-    pub(in crate::shard) turns: Arc<tokio::sync::RwLock<()>>,
     /// Held by a pass that a caller has asked for. So a topic takes one thread and one map of keys at a time.
     pub(in crate::shard) compacting: Arc<tokio::sync::Mutex<()>>,
     /// The copies to the dead-letter topic that have not ended yet.
@@ -106,6 +101,7 @@ pub(in crate::shard) struct PartitionState {
     pub(super) readers_cut: tokio::sync::OnceCell<()>,
     /// Set once that holds for the offset groups, or their coordinators will be told.
     pub(super) offset_groups_cut: tokio::sync::OnceCell<()>,
+    pub(in crate::shard) health: Health,
     pub(in crate::shard) line: Mutex<Line>,
     /// Held across file I/O, so a task of tokio only tries it.
     pub(in crate::shard) sequences: Mutex<Sequences>,
@@ -140,8 +136,6 @@ impl Hosted {
                 followed: Arc::clone(&topic).into(),
                 caught_up: 0.into(),
                 writes: RunningCalls::default(),
-                demand: Demand::default(),
-                turns: Arc::default(),
                 compacting: Arc::default(),
                 dead_letters: RunningCalls::default(),
                 wish: Mutex::default(),
@@ -219,14 +213,11 @@ impl Hosted {
     pub(crate) fn stager(
         &self,
     ) -> Result<impl Fn(PartitionId, Bytes, Bytes, Headers) -> Staged, BrokerError> {
-        let encrypt_for = Some(self.spec()?).filter(|spec| spec.codec.encrypts());
+        self.check_served()?;
         Ok(move |partition, key: Bytes, payload, headers| Staged {
-            topic: Arc::clone(&self.topic.name),
-            id: self.topic.id,
             partition,
             // Another partition would break the order, or keep a value that nothing replaces.
             pinned: self.topic.settings.ordered || !key.is_empty(),
-            encrypt_for: encrypt_for.cloned(),
             key,
             payload,
             headers,

@@ -32,8 +32,6 @@ pub(in crate::shard) enum Reader {
 pub(in crate::shard) struct Readers {
     pub(in crate::shard) queues: Arc<Queues>,
     pub(in crate::shard) groups: Arc<Groups>,
-    /// True if a plugin is told of each commit.
-    pub(in crate::shard) has_notifier: bool,
 }
 
 impl Readers {

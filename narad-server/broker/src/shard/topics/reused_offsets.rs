@@ -31,13 +31,6 @@ pub(in crate::shard) fn lost_ends(topic: &Topic) -> u64 {
     topic.table.get(LOST_ENDS).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
-impl Hosted {
-    /// Returns true once [`Catalog::cut_readers`] has run for a partition.
-    pub(super) fn has_cut_readers(&self, partition: PartitionId) -> bool {
-        self.partition(partition).is_none_or(|state| state.readers_cut.initialized())
-    }
-}
-
 impl Catalog {
     /// Raises [`lost_ends`] if a log of the topic was opened without its newest messages.
     pub(in crate::shard) async fn count_lost_end(&self, entry: &Hosted) -> Result<(), BrokerError> {

@@ -1,6 +1,6 @@
 //! Remembers a request that a quota has refused, so that retention can make room for its repeat.
 
-use narad_produce_log::Staged;
+use crate::shard::Staged;
 
 use crate::shard::{Hosted, Shard};
 

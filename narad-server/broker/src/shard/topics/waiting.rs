@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use crate::shard::Staged;
 use narad_core::{format::Headers, identity::PartitionId};
-use narad_produce_log::Staged;
 use narad_queue::headers::{DELIVER_AT, own};
 use narad_security::quotas::Exceeded;
 
@@ -104,7 +104,7 @@ fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
 }
 
 /// Returns how many of the messages that this process has accepted for a partition are not due.
-pub(in crate::shard) fn delayed(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
+fn delayed(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
     let now_ms = shard.runtime.clock().unix_ms();
     hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms))
 }

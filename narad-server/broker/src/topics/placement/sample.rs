@@ -52,7 +52,6 @@ impl Topics {
     }
 
     async fn sample(&self, hosted: &Hosted) -> Result<Sample, BrokerError> {
-        calls::reads::arrived(&self.shards, hosted).await;
         let reports = calls::reports::stats(&self.shards, hosted, None, None).await?;
         let mut is_readable = reports.iter().all(|report| report.stats.is_some());
         let mut is_all = reports.iter().all(|report| report.oldest() == Offset::ZERO);

@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use narad_meta::{TableChange, TableRefusal, Topic, TopicChange};
-use narad_produce_log::partitioner;
+use narad_queue::partitioner;
 use parking_lot::{Mutex, Once};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -96,3 +96,15 @@ async fn sh_02_a_checkpoint_waits_for_a_change_that_has_begun() {
     writing.unwrap().join().unwrap();
     checkpoint.await.unwrap().unwrap();
 }
+
+#[test]
+fn a_sync_of_an_uploaded_file_needs_no_change_to_end() {
+    simulate(async {
+        let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+        disk.plant(path("state"), b"abc".to_vec());
+        let owned = owner(&disk, &bucket).await;
+        assert_eq!(owned.shared.state.lock().next, 0);
+
+        owned.open(&path("state"), OpenMode::Read).unwrap().sync_data().unwrap();
+    });
+}

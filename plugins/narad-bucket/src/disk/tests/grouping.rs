@@ -1,6 +1,6 @@
 //! A caller waits for as few writes to the bucket as possible.
 
-use futures_util::{FutureExt, future::join_all};
+use futures_util::future::join_all;
 
 use super::*;
 
@@ -47,22 +47,34 @@ async fn callers_that_come_back_late_are_hardly_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sh_01_a_commit_waits_for_lazy_syncs_and_not_for_later_changes() {
-    let (bucket, options) =
-        (SimBucket::new(0, Faults::default()), Options { lazy_sync: |_| true, ..Options::default() });
+async fn jn_46_a_sync_in_order_waits_for_no_write_but_fails_after_a_takeover() {
+    let options = Options { delays_only_commits: true, ..Options::default() };
+    let bucket = Arc::new(SimBucket::new(0, Faults::default()));
     let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
-    let shared = Shared::take_over(local, Arc::new(bucket), &"a".into(), options).await.unwrap();
+    let shared = Shared::take_over(local, bucket, &"a".into(), options).await.unwrap();
     let owned = BucketDisk { shared, tasks: Vec::new() };
-    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
-    let is_settled =
-        || owned.replica().unwrap().commits_settled().now_or_never().map(Result::unwrap).is_some();
-    owned.shared.send().await.unwrap();
-    for offset in 0..2 {
-        file.write_all_at(&[1], offset).unwrap();
-        assert!(is_settled(), "it is not synced");
-        file.sync_data().unwrap();
-        assert!(!is_settled());
-        owned.shared.send().await.unwrap();
-    }
-    assert!(is_settled());
+    let file = owned.open(&Path::new(DIR).join("file"), OpenMode::CreateNew).unwrap();
+    file.write_all_at(&[1], 0).unwrap();
+    let wanted = || {
+        let state = owned.shared.state.lock();
+        state.awaited.max(state.urgent)
+    };
+    let before = wanted();
+
+    file.sync_in_order().unwrap();
+
+    assert_eq!(wanted(), before, "it hurries no write");
+    assert_eq!(file.sync_data().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    assert!(wanted() > before);
+    owned.shared.state.lock().is_replaced = true;
+    assert!(file.sync_in_order().is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn jn_46_a_sync_of_a_file_that_is_older_than_its_bucket_waits_for_nothing() {
+    let disk = SimDisk::new(0);
+    disk.plant(path("journal/0.log"), "entry");
+    let owned = owner(&disk, &SimBucket::new(0, Faults::default())).await;
+
+    owned.open(&path("journal/0.log"), OpenMode::ReadWrite).unwrap().sync_data().unwrap();
 }

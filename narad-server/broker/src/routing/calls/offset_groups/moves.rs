@@ -23,7 +23,6 @@ pub(in crate::routing) async fn seek_offset_group(
     group: &str,
     seek: &Seek,
 ) -> Result<Vec<Sought>, BrokerError> {
-    calls::reads::arrived(shards, hosted).await;
     let reports = calls::reports::stats(shards, hosted, seek.partition, None).await?;
     let mut offsets = Offsets::new();
     for report in &reports {

@@ -34,6 +34,7 @@ use crate::{
     shard::{
         Common, Hosted, Metadata, Role,
         files::{loss::FirstMessages, unreported::Unreported},
+        old_messages::OldMessages,
         plugins::Plugins,
     },
     tasks::blocking,
@@ -58,6 +59,8 @@ pub(in crate::shard) struct Catalog {
     pub(in crate::shard) readers: Readers,
     pub(in crate::shard) first_messages: Arc<FirstMessages>,
     pub(in crate::shard) unreported: Unreported,
+    /// The messages that an earlier release has left in its produce logs.
+    pub(in crate::shard) old: OldMessages,
 }
 
 impl Catalog {
@@ -68,7 +71,7 @@ impl Catalog {
         store: Store,
         plugins: Plugins,
         readers: Readers,
-        unreported: Unreported,
+        (unreported, old): (Unreported, OldMessages),
     ) -> Self {
         let (plugins, entries) = (Arc::new(plugins), DashMap::default());
         Self {
@@ -85,6 +88,7 @@ impl Catalog {
             late: Mutex::default(),
             readers,
             unreported,
+            old,
         }
     }
 
@@ -361,7 +365,7 @@ impl Catalog {
         self.entries.iter().filter(|entry| matches(entry)).map(|entry| Arc::clone(entry.key())).collect()
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<Arc<Hosted>> {
+    pub(in crate::shard) fn get(&self, name: &str) -> Option<Arc<Hosted>> {
         self.entries.get(name).map(|entry| Arc::clone(&entry))
     }
 

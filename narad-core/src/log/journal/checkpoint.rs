@@ -1,0 +1,197 @@
+//! A checkpoint: seals the journal's segment, flushes the tails, and deletes the sealed segments.
+//!
+//! It first writes again the entries that a log still needs, so no log can make the journal grow.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use super::{Shared, accounts::visit, cycle::BOOKKEEPING, entry::Entry, flush::HANGS_AFTER};
+use crate::{
+    error::{Error, Result},
+    format::{Batch, Offset},
+    identity::LogIdentity,
+    log::Inner,
+    sync::Mutex,
+};
+
+/// So many flushes of a checkpoint run at a time.
+const FLUSHERS: usize = 4;
+/// Entries are written again in frames of about this size.
+const CARRIED_BYTES: usize = 4 << 20;
+
+/// A running checkpoint.
+pub(super) struct Round {
+    /// Where the sealed segments end.
+    end: Offset,
+    /// When it began, and [`Plan::written`](super::plan::Plan::written) then.
+    mark: (Duration, u64),
+    flushes: Mutex<Flushes>,
+}
+
+#[derive(Default)]
+struct Flushes {
+    /// Each log with the offset that its segments must reach.
+    waiting: Vec<(Arc<Inner>, Offset)>,
+    /// Each log with the time at which its flush began.
+    running: Vec<(Arc<Inner>, Duration)>,
+    /// The workers that have not ended, without those that hang.
+    workers: usize,
+}
+
+impl Shared {
+    /// Makes a checkpoint in this thread.
+    pub(super) fn checkpoint(&self) -> Result<()> {
+        let round = self.begin_round()?;
+        round.flushes.lock().workers = 1;
+        self.flush_for(&round);
+        self.pass(&round)
+    }
+
+    /// Makes a checkpoint on this worker and some others.
+    pub(super) fn run_checkpoint(self: Arc<Self>) {
+        let Ok(round) = self.begin_round().map(Arc::new) else { return self.end_checkpoint() };
+        self.change_plan(|plan| plan.round = Some(Arc::clone(&round)));
+        let workers = {
+            let mut flushes = round.flushes.lock();
+            flushes.workers = flushes.waiting.len().clamp(1, FLUSHERS);
+            flushes.workers
+        };
+        (1..workers).for_each(|_| self.add_worker(&round));
+        self.work(&round);
+    }
+
+    fn begin_round(&self) -> Result<Round> {
+        let log = &self.log;
+        let mut writer = log.writer.lock();
+        let end = log.high_watermark();
+        let mark = (self.now(), self.plan.lock().written);
+        let is_open = log.buffer.lock().check_open();
+        let sealed = is_open.and_then(|()| if writer.end > 0 { log.roll(&mut writer, end) } else { Ok(()) });
+        drop(writer);
+        sealed.inspect_err(|error| self.fail(mark, error))?;
+        let logs = self.accounts.lock().with_tails();
+        let waiting = logs.into_iter().map(|log| (Arc::clone(&log), log.high_watermark())).collect();
+        Ok(Round { end, mark, flushes: Mutex::new(Flushes { waiting, ..Flushes::default() }) })
+    }
+
+    fn add_worker(self: &Arc<Self>, round: &Arc<Round>) {
+        let (journal, round) = (Arc::clone(self), Arc::clone(round));
+        self.log.runtime.spawn(&self.checkpointers, move || journal.work(&round));
+    }
+
+    fn work(&self, round: &Round) {
+        if self.flush_for(round) {
+            _ = self.pass(round);
+            self.end_checkpoint();
+        }
+    }
+
+    fn end_checkpoint(&self) {
+        // The round may have the last reference to a log.
+        let _round = self.change_plan(|plan| {
+            plan.is_running = false;
+            plan.round.take()
+        });
+    }
+
+    /// Flushes logs until none waits. Returns true for the last worker of the round.
+    fn flush_for(&self, round: &Round) -> bool {
+        let mut flushes = round.flushes.lock();
+        while let Some((log, end)) = flushes.waiting.pop() {
+            flushes.running.push((Arc::clone(&log), self.now()));
+            drop(flushes);
+            if !log.hangs() {
+                // The entries of a log that fails are written again.
+                _ = log.flush_below(end);
+            }
+            flushes = round.flushes.lock();
+            let Some(own) = flushes.running.iter().position(|(other, _)| Arc::ptr_eq(other, &log)) else {
+                return false;
+            };
+            flushes.running.swap_remove(own);
+        }
+        flushes.workers -= 1;
+        flushes.workers == 0
+    }
+
+    /// Lets new workers take the places of those whose flush hangs.
+    pub(super) fn replace_those_that_hang(self: &Arc<Self>, round: &Arc<Round>) {
+        let now = self.now();
+        let hangs = |(_, since): &mut (Arc<Inner>, Duration)| now.saturating_sub(*since) >= HANGS_AFTER;
+        let hung = round.flushes.lock().running.extract_if(.., hangs).count();
+        (0..hung).for_each(|_| self.add_worker(round));
+    }
+
+    /// Deletes the sealed segments, once no log needs them.
+    fn pass(&self, round: &Round) -> Result<()> {
+        let outcome = {
+            let _passing = self.passing.lock();
+            self.carry(round.end).and_then(|apart| self.delete_below(round.end).map(|()| apart))
+        };
+        match &outcome {
+            Ok(apart) => self.note_checkpoint(round.mark, Ok(*apart)),
+            Err(error) => self.fail(round.mark, error),
+        }
+        self.release();
+        outcome.map(drop)
+    }
+
+    fn fail(&self, mark: (Duration, u64), error: &Error) {
+        if !matches!(error, Error::Closed) {
+            tracing::warn!(journal = %self.log.dir.display(), %error, "a checkpoint failed; trying again");
+            self.log.runtime.metrics().error("storage", "checkpoint");
+        }
+        self.note_checkpoint(mark, Err(error));
+    }
+
+    fn delete_below(&self, end: Offset) -> Result<()> {
+        let log = &self.log;
+        // After a drop, another journal may have the directory.
+        log.buffer.lock().check_open()?;
+        let mut passed = log.segment_infos();
+        passed.retain(|segment| segment.sealed && segment.end <= end);
+        log.expire(&passed, crate::log::retain::CHECKPOINT)?;
+        log.unlink_detached()
+    }
+
+    /// Writes the entries below `end` again that a log still needs. Returns what they count as.
+    fn carry(&self, end: Offset) -> Result<u64> {
+        let Some(bytes) = self.accounts.lock().needed_below(end) else { return Ok(0) };
+        // On a full disk, copies would only take the room that the flushes wait for.
+        if self.log.runtime.disk().available_bytes(&self.log.dir).is_ok_and(|room| room < 2 * bytes) {
+            return Err(Error::io("write", &self.log.dir, std::io::ErrorKind::StorageFull.into()));
+        }
+        let mut seen = HashSet::new();
+        let mut entries = Vec::new();
+        let mut size = 0;
+        let mut apart = 0;
+        visit(&self.log, end, |position, log, entry| {
+            // A checkpoint that has failed can leave an entry twice.
+            if let Some(entry) = entry
+                && self.accounts.lock().needs(&log, position, &entry)
+                && seen.insert((log.clone(), entry.first))
+            {
+                size += entry.stored.len();
+                apart += entry.stored.len() as u64 + BOOKKEEPING;
+                entries.push((position, log, entry.detached()));
+            }
+            if size >= CARRIED_BYTES {
+                size = 0;
+                self.write_again(std::mem::take(&mut entries))?;
+            }
+            Ok(())
+        })?;
+        self.write_again(entries).map(|()| apart.max(bytes))
+    }
+
+    fn write_again(&self, entries: Vec<(Offset, LogIdentity, Entry)>) -> Result<()> {
+        // No reset comes between this check and the write.
+        let mut writer = self.log.writer.lock();
+        let mut frame = Batch::new();
+        for (position, log, entry) in entries {
+            if self.accounts.lock().needs(&log, position, &entry) {
+                frame.push_with(|out| entry.write(&log, out));
+            }
+        }
+        if frame.is_empty() { Ok(()) } else { self.write(&mut writer, frame, 0) }
+    }
+}

@@ -1,0 +1,158 @@
+//! A cycle of the journal: gives offsets and times, writes one frame, syncs, reads back, and only then fills the tails.
+//! It touches no file of another log.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{
+    Member, Shared,
+    entry::{self, Entry},
+};
+use crate::{
+    error::{Error, Result},
+    format::{Batch, Offset},
+    identity::LogIdentity,
+    log::{
+        Commit,
+        buffer::past_the_end,
+        commit::{Committed, Outcomes},
+        group_commit::{Offsets, Outcome},
+        observe::record_batch_size,
+        parts::{Part, Queued},
+        writer::Writer,
+    },
+    sync::atomic::Ordering,
+};
+
+/// What an entry counts as besides its bytes, for its place in memory.
+pub(super) const BOOKKEEPING: u64 = 128;
+
+impl Shared {
+    pub(in crate::log) fn cycle(&self, members: &mut [Queued]) -> Result<Committed> {
+        let mut writer = self.log.lock_writer();
+        self.log.buffer.lock().check_open()?;
+        let cycle = self.cycles.fetch_add(1, Ordering::Relaxed) + 1;
+        let outcomes: Outcomes = members.iter_mut().map(|member| place(&mut member.work, cycle)).collect();
+        let (frame, weight) = self.frame_of(members, &outcomes);
+        let mut advanced = smallvec::SmallVec::new();
+        if frame.is_empty() {
+            return Ok(Committed { outcomes, advanced });
+        }
+        let position = self.log.high_watermark();
+        self.write(&mut writer, frame, weight)?;
+        for (member, outcome) in members.iter().zip(&outcomes) {
+            for (part, offsets) in member.work.parts.iter().zip(outcome.iter().flatten()) {
+                let Some(Member { tail, .. }) = part.log.member.as_ref().filter(|_| !offsets.is_empty())
+                else {
+                    continue;
+                };
+                let entry = Entry { stored: part.batch.as_bytes(), ..entry_of(part, offsets) };
+                part.log.extend_tail(tail, &entry, position, part.codec.as_ref());
+                if tail.cycle.swap(0, Ordering::Relaxed) == cycle {
+                    advanced.push(Arc::clone(&part.log));
+                }
+            }
+        }
+        Ok(Committed { outcomes, advanced })
+    }
+
+    /// Stamps the commits that have their offsets, and returns a record for each. Also returns what they count as.
+    fn frame_of(&self, members: &mut [Queued], outcomes: &[Outcome]) -> (Batch, u64) {
+        let now_ms = self.log.runtime.clock().unix_ms();
+        let bytes = |member: &Queued| member.bytes + member.work.parts.len() * 2 * entry::OVERHEAD;
+        let mut frame = Batch::with_room(members.len(), members.iter().map(bytes).sum());
+        let mut weight = 0;
+        let mut records = 0;
+        for (member, outcome) in members.iter_mut().zip(outcomes) {
+            let Some(offsets) = outcome.as_ref().ok().filter(|all| !all.iter().all(Range::is_empty)) else {
+                continue;
+            };
+            frame.push_with(|out| {
+                for (part, offsets) in member.work.parts.iter_mut().zip(offsets) {
+                    let Some(member) = part.log.member.as_ref().filter(|_| !offsets.is_empty()) else {
+                        continue;
+                    };
+                    part.batch.stamp(member.tail.newest_ms.fetch_max(now_ms, Ordering::Relaxed).max(now_ms));
+                    entry_of(part, offsets).write(&part.log.options.identity, out);
+                    weight += part.batch.size() as u64 + BOOKKEEPING;
+                    records += part.batch.len();
+                }
+            });
+        }
+        record_batch_size(records);
+        let weight = weight.max(frame.size() as u64);
+        (frame, weight)
+    }
+
+    /// Commits records to the journal's own log. They count as `weight` bytes towards the next checkpoint.
+    pub(super) fn write(&self, writer: &mut Writer, frame: Batch, weight: u64) -> Result<()> {
+        let drained = {
+            let mut buffer = self.log.buffer.lock();
+            buffer.check_open()?;
+            buffer.drain(&mut [frame])?
+        };
+        let outcome = self.log.store(writer, drained);
+        self.note_write(outcome.as_ref().map(|()| weight));
+        outcome
+    }
+
+    /// Durably voids the entries of a log.
+    pub(in crate::log) fn reset(&self, log: &LogIdentity) -> Result<()> {
+        let mut frame = Batch::new();
+        frame.push_with(|out| entry::write_reset(log, out));
+        let mut writer = self.log.writer.lock();
+        self.write(&mut writer, frame, BOOKKEEPING)?;
+        self.accounts.lock().note_reset(log, self.log.high_watermark());
+        Ok(())
+    }
+}
+
+/// Returns the entry of a part, with its records as the journal gets them.
+fn entry_of<'a>(part: &'a Part, offsets: &Range<Offset>) -> Entry<&'a [u8]> {
+    let newest_ms = |member: &Member| member.tail.newest_ms.load(Ordering::Relaxed);
+    Entry {
+        first: offsets.start,
+        count: part.batch.len() as u32,
+        committed_at_ms: part.log.member.as_ref().map_or(0, newest_ms),
+        is_encrypted: part.encrypted.is_some(),
+        stored: part.encrypted.as_deref().unwrap_or(part.batch.as_bytes()),
+    }
+}
+
+/// Gives offsets to all parts of a commit, or to none.
+fn place(commit: &mut Commit, cycle: u64) -> Outcome {
+    let count = commit.parts.len();
+    let mut offsets = Offsets::with_capacity(count);
+    let placed = commit.parts.iter_mut().try_for_each(|part| {
+        if let Some(make) = commit.note.take_if(|_| offsets.len() + 1 == count) {
+            part.batch = make(&offsets);
+        }
+        give(part, cycle).map(|given| offsets.push(given))
+    });
+    if placed.is_err() {
+        for (part, given) in commit.parts.iter().zip(&offsets).rev() {
+            part.log
+                .member
+                .iter()
+                .for_each(|member| member.tail.given.store(given.start.get(), Ordering::Relaxed));
+        }
+    }
+    placed.map(|()| offsets)
+}
+
+/// Returns the next offsets of the part's log. Those of a cycle that has failed are given again.
+fn give(part: &Part, cycle: u64) -> Result<Range<Offset>> {
+    let open = part.log.member.as_ref().filter(|member| !member.tail.is_closed.load(Ordering::SeqCst));
+    let tail = &open.ok_or(Error::Closed)?.tail;
+    // A direct commit may have poisoned the log since this one was admitted. Its frame could come back at these offsets.
+    part.log.buffer.lock().check_open()?;
+    let given = Offset::new(tail.given.load(Ordering::Relaxed));
+    let is_again = tail.cycle.load(Ordering::Relaxed) == cycle;
+    let next = given.filter(|_| is_again).unwrap_or_else(|| part.log.high_watermark());
+    if let Some(expected) = part.expected.filter(|expected| *expected != next) {
+        return Err(Error::Conflict { expected, next });
+    }
+    let end = next.checked_add(part.batch.len() as u64).ok_or_else(past_the_end)?;
+    tail.cycle.store(cycle, Ordering::Relaxed);
+    tail.given.store(end.get(), Ordering::Relaxed);
+    Ok(next..end)
+}

@@ -1,0 +1,131 @@
+//! The entries of a journal. Those of one commit follow each other in the payload of one record, so a crash keeps all or
+//! none. `docs/reference/format.md` has their bytes.
+
+use bytes::{Buf, Bytes};
+
+use crate::{
+    format::{Offset, Record},
+    identity::{Incarnation, LogIdentity, PartitionId},
+};
+
+const PLAIN: u8 = 1;
+const ENCRYPTED: u8 = 2;
+const RESET: u8 = 3;
+
+/// The bytes of an entry besides the name of its log and its records.
+pub(super) const OVERHEAD: usize = 1 + 2 + 1 + 8 + 4 + 8 + 4 + 8 + 4;
+
+/// What a journal says about a log.
+#[derive(Debug, Clone)]
+pub enum JournalEntry {
+    /// The log's earlier entries are void.
+    Reset(LogIdentity),
+    /// Records that were committed together.
+    Records {
+        /// Their log.
+        log: LogIdentity,
+        /// The offset of the first.
+        first: Offset,
+        /// How many there are.
+        count: u32,
+        /// Their commit time, in Unix milliseconds.
+        committed_at_ms: i64,
+        /// True if the log's codec has encoded them.
+        is_encrypted: bool,
+        /// The records. Unless they are encrypted, they are laid out as in a frame.
+        stored: Bytes,
+    },
+}
+
+/// The records of an entry.
+#[derive(Debug, Clone)]
+pub(super) struct Entry<B = Bytes> {
+    pub(super) first: Offset,
+    pub(super) count: u32,
+    /// Encrypted records get this time when they are decoded. The others have their own.
+    pub(super) committed_at_ms: i64,
+    pub(super) is_encrypted: bool,
+    pub(super) stored: B,
+}
+
+impl<B: AsRef<[u8]>> Entry<B> {
+    pub(super) fn end(&self) -> Offset {
+        self.first.saturating_add(self.count.into())
+    }
+
+    /// Appends the entry to `out`. The caller has checked that it fits into a frame.
+    pub(super) fn write(&self, log: &LogIdentity, out: &mut Vec<u8>) {
+        let stored = self.stored.as_ref();
+        write_head(if self.is_encrypted { ENCRYPTED } else { PLAIN }, log, out);
+        out.extend_from_slice(&self.first.get().to_be_bytes());
+        out.extend_from_slice(&self.count.to_be_bytes());
+        out.extend_from_slice(&self.committed_at_ms.to_be_bytes());
+        out.extend_from_slice(&(stored.len() as u32).to_be_bytes());
+        out.extend_from_slice(stored);
+    }
+}
+
+pub(super) fn write_reset(log: &LogIdentity, out: &mut Vec<u8>) {
+    write_head(RESET, log, out);
+}
+
+/// No log with a longer name joins a journal.
+fn write_head(kind: u8, log: &LogIdentity, out: &mut Vec<u8>) {
+    out.push(kind);
+    out.extend_from_slice(&(log.name.len() as u16).to_be_bytes());
+    out.extend_from_slice(log.name.as_bytes());
+    out.push(log.incarnation.is_some().into());
+    out.extend_from_slice(&log.incarnation.map_or(0, Incarnation::get).to_be_bytes());
+    out.extend_from_slice(&log.partition.0.to_be_bytes());
+}
+
+/// Reads the next entry. A reset has no records.
+fn read(rest: &mut Bytes) -> Option<(LogIdentity, Option<Entry>)> {
+    let take = |rest: &mut Bytes, len: usize| (len <= rest.len()).then(|| rest.split_to(len));
+    let kind = rest.try_get_u8().ok().filter(|kind| (PLAIN..=RESET).contains(kind))?;
+    let len = rest.try_get_u16().ok()?;
+    let name = str::from_utf8(&take(rest, len.into())?).ok()?.into();
+    let has_incarnation = rest.try_get_u8().ok()? != 0;
+    let incarnation = Some(Incarnation::new(rest.try_get_u64().ok()?)).filter(|_| has_incarnation);
+    let log = LogIdentity { name, incarnation, partition: PartitionId(rest.try_get_u32().ok()?) };
+    if kind == RESET {
+        return Some((log, None));
+    }
+    let first = Offset::new(rest.try_get_u64().ok()?)?;
+    let count = rest.try_get_u32().ok()?;
+    let committed_at_ms = rest.try_get_i64().ok()?;
+    let len = rest.try_get_u32().ok()?;
+    let stored = take(rest, len as usize)?;
+    Some((log, Some(Entry { first, count, committed_at_ms, is_encrypted: kind == ENCRYPTED, stored })))
+}
+
+/// Returns the entries in a record of a journal, each with its log. `None` stands for a reset.
+pub(super) fn entries(record: &Record) -> Result<Vec<(LogIdentity, Option<Entry>)>, &'static str> {
+    let mut rest = record.payload.clone();
+    let mut entries = Vec::new();
+    while !rest.is_empty() {
+        entries.push(read(&mut rest).ok_or("an entry of the journal has a newer format")?);
+    }
+    Ok(entries)
+}
+
+/// Returns the entries in a record of a journal.
+///
+/// # Errors
+/// The record has an entry that this version does not know.
+pub fn journal_entries(record: &Record) -> Result<Vec<JournalEntry>, &'static str> {
+    let shown = |(log, entry)| match entry {
+        None => JournalEntry::Reset(log),
+        Some(Entry { first, count, committed_at_ms, is_encrypted, stored }) => {
+            JournalEntry::Records { log, first, count, committed_at_ms, is_encrypted, stored }
+        }
+    };
+    Ok(entries(record)?.into_iter().map(shown).collect())
+}
+
+impl Entry {
+    /// Returns a copy that does not keep the entry's whole frame in memory.
+    pub(super) fn detached(self) -> Self {
+        Self { stored: Bytes::copy_from_slice(&self.stored), ..self }
+    }
+}

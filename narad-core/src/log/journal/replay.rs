@@ -1,0 +1,130 @@
+//! Gives a log that opens the entries beyond its end, before anyone sees it. Each record keeps its offset and its time.
+//!
+//! The journal keeps the entries until they are flushed, so a crash or a failure here changes nothing.
+
+use std::sync::Arc;
+
+use super::{Member, entry::Entry};
+use crate::{
+    error::{Error, Result},
+    format::{Batch, Offset, record_starts},
+    log::{
+        Inner,
+        detached::{decode_detached, detached_codec},
+    },
+    plugin::Codec,
+    sync::atomic::Ordering,
+};
+
+impl Inner {
+    pub(in crate::log) fn replay(self: &Arc<Self>) -> Result<()> {
+        let Some(member) = &self.member else { return Ok(()) };
+        member.tail.newest_ms.store(self.writer.lock().newest_ms, Ordering::Relaxed);
+        let found = member.journal.found(&self.options.identity);
+        if found.first().is_some_and(|first| first.first < self.options.begins_at) {
+            self.commit_anew(member, &found)?;
+        } else {
+            found.iter().try_for_each(|entry| self.take(member, entry))?;
+        }
+        self.rest_files(&mut self.writer.lock());
+        member.journal.welcome(self);
+        Ok(())
+    }
+
+    fn take(&self, member: &Member, entry: &Entry) -> Result<()> {
+        if entry.end() <= self.high_watermark() {
+            return Ok(());
+        }
+        let records = self.decode(entry)?;
+        if entry.first > self.high_watermark() {
+            self.skip_lost(entry.first)?;
+        }
+        let first = self.high_watermark();
+        let known = first.since(entry.first) as u32;
+        let stored = self.after(known, entry, records.as_bytes())?;
+        let rest = Entry {
+            first,
+            count: entry.count - known,
+            committed_at_ms: entry.committed_at_ms,
+            is_encrypted: false,
+            stored,
+        };
+        self.extend_tail(&member.tail, &rest, Offset::ZERO, self.encrypted_by(member, entry).as_ref());
+        member.tail.newest_ms.store(entry.committed_at_ms, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns the codec that has encrypted the records of an entry, if one has.
+    fn encrypted_by(&self, member: &Member, entry: &Entry) -> Option<Arc<dyn Codec>> {
+        if entry.is_encrypted {
+            let codecs = self.codecs();
+            return codecs.readable.get(detached_codec(&entry.stored)?).cloned();
+        }
+        let (codec, end) = member.tail.records.lock().inherited.clone()?;
+        (entry.first < end).then_some(codec)
+    }
+
+    /// Returns the records of an entry. A missing codec or key fails the open, and the entry waits.
+    fn decode(&self, entry: &Entry) -> Result<Batch> {
+        let mut records = Batch::new();
+        if entry.is_encrypted {
+            let codecs = self.codecs();
+            let frame = decode_detached(&codecs.readable, &self.options.identity, entry.count, &entry.stored);
+            records.extend_stored(entry.count, frame.map_err(|why| why.error(entry.first, &self.dir))?.raw());
+            records.stamp(entry.committed_at_ms);
+        } else {
+            records.extend_stored(entry.count, &entry.stored);
+        }
+        Ok(records)
+    }
+
+    /// Checks the records of an entry, and returns those after the first `known`.
+    fn after<'a>(&self, known: u32, entry: &Entry, records: &'a [u8]) -> Result<&'a [u8]> {
+        let corrupt = |reason| Error::Corrupt { offset: entry.first, segment: self.dir.clone(), reason };
+        let starts = record_starts(records, entry.count).map_err(corrupt)?;
+        let last_known = known.checked_sub(1).and_then(|last| starts.get(last as usize));
+        Ok(records.get(last_known.map_or(0, |(start, len)| (start + len) as usize)..).unwrap_or_default())
+    }
+
+    /// Goes on at `next` in a new segment. Readers then find the offsets before it lost.
+    fn skip_lost(&self, next: Offset) -> Result<()> {
+        let from = self.high_watermark();
+        tracing::error!(log = %self.options.identity, %from, count = next.since(from),
+            "neither the log nor its journal has these records; they are lost");
+        self.runtime.metrics().error("storage", "damage");
+        let mut writer = self.writer.lock();
+        self.flush_with(&mut writer, Offset::MAX)?;
+        writer.watermark.release(&**self.runtime.disk())?;
+        if writer.active.is_none() {
+            self.roll(&mut writer, from)?;
+        }
+        self.roll(&mut writer, next)?;
+        self.high_watermark.store(next.get(), Ordering::Release);
+        self.buffer.lock().discard(next, next);
+        Ok(())
+    }
+
+    /// Stores entries from before an accepted loss with new offsets, as one frame, and then voids them. If the log has
+    /// records, an earlier open has stored them and died before the reset.
+    fn commit_anew(&self, member: &Member, found: &[Entry]) -> Result<()> {
+        if self.high_watermark() == self.options.begins_at {
+            let mut batch = Batch::new();
+            let mut end = Offset::ZERO;
+            for entry in found {
+                let known = end.since(entry.first).min(entry.count.into()) as u32;
+                batch.extend_stored(
+                    entry.count - known,
+                    self.after(known, entry, self.decode(entry)?.as_bytes())?,
+                );
+                end = end.max(entry.end());
+            }
+            let former = found.iter().rev().find_map(|entry| self.encrypted_by(member, entry));
+            let codec = former.map(|former| self.codec_after(former, &batch));
+            let mut writer = self.writer.lock();
+            let drained = self.buffer.lock().drain(&mut [batch])?;
+            self.store_as(&mut writer, drained, codec.as_deref())?;
+            member.tail.newest_ms.store(writer.newest_ms, Ordering::Relaxed);
+        }
+        member.journal.reset(&self.options.identity)
+    }
+}

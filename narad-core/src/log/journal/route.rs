@@ -1,0 +1,227 @@
+//! Sends a commit on its way: to the queue of the journal, or as a direct commit to that of its log.
+//!
+//! Only one of the two gives a log offsets at a time. So a commit for the journal is held back while a direct one of its
+//! logs runs, and no direct one begins while its log has another commit. That also keeps the order of the calls.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{Member, Shared, entry, tail::Tail};
+use crate::{
+    error::{Error, Result},
+    format::MAX_FRAME_BYTES,
+    log::{
+        Commit, Inner,
+        detached::encode_detached,
+        group_commit::{Next, Waiter},
+        parts::Queued,
+    },
+    sync::atomic::Ordering,
+};
+
+/// From this size on, writing a batch twice costs more than an fsync of its own.
+const DIRECT_BYTES: usize = 64 << 10;
+/// How long a commit waits for a checkpoint to make room.
+const ROOM_WAIT: Duration = Duration::from_secs(2);
+/// More than a record of the journal takes besides its entries and the records of a note.
+const RECORD_OVERHEAD: usize = 16 << 20;
+
+/// Counts a part among those of its log, until it is dropped.
+#[expect(dead_code, reason = "the values count by being dropped")]
+pub(in crate::log) enum Ticket {
+    Queued(InQueue),
+    Direct(Busy),
+}
+
+/// See [`Tail::queued`].
+pub(in crate::log) struct InQueue(Arc<Tail>);
+
+impl Drop for InQueue {
+    fn drop(&mut self) {
+        self.0.queued.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// See [`Tail::busy`].
+pub(in crate::log) struct Busy(pub(super) Arc<Inner>);
+
+impl Busy {
+    /// Called with `held` locked.
+    fn new(log: &Arc<Inner>, tail: &Tail) -> Self {
+        tail.busy.fetch_add(1, Ordering::SeqCst);
+        Self(Arc::clone(log))
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        let Some(Member { journal, tail }) = &self.0.member else { return };
+        if self.0.failure().is_some() {
+            journal.watch();
+        }
+        if tail.busy.fetch_sub(1, Ordering::SeqCst) == 1 && tail.queued.load(Ordering::SeqCst) > 0 {
+            journal.release();
+        }
+    }
+}
+
+/// A commit that may not enter the queue yet.
+pub(super) struct Held {
+    queued: Queued,
+    since: Duration,
+}
+
+pub(in crate::log) fn other_journal(log: &Inner) -> Error {
+    let reason = format!("the log {} does not have the journal of this commit", log.options.identity);
+    Error::InvalidArgument { name: "journal", reason }
+}
+
+fn tails(commit: &Commit) -> impl Iterator<Item = &Tail> {
+    commit.parts.iter().flat_map(|part| &part.log.member).map(|member| &*member.tail)
+}
+
+impl Shared {
+    /// Queues a commit. Returns the log whose leader will run it.
+    pub(in crate::log) fn enter(self: Arc<Self>, mut commit: Commit, waiter: Waiter) -> Result<Arc<Inner>> {
+        let direct = self.go_direct(&mut commit);
+        // After the choice: the entries of a failed cycle can come back until the journal is reopened.
+        self.log.buffer.lock().check_open()?;
+        if let Some(log) = direct {
+            log.enqueue(commit.queued(waiter));
+            return Ok(log);
+        }
+        self.encode(&mut commit)?;
+        let is_blocking = matches!(waiter, Waiter::Thread(_));
+        let mut unprepared = Vec::new();
+        let mut held = self.held.lock();
+        for part in &mut commit.parts {
+            let Some(Member { tail, .. }) = &part.log.member else { continue };
+            tail.queued.fetch_add(1, Ordering::SeqCst);
+            part.ticket = Some(Ticket::Queued(InQueue(Arc::clone(tail))));
+            if !tail.is_prepared.load(Ordering::SeqCst) {
+                tail.is_prepared.store(true, Ordering::SeqCst);
+                unprepared.push(Busy::new(&part.log, tail));
+            }
+        }
+        if self.must_wait(&commit) {
+            tails(&commit).for_each(|tail| tail.is_held.store(true, Ordering::SeqCst));
+            held.push_back(Held { queued: commit.queued(waiter), since: self.now() });
+            drop(held);
+            self.watch();
+            // A thread that blocks may be the only worker.
+            unprepared.into_iter().for_each(if is_blocking {
+                Busy::prepare
+            } else {
+                Busy::prepare_on_worker
+            });
+        } else {
+            let next = self.log.group_commit.enter(commit.queued(waiter));
+            drop(held);
+            self.log.lead_if(next);
+        }
+        Ok(Arc::clone(&self.log))
+    }
+
+    /// Makes a large commit for one log direct, unless that log has one for the journal. Returns the log then.
+    fn go_direct(&self, commit: &mut Commit) -> Option<Arc<Inner>> {
+        let [part] = &mut *commit.parts else { return None };
+        let tail = &part.log.member.as_ref().filter(|_| part.batch.size() >= DIRECT_BYTES)?.tail;
+        let _held = self.held.lock();
+        if tail.queued.load(Ordering::SeqCst) > 0 {
+            return None;
+        }
+        part.ticket = Some(Ticket::Direct(Busy::new(&part.log, tail)));
+        Some(Arc::clone(&part.log))
+    }
+
+    /// Encrypts the parts whose logs do so, and checks that all fit into one record of this journal.
+    fn encode(self: &Arc<Self>, commit: &mut Commit) -> Result<()> {
+        let mut bytes = 0;
+        for part in &mut commit.parts {
+            let log = &part.log;
+            if !log.member.as_ref().is_some_and(|member| Arc::ptr_eq(&member.journal, self)) {
+                return Err(other_journal(log));
+            }
+            if let Some(codecs) = log.codecs_if_encrypting().filter(|_| !part.batch.is_empty()) {
+                let encrypted = encode_detached(&*codecs.writing, &log.options.identity, &part.batch)?;
+                part.encrypted = Some(encrypted.into());
+                part.codec = Some(Arc::clone(&codecs.writing));
+            }
+            let stored = part.encrypted.as_ref().map_or(0, |stored| stored.len()).max(part.batch.size());
+            bytes += entry::OVERHEAD + log.options.identity.name.len() + stored;
+        }
+        let limit = MAX_FRAME_BYTES as usize - RECORD_OVERHEAD;
+        if bytes > limit {
+            return Err(Error::RecordTooLarge { bytes: bytes as u64, limit: limit as u64 });
+        }
+        Ok(())
+    }
+
+    fn must_wait(&self, commit: &Commit) -> bool {
+        self.is_full.load(Ordering::SeqCst)
+            || tails(commit)
+                .any(|tail| tail.busy.load(Ordering::SeqCst) > 0 || tail.is_held.load(Ordering::SeqCst))
+    }
+
+    /// Lets the held commits go that may, in their order, and refuses those that wait in vain.
+    pub(super) fn release(&self) {
+        let mut held = self.held.lock();
+        let waiting = std::mem::take(&mut *held);
+        for one in &waiting {
+            tails(&one.queued.work).for_each(|tail| tail.is_held.store(false, Ordering::SeqCst));
+        }
+        let mut next = Next::Settled;
+        let mut refused = Vec::new();
+        for one in waiting {
+            match self.refusal(&one) {
+                Some(error) => refused.push((one.queued, error)),
+                None if self.must_wait(&one.queued.work) => {
+                    tails(&one.queued.work).for_each(|tail| tail.is_held.store(true, Ordering::SeqCst));
+                    held.push_back(one);
+                }
+                None => next = next.max(self.log.group_commit.enter(one.queued)),
+            }
+        }
+        let goes_on = !held.is_empty();
+        drop(held);
+        if goes_on {
+            self.watch();
+        }
+        refused.into_iter().for_each(|(queued, error)| queued.finish(Err(error)));
+        self.log.lead_if(next);
+    }
+
+    fn refusal(&self, held: &Held) -> Option<Error> {
+        if held.queued.is_abandoned() || self.log.is_closed() {
+            return Some(Error::Closed);
+        }
+        if self.is_full.load(Ordering::SeqCst) && self.now().saturating_sub(held.since) >= ROOM_WAIT {
+            return Some(self.plan.lock().no_room());
+        }
+        held.queued.work.check().err()
+    }
+}
+
+impl Inner {
+    /// Keeps cycles away from the log until the result is dropped, and waits for the commits that are in the queue.
+    pub(in crate::log) fn exclude_cycles(self: &Arc<Self>) -> Option<Busy> {
+        let Member { journal, tail } = self.member.as_ref()?;
+        let busy = {
+            let _held = journal.held.lock();
+            Busy::new(self, tail)
+        };
+        let (waiter, slot) = Waiter::thread();
+        journal.log.enqueue(Commit::default().queued(waiter));
+        _ = slot.outcome(|| journal.log.lead_one_cycle());
+        Some(busy)
+    }
+}
+
+impl Member {
+    /// Lets no further cycle give the log records, and waits for one that does.
+    pub(in crate::log) fn leave(&self) {
+        self.tail.is_closed.store(true, Ordering::SeqCst);
+        if self.tail.queued.load(Ordering::SeqCst) > 0 {
+            drop(self.journal.log.writer.lock());
+        }
+    }
+}

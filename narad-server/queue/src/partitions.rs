@@ -1,0 +1,100 @@
+//! Looks up topics and their partitions. The fan-out does this before each commit.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use narad_core::{
+    Error, Result,
+    format::Record,
+    identity::{Incarnation, PartitionId},
+    log::Log,
+    store::TopicSpec,
+};
+
+/// The maximum number of lookups per use of a log. On a busy machine, an idle log can be closed between lookup and use.
+const LOOKUPS: usize = 8;
+
+/// Finds topics and opens their partitions.
+#[async_trait]
+pub trait Partitions: Send + Sync + 'static {
+    /// Returns the incarnation `id` of the topic `name`, with its current settings.
+    async fn topic(&self, name: &str, id: Incarnation) -> Lookup<Arc<TopicSpec>>;
+
+    /// The log of a partition, open and ready for a commit.
+    async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log>;
+
+    /// Returns the partition of `key` among `partitions`, for a copy to a topic that was just looked up. Never waits.
+    fn of_key(&self, topic: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
+        _ = topic;
+        crate::partitioner::of_key(key, partitions)
+    }
+
+    /// Commits copies of `records` to a partition that is in another store.
+    async fn copy_elsewhere(
+        &self,
+        topic: &TopicSpec,
+        partition: PartitionId,
+        records: &[&Record],
+    ) -> Lookup<()> {
+        _ = records;
+        let reason = format!("{partition} of topic {} is in another store", topic.name);
+        Lookup::Unavailable(Error::InvalidArgument { name: "partition", reason })
+    }
+}
+
+/// The result of a lookup.
+#[derive(Debug, Clone)]
+pub enum Lookup<T> {
+    /// The topic or partition was found.
+    Here(T),
+    /// The topic was deleted, or another one has its name. This is final: messages for it are dropped. So the metastore
+    /// must have confirmed it.
+    Gone,
+    /// It cannot be reached now. Try again later.
+    Unavailable(Error),
+}
+
+/// Runs `work` on the log of a partition, with the retries of [`with_open_log`].
+pub async fn on_log<T, W: Future<Output = Result<T>>>(
+    partitions: &dyn Partitions,
+    topic: &str,
+    id: Incarnation,
+    partition: PartitionId,
+    work: impl Fn(Log) -> W,
+) -> Lookup<T> {
+    let find = |_| async {
+        match partitions.partition(topic, id, partition).await {
+            Lookup::Here(log) => Ok(log),
+            Lookup::Gone => Err(Lookup::Gone),
+            Lookup::Unavailable(error) => Err(Lookup::Unavailable(error)),
+        }
+    };
+    match with_open_log(find, work).await {
+        Ok(done) => done.map_or_else(Lookup::Unavailable, Lookup::Here),
+        Err(not_found) => not_found,
+    }
+}
+
+/// Runs `work` on the log that `find` returns. If the log was closed for being idle before `work` used it, repeats
+/// both. `find` is told whether it is such a retry.
+///
+/// # Errors
+/// The outer error is that of `find`, the inner one that of `work`. They are apart because a log that cannot be opened
+/// says nothing about its records.
+pub async fn with_open_log<T, E, F, W>(
+    find: impl Fn(bool) -> F,
+    work: impl Fn(Log) -> W,
+) -> std::result::Result<Result<T>, E>
+where
+    F: Future<Output = std::result::Result<Log, E>>,
+    W: Future<Output = Result<T>>,
+{
+    for lookup in 0..LOOKUPS {
+        let log = find(lookup > 0).await?;
+        match work(log).await {
+            Err(Error::Closed) => {}
+            done => return Ok(done),
+        }
+    }
+    Ok(Err(Error::Closed))
+}
