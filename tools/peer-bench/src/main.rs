@@ -4,6 +4,7 @@ mod bare_log;
 mod median;
 mod peers;
 mod raft;
+mod streams;
 
 use std::{
     num::NonZero,
@@ -40,6 +41,10 @@ fn main() {
     let rounds = rounds.map_or(DEFAULT_ROUNDS, NonZero::get);
     println!("| what | result | compared with | job |\n| --- | --- | --- | --- |");
     let part = std::env::args().nth(3);
+    if part.as_deref() == Some("streams") {
+        let seconds = std::env::args().nth(4).map_or(2, |text| text.parse().expect("a number of seconds"));
+        return streams::compare(Path::new(&dir), rounds, Duration::from_secs(seconds));
+    }
     let is_chosen = |name: &str| part.as_ref().is_none_or(|part| part == name);
     for &(threads, records, bytes) in JOBS {
         if !is_chosen(&format!("{threads}x{records}x{bytes}")) {

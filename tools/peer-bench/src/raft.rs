@@ -27,12 +27,13 @@ pub trait RaftLog: Send + Sync {
     fn read(&self, indexes: Range<u64>) -> Vec<BytesValue>;
 
     fn append(&self, commands: &[Vec<u8>]) {
-        let entry = |(index, command): (u64, &Vec<u8>)| BytesValue {
-            value: [&index.to_be_bytes()[..], command].concat(),
-            ..BytesValue::default()
-        };
-        self.store(&Vec::from_iter((self.next_index()..).zip(commands).map(entry)));
+        let entries = (self.next_index()..).zip(commands).map(|(index, command)| entry(index, command));
+        self.store(&Vec::from_iter(entries));
     }
+}
+
+pub fn entry(index: u64, command: &[u8]) -> BytesValue {
+    BytesValue { value: [&index.to_be_bytes()[..], command].concat(), ..BytesValue::default() }
 }
 
 /// Reads all entries, several times if they are few. Returns the entries per second.
@@ -79,11 +80,15 @@ fn offset(index: u64) -> Offset {
     Offset::new(index).expect("a small index")
 }
 
-/// Opens raft-engine without compression, as Narad has none here.
 pub fn raft_engine(dir: &Path) -> Arc<dyn RaftLog> {
+    Arc::new(engine(dir))
+}
+
+/// Opens raft-engine without compression, as Narad has none here.
+pub fn engine(dir: &Path) -> Engine {
     let dir = dir.to_str().expect("a path in UTF-8").to_owned();
     let config = Config { dir, batch_compression_threshold: ReadableSize(0), ..Config::default() };
-    Arc::new(Engine::open(config).expect("raft-engine opens"))
+    Engine::open(config).expect("raft-engine opens")
 }
 
 impl RaftLog for Engine {
@@ -105,7 +110,7 @@ impl RaftLog for Engine {
     }
 }
 
-struct Indexed;
+pub struct Indexed;
 
 impl MessageExt for Indexed {
     type Entry = BytesValue;

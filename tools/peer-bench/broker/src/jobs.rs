@@ -29,11 +29,15 @@ pub struct Load {
     pub paced: bool,
     /// Produces with `narad bench`.
     pub by_command: bool,
+    /// Uses the clients of [`crate::spread`], and so Kafka's protocol.
+    pub kafka: bool,
+    /// The payloads of those clients are random bytes. Otherwise they are all alike.
+    pub random: bool,
 }
 
 #[derive(Clone, Copy)]
 pub enum Baseline {
-    /// Redis, with the job's load on one stream.
+    /// Redis, with the job's load on one stream, or on one for each partition of Kafka.
     Redis,
     /// The measured build, with this program's clients in place of `narad bench`.
     OwnClients,
@@ -62,6 +66,11 @@ const DELAY: &[Figure] = &[
     Figure { what: ", median", unit: "ms", of: |sample| sample.median_ms },
     Figure { what: ", p99", unit: "ms", of: |sample| sample.p99_ms },
 ];
+const RATE_AND_COSTS: &[Figure] = &[
+    Figure { what: "", unit: "a second", of: |sample| sample.rate },
+    Figure { what: ", p99 of a request", unit: "ms", of: |sample| sample.p99_ms },
+    Figure { what: ", syncs", unit: "for 1,000 records", of: |sample| sample.syncs },
+];
 const MEMORY: &[Figure] = &[
     Figure { what: ", idle", unit: "MB", of: |sample| sample.idle_mb },
     Figure { what: ", at most with 256 connections", unit: "MB", of: |sample| sample.peak_mb },
@@ -83,6 +92,8 @@ const fn producers(producers: usize) -> Load {
         binary: false,
         paced: false,
         by_command: false,
+        kafka: false,
+        random: false,
     }
 }
 
@@ -106,6 +117,11 @@ const fn spread(name: &'static str, what: &'static str, partitions: usize, load:
 const fn command(name: &'static str, what: &'static str, load: Load) -> Job {
     let load = Load { by_command: true, ..load };
     Job { name, what, load, baseline: Baseline::OwnClients, figures: RATE }
+}
+
+const fn kafka(name: &'static str, what: &'static str, partitions: usize) -> Job {
+    let load = Load { kafka: true, partitions, batch: 50, ..producers(16) };
+    Job { figures: RATE_AND_COSTS, ..against_redis(name, what, load) }
 }
 
 pub const JOBS: &[Job] = &[
@@ -192,6 +208,10 @@ pub const JOBS: &[Job] = &[
         "messages in batches of 1,000, 1 connection, strings with escaped quotes",
         Load { batch: 1000, quoted: true, ..producers(1) },
     ),
+    kafka("spread-1", "Kafka, records with keys in 1 partition", 1),
+    kafka("spread-12", "Kafka, records with keys in 12 partitions", 12),
+    kafka("spread-120", "Kafka, records with keys in 120 partitions", 120),
+    kafka("spread-600", "Kafka, records with keys in 600 partitions", 600),
     command("command-1", "`narad bench`, 1 connection", producers(1)),
     command("command-64", "`narad bench`, 64 connections", producers(64)),
     command("command-256", "`narad bench`, 256 connections", producers(256)),

@@ -11,6 +11,7 @@ mod median;
 mod protocol;
 mod resp;
 mod server;
+mod spread;
 mod table;
 mod turn;
 
@@ -23,7 +24,7 @@ use turn::Sample;
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const USAGE: &str = "\
-broker-bench [--jobs NAME,...] [--rounds N] [--seconds S] [--dir DIR] ([NAME=VALUE...] NARAD)...
+broker-bench [--jobs NAME,...] [--rounds N] [--seconds S] [--dir DIR] [--consumers N] [--random] ([NAME=VALUE...] NARAD)...
 broker-bench cycle PORT SECONDS [QUEUE_URL]
 
   NARAD      a `narad` program. Further ones are also compared with the first
@@ -31,7 +32,11 @@ broker-bench cycle PORT SECONDS [QUEUE_URL]
   --jobs     names of jobs, or their first words, such as `produce` (all)
   --rounds   how often each server has its turn (9)
   --seconds  how long a turn is measured (1)
-  --dir      a directory on the disk to measure (the temporary directory)";
+  --dir      a directory on the disk to measure (the temporary directory)
+
+For the jobs `spread`:
+  --consumers  so many consumers share the partitions, and read along (0)
+  --random     the payloads do not compress";
 
 struct Options {
     builds: Vec<Build>,
@@ -39,6 +44,8 @@ struct Options {
     rounds: usize,
     duration: Duration,
     dir: PathBuf,
+    consumers: usize,
+    random: bool,
 }
 
 fn main() -> ExitCode {
@@ -63,6 +70,8 @@ fn options() -> Result<Options> {
         rounds: 9,
         duration: Duration::from_secs(1),
         dir: env::temp_dir(),
+        consumers: 0,
+        random: false,
     };
     let (mut arguments, mut variables) = (env::args().skip(1), Vec::new());
     while let Some(argument) = arguments.next() {
@@ -77,6 +86,10 @@ fn options() -> Result<Options> {
                 let seconds = value()?.parse().ok().filter(|seconds| (0.01..=3600.0).contains(seconds));
                 options.duration = Duration::from_secs_f64(seconds.ok_or("--seconds needs 0.01 to 3600")?);
             }
+            "--consumers" => {
+                options.consumers = value()?.parse().or(Err("--consumers needs a whole number"))?
+            }
+            "--random" => options.random = true,
             "--dir" => options.dir = value()?.into(),
             _ if argument.starts_with('-') => return Err(usage().into()),
             _ => match argument.split_once('=').filter(|(name, _)| !name.contains('/')) {
@@ -96,15 +109,17 @@ fn options() -> Result<Options> {
 fn run(options: &Options) -> Result<()> {
     table::print_head();
     for job in &options.jobs {
+        let Options { consumers, random, .. } = *options;
+        let load = if job.load.kafka { Load { consumers, random, ..job.load } } else { job.load };
         let builds = options.builds.iter().map(Program::Narad);
-        let mut turns: Vec<_> = builds.clone().map(|build| (build, job.load)).collect();
+        let mut turns: Vec<_> = builds.clone().map(|build| (build, load)).collect();
         match job.baseline {
-            Baseline::Redis => turns.push((Program::Redis, job.load)),
+            Baseline::Redis => turns.push((Program::Redis, load)),
             Baseline::OwnClients => {
-                turns.extend(builds.map(|build| (build, Load { by_command: false, ..job.load })));
+                turns.extend(builds.map(|build| (build, Load { by_command: false, ..load })));
             }
             Baseline::Partitions(partitions) => {
-                turns.extend(builds.map(|build| (build, Load { partitions, ..job.load })));
+                turns.extend(builds.map(|build| (build, Load { partitions, ..load })));
             }
         }
         let samples = in_turns(&turns, options).map_err(|error| format!("{}: {error}", job.name))?;

@@ -47,15 +47,20 @@ pub struct Server {
     pub protocol: &'static dyn Protocol,
     pub program: PathBuf,
     pub address: SocketAddr,
+    /// Where a broker listens for Kafka's protocol, if it does.
+    pub kafka: Option<SocketAddr>,
     process: Child,
     scratch: TempDir,
 }
 
 impl Server {
     /// Starts the process with a new directory in `parent`.
-    pub fn start(program: Program<'_>, parent: &Path) -> Result<Self> {
+    pub fn start(program: Program<'_>, parent: &Path, with_kafka: bool) -> Result<Self> {
         let scratch = tempfile::tempdir_in(parent)?;
-        let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
+        // Both listeners live until the end of the statement, so the ports differ.
+        let (address, second) = (listen()?.local_addr()?, listen()?.local_addr()?);
+        let kafka = (with_kafka && matches!(program, Program::Narad(_))).then_some(second);
         let mut command;
         let (protocol, advice): (&'static dyn Protocol, _) = match program {
             Program::Narad(Build { path, variables }) => {
@@ -63,6 +68,7 @@ impl Server {
                 command.envs(variables.clone());
                 command.args(["serve", "--dev", "--addr", &address.to_string(), "--data-dir"]);
                 command.arg(scratch.path().join("data"));
+                command.args(kafka.map(|address| format!("--kafka-addr={address}")));
                 (&Http, "")
             }
             Program::Redis => {
@@ -73,9 +79,10 @@ impl Server {
             }
         };
         let output = fs::File::create(scratch.path().join("output"))?;
+        command.env("SYNC_COUNT", scratch.path().join("syncs"));
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let process = command.spawn().map_err(|error| format!("cannot start it: {error}{advice}"))?;
-        Ok(Self { protocol, program: command.get_program().into(), address, process, scratch })
+        Ok(Self { protocol, program: command.get_program().into(), address, kafka, process, scratch })
     }
 
     /// Returns a connection once the server is ready, or its output if it ends before.
@@ -103,6 +110,12 @@ impl Server {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
         let after_name = stat.rsplit(')').next().unwrap_or_default();
         after_name.split_whitespace().skip(11).take(2).map(|ticks| Ok(TICK * ticks.parse::<u32>()?)).sum()
+    }
+
+    /// Returns its syncs so far, as `tools/slow_disk.c` counts them. NaN without that library.
+    pub fn syncs(&self) -> f64 {
+        let count = fs::read(self.scratch.path().join("syncs")).unwrap_or_default();
+        count.try_into().map_or(f64::NAN, |count| u64::from_ne_bytes(count) as f64)
     }
 
     /// Returns `VmRSS` or `VmHWM` in MB.
