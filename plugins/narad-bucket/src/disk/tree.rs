@@ -101,7 +101,7 @@ pub(super) fn is_index(path: &str) -> bool {
 /// order, so their syncs need not wait for it.
 pub(super) fn sync_waits(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
-    let is_position = name == "hwm" || name == "checkpoint" || name == "consumer.ahead";
+    let is_position = name == "hwm" || name == "consumer.ahead";
     let is_details = name == "consumer.details-0" || name == "consumer.details-1";
     !is_position && !is_details && !name.ends_with(".offset")
 }
