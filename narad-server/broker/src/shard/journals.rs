@@ -64,8 +64,9 @@ impl Shard {
         failures
     }
 
-    /// Fails with `Waiting` unless all messages are in their partitions.
-    pub(super) fn check_none_wait(&self) -> Result<(), BrokerError> {
+    /// Fails with `Waiting` unless all messages are in their partitions. After a close, they are in the partitions'
+    /// files then. A move needs that: the next open must find none in the journal whose partition has left.
+    pub(crate) fn check_none_wait(&self) -> Result<(), BrokerError> {
         if let Some((log, cause)) = self.undelivered().first() {
             return Err(waits_for(log, cause));
         }

@@ -45,12 +45,6 @@ impl Shard {
         self.in_a_hurry(pin!(close)).await
     }
 
-    /// Fails unless the closed shard has all its messages in their partitions' files. The next open must find none in the
-    /// journal, because their partition may be gone by then.
-    pub(crate) fn check_drained(&self) -> Result<(), BrokerError> {
-        self.check_none_wait()
-    }
-
     /// Waits until the bucket has all files, and proves that no other node had taken the shard over before this call.
     pub(crate) async fn seal(&self) -> Result<(), BrokerError> {
         self.bucket.settled().await?;

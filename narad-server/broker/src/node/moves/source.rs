@@ -181,7 +181,7 @@ impl Freeze {
         at.served.check_no_backup()?;
         let has_default_group = at.shard().has_consumers(hosted).await?;
         at.shard().close_partitions().await?;
-        at.shard().check_drained()?;
+        at.shard().check_none_wait()?;
         // The target learns from the metadata what the partition has.
         at.shard().report(Some(hosted.topic.id)).await?;
         // A node that takes the shard over from now on finds the attempt switching, and ends it.

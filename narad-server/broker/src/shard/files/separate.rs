@@ -253,7 +253,7 @@ async fn drain(
     };
     let drained = drain.await;
     shard.close(Duration::ZERO).await?;
-    drained.and_then(|drained| shard.check_drained().map(|()| drained))
+    drained.and_then(|drained| shard.check_none_wait().map(|()| drained))
 }
 
 /// Returns true if it is certain that no frame of the topic is encrypted, whatever codec the topic has today.
