@@ -1,7 +1,6 @@
 //! What a handler gets: the state of the front end, of its connection, and of its request.
 
 use std::{
-    mem,
     net::SocketAddr,
     sync::{
         Arc,
@@ -9,7 +8,6 @@ use std::{
     },
 };
 
-use futures_util::future::BoxFuture;
 use kafka_protocol::protocol::StrBytes;
 use narad_broker::{
     Broker, Identity, Session,
@@ -45,10 +43,9 @@ pub(crate) struct Connection {
     pub(crate) local: SocketAddr,
     /// The host that the client has asked for in its TLS handshake.
     pub(crate) tls_name: Option<String>,
-    pub(crate) share: Arc<share::Sessions>,
+    pub(crate) share: share::Sessions,
     pub(crate) told_damage: crate::fetch::ToldDamage,
     has_ended: watch::Sender<bool>,
-    cleanups: Mutex<Vec<BoxFuture<'static, ()>>>,
 }
 
 /// One request.
@@ -117,10 +114,9 @@ impl Connection {
             peer,
             local,
             tls_name,
-            share: Arc::default(),
+            share: share::Sessions::default(),
             told_damage: Default::default(),
             has_ended: watch::Sender::new(false),
-            cleanups: Mutex::default(),
         }
     }
 
@@ -132,19 +128,9 @@ impl Connection {
         _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
     }
 
-    /// Runs `cleanup` when the connection has ended and its last handler has returned. A shutdown waits for it.
-    pub(crate) fn at_end(&self, cleanup: impl Future<Output = ()> + Send + 'static) {
-        self.cleanups.lock().push(Box::pin(cleanup));
-    }
-
     /// Wakes those that wait in [`ended`](Self::ended).
     pub(crate) fn end(&self) {
         self.has_ended.send_replace(true);
-    }
-
-    /// Removes and returns the futures of [`at_end`](Self::at_end).
-    pub(crate) fn take_cleanups(&self) -> Vec<BoxFuture<'static, ()>> {
-        mem::take(&mut *self.cleanups.lock())
     }
 }
 

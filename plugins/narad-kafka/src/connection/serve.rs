@@ -13,7 +13,7 @@ use tokio::{
 use super::{reader::Reader, writer};
 use crate::{
     context::{Connection, Shared},
-    login,
+    login, share,
     wire::{Closed, Frames},
 };
 
@@ -46,9 +46,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAd
         connection.end();
     };
     tokio::join!(reading, writer::run(&shared, &connection, &mut write_half, to_answer));
-    for cleanup in connection.take_cleanups() {
-        cleanup.await;
-    }
+    share::end_sessions(&shared, &connection).await;
     _ = timeout(login::TIMEOUT, write_half.shutdown()).await;
     frames.discard().await;
 }

@@ -21,5 +21,5 @@ pub(crate) use self::{
     fetch::fetch,
     name::Name,
     offsets::describe_offsets,
-    sessions::{Sessions, check_member_id},
+    sessions::{Sessions, check_member_id, end_sessions},
 };

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::{Arc, Once},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use super::{
     session::{OPEN, Place, ShareSession},
 };
 use crate::{
-    context::{Context, Shared},
+    context::{Connection, Context, Shared},
     fault::{Fault, Result},
     ids,
 };
@@ -31,16 +31,11 @@ const MAX_MEMBER_ID_BYTES: usize = 255;
 
 pub(super) type Handle = Arc<Mutex<ShareSession>>;
 
+#[derive(Default)]
 pub(crate) struct Sessions {
     /// A session that has ended stays here until the next one opens.
     open: Mutex<Vec<Handle>>,
-    watched: Once,
-}
-
-impl Default for Sessions {
-    fn default() -> Self {
-        Self { open: Mutex::default(), watched: Once::new() }
-    }
+    watched: OnceLock<()>,
 }
 
 pub(crate) fn check_member_id(id: &str) -> Result<()> {
@@ -73,7 +68,7 @@ pub(super) async fn enter(
         let broker = context.shared.broker.session(Caller::anybody());
         let handle = sessions.add(ShareSession::new(key.clone(), broker))?;
         context.shared.share.insert(key, &handle);
-        sessions.watched.call_once(|| watch(context));
+        sessions.watched.get_or_init(|| watch(context));
         handle
     } else {
         let not_found = || Fault::new(ResponseError::ShareSessionNotFound, "the member has no share session");
@@ -107,14 +102,14 @@ pub(super) async fn topic_of(context: &Context, handle: &Handle, id: Uuid) -> Re
     Ok(Arc::new(topic))
 }
 
-/// Gives leases back when the connection ends, and when their partitions leave this node.
+/// Ends the sessions of a connection. Call it after the connection's last handler has returned.
+pub(crate) async fn end_sessions(shared: &Shared, connection: &Connection) {
+    let open = mem::take(&mut *connection.share.open.lock());
+    join_all(open.iter().map(|handle| end(shared, handle))).await;
+}
+
+/// Gives leases back when their partitions leave this node.
 fn watch(context: &Context) {
-    let sessions = Arc::clone(&context.connection.share);
-    let shared = Arc::clone(&context.shared);
-    context.connection.at_end(async move {
-        let open = mem::take(&mut *sessions.open.lock());
-        join_all(open.iter().map(|handle| end(&shared, handle))).await;
-    });
     let connection = Arc::clone(&context.connection);
     let shared = Arc::clone(&context.shared);
     let mut owners = context.session.watch_owners();
