@@ -1,17 +1,23 @@
-//! How Kafka's clients name topics and nodes.
+//! How Kafka's clients name topics and nodes, and how a request finds its topics.
 
 use kafka_protocol::{
+    ResponseError,
     messages::{BrokerId, TopicName},
     protocol::StrBytes,
 };
 use narad_broker::{
-    Topic,
+    BrokerError, Incarnation, Session, Topic,
     front_end::{Address, Section},
     internal::cluster::Member,
 };
 use uuid::Uuid;
 
-use crate::{Settings, context::Context, partitions::is_node};
+use crate::{
+    Settings,
+    context::Context,
+    fault::{Fault, Result},
+    partitions::is_node,
+};
 
 /// The first half of each topic id. It keeps the ids apart from those that Kafka reserves.
 const TOPIC_PREFIX: u64 = u64::from_be_bytes(*b"narad.id");
@@ -21,10 +27,25 @@ pub(crate) fn topic_id(topic: &Topic) -> Uuid {
     Uuid::from_u64_pair(TOPIC_PREFIX, topic.id.get())
 }
 
-/// Returns the number of Narad's `id` in a topic id. `None` if this broker cannot have given it out.
-pub(crate) fn topic_number(id: Uuid) -> Option<u64> {
+/// Returns the topic that clients know by `id`, if the caller may see it.
+pub(crate) async fn topic_with_id(session: &Session, id: Uuid) -> Result<Topic> {
     let (prefix, number) = id.as_u64_pair();
-    (prefix == TOPIC_PREFIX).then_some(number)
+    let found =
+        if prefix == TOPIC_PREFIX { session.topic_by_id(Incarnation::new(number)).await? } else { None };
+    found.ok_or_else(|| Fault::new(ResponseError::UnknownTopicId, format!("no topic has the id {id}")))
+}
+
+/// Returns all topics that the caller may see.
+pub(crate) async fn all_topics(session: &Session) -> Result<Vec<Topic>, BrokerError> {
+    let mut topics: Vec<Topic> = Vec::new();
+    loop {
+        let page = session.topics(topics.last().map(|topic| &*topic.name), usize::MAX).await?;
+        let is_last = !page.more || page.topics.is_empty();
+        topics.extend(page.topics);
+        if is_last {
+            return Ok(topics);
+        }
+    }
 }
 
 /// Copies `text` for a field of an answer.

@@ -18,12 +18,12 @@ use uuid::Uuid;
 
 use super::{
     cluster::{Nodes, cluster_id, cluster_operations, topic_operations},
-    topics::{all_topics, default_partitions, partitions, with_id},
+    topics::{default_partitions, partitions},
 };
 use crate::{
     context::Context,
     fault::{Fault, Result},
-    ids::{Node, topic_id, topic_name},
+    ids::{Node, all_topics, topic_id, topic_name, topic_with_id},
 };
 
 /// Kafka's own topics. Tools ask for them, and an empty one would mislead those.
@@ -117,7 +117,7 @@ async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool, created: 
     let session = &context.session;
     let name = match wanted {
         Wanted::Name(name) => name,
-        Wanted::Id(id) => return with_id(session, id).await,
+        Wanted::Id(id) => return topic_with_id(session, id).await,
     };
     let missing = match session.topic(name).await {
         Err(missing @ BrokerError::NoTopic(_)) => missing,

@@ -15,14 +15,11 @@ use kafka_protocol::{
 };
 use narad_broker::{Offset, Session, Topic};
 
-use super::{
-    configs::TopicConfigs,
-    topics::{all_topics, own_topic},
-};
+use super::{configs::TopicConfigs, topics::own_topic};
 use crate::{
     context::Context,
     fault::{Fault, Result},
-    ids::{text, topic_name},
+    ids::{all_topics, text, topic_name},
     partitions::partition_id,
 };
 
@@ -90,7 +87,7 @@ pub(crate) async fn describe_log_dirs(
                     .extend(asked.partitions);
             }
         }
-        None => match all_topics(&context.session).await {
+        None => match all_topics(&context.session).await.map_err(Fault::from) {
             Ok(topics) => wanted.extend(topics.iter().map(|topic| (topic.name.to_string(), None))),
             Err(_) => directory.error_code = ResponseError::KafkaStorageError.code(),
         },

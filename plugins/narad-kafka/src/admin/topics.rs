@@ -18,14 +18,14 @@ use kafka_protocol::{
         delete_topics_response::DeletableTopicResult,
     },
 };
-use narad_broker::{BrokerError, Incarnation, NewTopic, Session, TableChange, Topic, TopicEdit, UpTo};
+use narad_broker::{BrokerError, NewTopic, Session, TableChange, Topic, TopicEdit, UpTo};
 use uuid::Uuid;
 
 use super::configs::{Change, Changes, TopicConfigs};
 use crate::{
     context::Context,
     fault::{Fault, Result},
-    ids::{text, topic_id, topic_name, topic_number},
+    ids::{text, topic_id, topic_name, topic_with_id},
 };
 
 /// From this version on, the answer of CreateTopics lists the settings.
@@ -140,7 +140,7 @@ pub(crate) async fn delete_topics(context: &Context, request: DeleteTopicsReques
 async fn delete(session: &Session, asked: &DeleteTopicState) -> Result<Topic> {
     let topic = match (&asked.name, asked.topic_id.is_nil()) {
         (Some(name), true) => own_topic(session, name).await?,
-        (None, false) => with_id(session, asked.topic_id).await?,
+        (None, false) => topic_with_id(session, asked.topic_id).await?,
         _ => return Err(Fault::new(ResponseError::InvalidRequest, "name a topic either by name or by id")),
     };
     session.delete_topic(&topic).await.map_err(refused_change)?;
@@ -153,25 +153,6 @@ pub(super) async fn own_topic(session: &Session, name: &str) -> Result<Topic> {
         BrokerError::TopicName(name) => BrokerError::NoTopic(name).into(),
         other => refused_change(other),
     })
-}
-
-/// Returns the topic that clients know by `id`.
-pub(super) async fn with_id(session: &Session, id: Uuid) -> Result<Topic> {
-    let unknown = || Fault::new(ResponseError::UnknownTopicId, "no topic has this id");
-    let number = topic_number(id).ok_or_else(unknown)?;
-    session.topic_by_id(Incarnation::new(number)).await?.ok_or_else(unknown)
-}
-
-/// Returns all topics that the caller may see.
-pub(super) async fn all_topics(session: &Session) -> Result<Vec<Topic>> {
-    let mut topics: Vec<Topic> = Vec::new();
-    loop {
-        let page = session.topics(topics.last().map(|topic| &*topic.name), usize::MAX).await?;
-        topics.extend(page.topics);
-        if !page.more {
-            return Ok(topics);
-        }
-    }
 }
 
 /// Returns the error for a change of a topic that the broker has not made.

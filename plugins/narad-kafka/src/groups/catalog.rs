@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     fault::{Fault, Result},
-    ids::topic_id,
+    ids::{all_topics, topic_id},
 };
 
 type Listing = Arc<Vec<(Uuid, Topic)>>;
@@ -86,16 +86,8 @@ impl Catalog {
         let mut listing = self.listing.lock().await;
         if listing.0 < version {
             let session = broker.session(Caller::anybody());
-            let mut all: Vec<(Uuid, Topic)> = Vec::new();
-            loop {
-                let after = all.last().map(|(_, topic)| &*topic.name);
-                let page = session.topics(after, usize::MAX).await.map_err(group_fault)?;
-                all.extend(page.topics.iter().map(entry));
-                if !page.more || page.topics.is_empty() {
-                    break;
-                }
-            }
-            *listing = (version, Arc::new(all));
+            let all = all_topics(&session).await.map_err(group_fault)?;
+            *listing = (version, Arc::new(all.iter().map(entry).collect()));
         }
         Ok(Arc::clone(&listing.1))
     }

@@ -10,6 +10,7 @@ use crate::{
     context::Context,
     fault::{Fault, Result},
     groups::PREFIX,
+    ids::all_topics,
 };
 
 /// The share group that is the default group of its topics.
@@ -85,18 +86,11 @@ impl Name {
     /// Returns the topics that have the group, as far as the caller may consume them.
     pub(crate) async fn topics(&self, session: &Session) -> Result<Vec<Arc<str>>, BrokerError> {
         let mut found = Vec::new();
-        let mut after: Option<Arc<str>> = None;
-        loop {
-            let page = session.topics(after.as_deref(), usize::MAX).await?;
-            for topic in page.topics {
-                if self.is_in(session, &topic.name).await.unwrap_or(false) {
-                    found.push(Arc::clone(&topic.name));
-                }
-                after = Some(topic.name);
-            }
-            if !page.more {
-                return Ok(found);
+        for topic in all_topics(session).await? {
+            if self.is_in(session, &topic.name).await.unwrap_or(false) {
+                found.push(topic.name);
             }
         }
+        Ok(found)
     }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kafka_protocol::{ResponseError, messages::GroupId, protocol::StrBytes};
-use narad_broker::{Amend, GroupStart, Incarnation, Proof, Session, Topic, security::Caller};
+use narad_broker::{Amend, GroupStart, Proof, Session, Topic, security::Caller};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -95,9 +95,7 @@ pub(super) async fn topic_of(context: &Context, handle: &Handle, id: Uuid) -> Re
     {
         return Ok(topic);
     }
-    let unknown = || Fault::new(ResponseError::UnknownTopicId, format!("no topic has the id {id}"));
-    let number = ids::topic_number(id).ok_or_else(unknown)?;
-    let topic = context.session.topic_by_id(Incarnation::new(number)).await?.ok_or_else(unknown)?;
+    let topic = ids::topic_with_id(&context.session, id).await?;
     handle.lock().names.insert(id, Arc::clone(&topic.name));
     Ok(Arc::new(topic))
 }
