@@ -1,7 +1,6 @@
 //! What the requests for records share: the numbers of partitions, and the errors of a partition.
 
-use std::collections::{HashMap, HashSet};
-
+use indexmap::{IndexMap, IndexSet};
 use kafka_protocol::ResponseError;
 use narad_broker::{BrokerError, ErrorKind, Exceeded, PartitionId};
 
@@ -16,18 +15,12 @@ pub(crate) fn short_name(topic: &str) -> &str {
 }
 
 /// Returns each topic once, with each of its partitions once. Both keep the order of their first mention.
-pub(crate) fn merged<'a>(asked: impl IntoIterator<Item = (&'a str, &'a [i32])>) -> Vec<(&'a str, Vec<i32>)> {
-    let mut places = HashMap::new();
-    let mut seen = HashSet::new();
-    let mut topics: Vec<(&str, Vec<i32>)> = Vec::new();
+pub(crate) fn merged<'a>(
+    asked: impl IntoIterator<Item = (&'a str, &'a [i32])>,
+) -> IndexMap<&'a str, IndexSet<i32>> {
+    let mut topics: IndexMap<&str, IndexSet<i32>> = IndexMap::new();
     for (topic, partitions) in asked {
-        let place = *places.entry(topic).or_insert_with(|| {
-            topics.push((topic, Vec::new()));
-            topics.len() - 1
-        });
-        if let Some((_, known)) = topics.get_mut(place) {
-            known.extend(partitions.iter().filter(|&&index| seen.insert((place, index))));
-        }
+        topics.entry(topic).or_default().extend(partitions.iter().copied());
     }
     topics
 }

@@ -1,10 +1,8 @@
 //! Creates topics, adds partitions to them, and deletes them. A change is done when it is answered.
 
-use std::{
-    collections::{HashMap, hash_map::Entry},
-    hash::Hash,
-};
+use std::hash::Hash;
 
+use indexmap::IndexMap;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -179,22 +177,16 @@ pub(super) fn check_count(resources: usize) -> Result<()> {
 /// Returns the first of the items with each key, in order. It comes with an error if its key is repeated, or if there
 /// are too many items.
 pub(super) fn distinct<T, K: Hash + Eq>(items: &[T], key: impl Fn(&T) -> K) -> Vec<(&T, Result<()>)> {
-    let mut places = HashMap::new();
-    let mut distinct = Vec::new();
+    let mut distinct: IndexMap<K, (&T, Result<()>)> = IndexMap::new();
     for item in items {
-        match places.entry(key(item)) {
-            Entry::Vacant(place) => {
-                place.insert(distinct.len());
-                distinct.push((item, check_count(items.len())));
-            }
-            Entry::Occupied(place) => {
-                if let Some((_, once)) = distinct.get_mut(*place.get()) {
-                    *once = Err(Fault::new(ResponseError::InvalidRequest, "the request names it twice"));
-                }
-            }
-        }
+        distinct
+            .entry(key(item))
+            .and_modify(|(_, once)| {
+                *once = Err(Fault::new(ResponseError::InvalidRequest, "the request names it twice"))
+            })
+            .or_insert_with(|| (item, check_count(items.len())));
     }
-    distinct
+    distinct.into_values().collect()
 }
 
 /// Returns the partitions of a topic that a client creates without a number. Programs expect Kafka's default, which

@@ -53,7 +53,7 @@ async fn topics_of(
     let wanted: Vec<(Arc<str>, Option<Vec<i32>>)> = match wanted {
         Some(topics) => {
             let asked = topics.iter().map(|one| (one.topic_name.as_str(), &*one.partitions));
-            merged(asked).into_iter().map(|(name, partitions)| (name.into(), Some(partitions))).collect()
+            merged(asked).into_iter().map(|(name, all)| (name.into(), Some(Vec::from_iter(all)))).collect()
         }
         None => group.topics(&context.session).await?.into_iter().map(|topic| (topic, None)).collect(),
     };
