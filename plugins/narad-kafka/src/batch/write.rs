@@ -25,20 +25,6 @@ struct Open {
     header: Sent,
 }
 
-/// A record as Kafka's clients see it, in the batch that it goes to.
-struct Placed<'a> {
-    record: &'a Record,
-    key: Option<&'a [u8]>,
-    value: Option<&'a [u8]>,
-    time: i64,
-    offset_delta: i32,
-    time_delta: i64,
-    header_count: usize,
-    /// The size of the record without this number.
-    size: usize,
-    begins_batch: bool,
-}
-
 impl Writer {
     /// Returns a writer with room for `records`, up to `limit` bytes.
     pub(crate) fn for_records<'a>(records: impl IntoIterator<Item = &'a Record>, limit: usize) -> Self {
@@ -55,20 +41,47 @@ impl Writer {
 
     /// Adds `record`, unless the output would then have more than `limit` bytes. Returns true if it was added.
     pub(crate) fn push(&mut self, record: &Record, limit: usize) -> bool {
-        let placed = self.place(record);
-        let new_header = if placed.begins_batch { header::SIZE } else { 0 };
-        if self.out.len() + new_header + varint::size(length(placed.size)) + placed.size > limit {
+        let time = record.created_at_ms.unwrap_or(record.committed_at_ms);
+        // Other protocols have no null key, and no create time.
+        let has_key = !record.null_key && (record.created_at_ms.is_some() || !record.key.is_empty());
+        let key = has_key.then_some(&*record.key);
+        let value = (!record.null_payload).then_some(&*record.payload);
+        let deltas = self.deltas(record.offset.get(), time);
+        let (offset_delta, time_delta) = deltas.unwrap_or_default();
+
+        let mut header_count = 0;
+        // The size of the record without this number.
+        let mut size = 1 + varint::size(time_delta) + varint::size(offset_delta.into());
+        for (name, value) in record.headers.iter() {
+            header_count += 1;
+            size += field_size(Some(names::shown(name))) + field_size(value);
+        }
+        size += field_size(key) + field_size(value) + varint::size(length(header_count));
+        let new_header = if deltas.is_none() { header::SIZE } else { 0 };
+        if self.out.len() + new_header + varint::size(length(size)) + size > limit {
             return false;
         }
-        if placed.begins_batch {
-            self.begin(record.offset.get(), placed.time);
+
+        if deltas.is_none() {
+            self.begin(record.offset.get(), time);
         }
         if let Some(Open { header, .. }) = &mut self.open {
-            header.last_delta = placed.offset_delta;
-            header.max_time = header.max_time.max(placed.time);
+            header.last_delta = offset_delta;
+            header.max_time = header.max_time.max(time);
             header.count += 1;
         }
-        placed.write(&mut self.out);
+        let out = &mut self.out;
+        varint::write(length(size), out);
+        out.push(0); // No attributes.
+        varint::write(time_delta, out);
+        varint::write(offset_delta.into(), out);
+        write_field(key, out);
+        write_field(value, out);
+        varint::write(length(header_count), out);
+        for (name, value) in record.headers.iter() {
+            write_field(Some(names::shown(name)), out);
+            write_field(value, out);
+        }
         true
     }
 
@@ -93,39 +106,13 @@ impl Writer {
         self.out.into()
     }
 
+    /// Returns the deltas of a record's offset and time in the open batch. `None` if the record must begin a new batch.
     #[inline]
-    fn place<'a>(&self, record: &'a Record) -> Placed<'a> {
-        let time = record.created_at_ms.unwrap_or(record.committed_at_ms);
-        // Other protocols have no null key, and no create time.
-        let has_key = !record.null_key && (record.created_at_ms.is_some() || !record.key.is_empty());
-        let key = has_key.then_some(&*record.key);
-        let value = (!record.null_payload).then_some(&*record.payload);
-        let deltas =
-            self.open.filter(|open| self.out.len() - open.start < FULL_BATCH_BYTES).and_then(|open| {
-                let offset_delta =
-                    i32::try_from(record.offset.get().checked_sub(open.header.base_offset)?).ok()?;
-                let time_delta = time.checked_sub(open.header.base_time)?;
-                (offset_delta > open.header.last_delta).then_some((offset_delta, time_delta))
-            });
-        let (offset_delta, time_delta) = deltas.unwrap_or_default();
-        let mut header_count = 0;
-        let mut size = 1 + varint::size(time_delta) + varint::size(offset_delta.into());
-        for (name, value) in record.headers.iter() {
-            header_count += 1;
-            size += field_size(Some(names::shown(name))) + field_size(value);
-        }
-        size += field_size(key) + field_size(value) + varint::size(length(header_count));
-        Placed {
-            record,
-            key,
-            value,
-            time,
-            offset_delta,
-            time_delta,
-            header_count,
-            size,
-            begins_batch: deltas.is_none(),
-        }
+    fn deltas(&self, offset: u64, time: i64) -> Option<(i32, i64)> {
+        let open = self.open.filter(|open| self.out.len() - open.start < FULL_BATCH_BYTES)?;
+        let offset_delta = i32::try_from(offset.checked_sub(open.header.base_offset)?).ok()?;
+        let time_delta = time.checked_sub(open.header.base_time)?;
+        (offset_delta > open.header.last_delta).then_some((offset_delta, time_delta))
     }
 
     fn begin(&mut self, base_offset: u64, time: i64) {
@@ -140,23 +127,6 @@ impl Writer {
             && let Some(batch) = self.out.get_mut(open.start..)
         {
             open.header.write(batch);
-        }
-    }
-}
-
-impl Placed<'_> {
-    #[inline]
-    fn write(&self, out: &mut Vec<u8>) {
-        varint::write(length(self.size), out);
-        out.push(0); // No attributes.
-        varint::write(self.time_delta, out);
-        varint::write(self.offset_delta.into(), out);
-        write_field(self.key, out);
-        write_field(self.value, out);
-        varint::write(length(self.header_count), out);
-        for (name, value) in self.record.headers.iter() {
-            write_field(Some(names::shown(name)), out);
-            write_field(value, out);
         }
     }
 }
