@@ -43,7 +43,7 @@ impl Name {
     }
 
     /// Returns the name by which the broker finds the group's coordinator.
-    pub(super) fn coordinated(&self) -> String {
+    pub(crate) fn coordinated(&self) -> String {
         format!("{PREFIX}{}", self.0)
     }
 

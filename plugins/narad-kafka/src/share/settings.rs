@@ -3,15 +3,10 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{
-    BrokerError, GroupStart, LONGEST_LEASE, SHORTEST_LEASE, Session, Table, TableChange, Topic,
-};
+use narad_broker::{BrokerError, GroupStart, LONGEST_LEASE, SHORTEST_LEASE, Session, Topic};
 
 use super::name::Name;
-use crate::{
-    fault::{Fault, Result},
-    groups::group_fault,
-};
+use crate::fault::{Fault, Result};
 
 pub(crate) const RESET: &str = "share.auto.offset.reset";
 pub(crate) const LOCK: &str = "share.record.lock.duration.ms";
@@ -63,31 +58,8 @@ impl GroupSettings {
     }
 }
 
-/// Returns the settings that were given to `group`.
-pub(crate) async fn given(session: &Session, group: &str) -> Result<Table> {
-    session.own_table(&Name::new(group)?.coordinated()).await.map_err(group_fault)
-}
-
-/// Makes all `changes`, or none. A change without a value restores the default.
-pub(crate) async fn change(
-    session: &Session,
-    group: &str,
-    changes: &[(&str, Option<&str>)],
-    is_dry_run: bool,
-) -> Result<()> {
-    let name = Name::new(group)?;
-    let mut table = TableChange::default();
-    for &(key, value) in changes {
-        check(key, value)?;
-        if !is_dry_run {
-            table.set(key, value.map(str::to_owned));
-        }
-    }
-    // An empty change still needs the right to change.
-    session.update_own_table(&name.coordinated(), table).await.map(drop).map_err(group_fault)
-}
-
-fn check(key: &str, value: Option<&str>) -> Result<()> {
+/// Checks a change of a setting. A change without a value restores the default.
+pub(crate) fn check(key: &str, value: Option<&str>) -> Result<()> {
     let reason = match (key, value) {
         (RESET, Some(value)) if parse_reset(value).is_none() => {
             format!("{RESET} is latest, earliest, or a time such as by_duration:PT1H; not \"{value}\"")

@@ -1,15 +1,19 @@
 //! The settings of a group. Only share groups have any.
 
-use narad_broker::Session;
+use narad_broker::{Session, TableChange};
 
 use super::entry::{Changes, Entry, Kind, Operation, Source, invalid};
 use crate::{
     fault::Result,
-    share::settings::{self, LOCK, RESET},
+    groups::group_fault,
+    share::{
+        Name,
+        settings::{self, LOCK, RESET},
+    },
 };
 
 pub(super) async fn entries(session: &Session, group: &str) -> Result<Vec<Entry>> {
-    let given = settings::given(session, group).await?;
+    let given = session.own_table(&Name::new(group)?.coordinated()).await.map_err(group_fault)?;
     let entry = |name, kind, default: String| match given.get(name) {
         Some(value) => Entry { name, value: value.clone(), source: Source::Group, kind },
         None => Entry { name, value: default, source: Source::Default, kind },
@@ -19,6 +23,7 @@ pub(super) async fn entries(session: &Session, group: &str) -> Result<Vec<Entry>
     Ok(vec![entry(RESET, Kind::String, "latest".to_owned()), entry(LOCK, Kind::Int, lock)])
 }
 
+/// Makes all `changes`, or none.
 pub(super) async fn alter(
     session: &Session,
     group: &str,
@@ -35,5 +40,14 @@ pub(super) async fn alter(
             }
         });
     }
-    settings::change(session, group, &values, validate_only).await
+    let name = Name::new(group)?;
+    let mut table = TableChange::default();
+    for (key, value) in values {
+        settings::check(key, value)?;
+        if !validate_only {
+            table.set(key, value.map(str::to_owned));
+        }
+    }
+    // An empty change still needs the right to change.
+    session.update_own_table(&name.coordinated(), table).await.map(drop).map_err(group_fault)
 }
