@@ -46,7 +46,7 @@ impl Join {
 }
 
 /// What a member learns when it has joined.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::groups) struct Joined {
     pub(in crate::groups) member_id: String,
     pub(in crate::groups) generation: i32,

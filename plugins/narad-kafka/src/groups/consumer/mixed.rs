@@ -55,15 +55,7 @@ impl Group {
         let classic = Classic { sync_by: Some(now + join.rebalance_timeout), ..Classic::new(join.protocols) };
         let generation = self.take(now, beat, Some(classic))?.epoch;
         self.known(sender)?.session_timeout = join.session_timeout;
-        let leader = String::new();
-        Ok(Joined {
-            member_id: id,
-            generation,
-            protocol,
-            leader,
-            members: Vec::new(),
-            skips_assignment: false,
-        })
+        Ok(Joined { member_id: id, generation, protocol, ..Joined::default() })
     }
 
     /// Takes a SyncGroup. `expected` are the protocol type and the protocol, if the request names them.

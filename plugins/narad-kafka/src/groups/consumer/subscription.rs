@@ -102,6 +102,10 @@ impl Question {
         Self { interest, client, is_own: true, has_own_grants: true, read: Arc::default() }
     }
 
+    fn key(&self) -> Key {
+        key_of(&self.interest, &self.client)
+    }
+
     /// Returns true if the regular expression may match this topic.
     pub(in crate::groups) fn allows(&self, id: &Uuid, name: &str) -> bool {
         let caller = self.client.caller.as_ref();
@@ -223,12 +227,6 @@ impl Group {
             *count = usize::try_from(topic.partitions).unwrap_or(0).max(*count);
         }
         payer.pay(bytes + counts.into_values().sum::<usize>() * PARTITION_BYTES, Some(&self.charge))
-    }
-}
-
-impl Question {
-    fn key(&self) -> Key {
-        key_of(&self.interest, &self.client)
     }
 }
 
