@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    classic::{Answer, Join, JoinRefusal, Joined, Protocol, Synced, ready},
-    consumer::{Answers, Heartbeat, Partitions, Subscription, Topic, Topics},
+    classic::{Answer, Join, JoinRefusal, Joined, Protocol, Synced, ready, tests::first},
+    consumer::{Answers, Heartbeat, Partitions, Subscription, Topic, Topics, tests::beat},
     embedded,
     member::Sender,
     protocol::Group,
@@ -179,13 +179,10 @@ impl Client {
 
     fn beat(&mut self, at: &mut Coordinator) {
         let beat = Heartbeat {
-            sender: self.sender(),
-            client: Default::default(),
-            rack_id: None,
             rebalance_timeout: Some(REBALANCE),
             subscription: (self.epoch == 0).then(subscription),
-            assignor: None,
             owned: Some(self.partitions()),
+            ..beat(self.sender())
         };
         match at.change(|group, now| group.heartbeat(now, beat)) {
             _ if !at.store() => {}
@@ -209,18 +206,12 @@ impl Client {
         }
         let join = Join {
             member_id: self.id.clone(),
-            new_id: format!("{:x}", at.random.random::<u64>()),
-            instance_id: None,
-            client: Default::default(),
-            session_timeout: Duration::from_secs(10),
-            rebalance_timeout: REBALANCE,
-            protocol_type: embedded::CONSUMER.to_owned(),
             protocols: vec![Protocol {
                 name: "p".to_owned(),
                 metadata: self.owned.iter().copied().collect(),
             }],
-            topics: ["t".to_owned()].into(),
             version: 5,
+            ..first(&format!("{:x}", at.random.random::<u64>()))
         };
         self.state = State::Joining(at.change(|group, now| match group {
             Group::Classic(group) => group.join(now, join),
@@ -282,8 +273,17 @@ fn step(at: &mut Coordinator, clients: &mut [Client]) -> BTreeSet<u8> {
     owned
 }
 
+/// Runs `count` histories, or as many as `NARAD_HISTORIES` says. A failing one prints its seed.
+pub(super) fn for_each_seed(count: u64, run: fn(u64)) {
+    let count = std::env::var("NARAD_HISTORIES").map_or(count, |count| count.parse().unwrap());
+    let first_seed = seed();
+    for number in 0..count {
+        let guard = SeedGuard::new(first_seed.wrapping_add(number));
+        run(guard.get());
+    }
+}
+
 fn run(seed: u64) {
-    let _seed = SeedGuard::new(seed);
     let stored = BTreeMap::new();
     let mut at = Coordinator {
         group: Group::default(),
@@ -333,8 +333,5 @@ fn run(seed: u64) {
 
 #[test]
 fn ka_55_no_partition_has_two_owners_through_crashes_and_changes_of_the_protocol() {
-    let histories: u64 = std::env::var("NARAD_HISTORIES").map_or(60, |count| count.parse().unwrap());
-    let first = seed();
-
-    (0..histories).for_each(|number| run(first.wrapping_add(number)));
+    for_each_seed(60, run);
 }

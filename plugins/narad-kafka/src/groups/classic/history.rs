@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_core::internal::testkit::{SeedGuard, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::oneshot::error::TryRecvError, time::Instant};
 
@@ -14,7 +13,7 @@ use super::{
     Answer, Group, Join, JoinRefusal, Joined, Phase, Synced,
     tests::{REBALANCE, SESSION, first},
 };
-use crate::groups::member::Sender;
+use crate::groups::{history::for_each_seed, member::Sender};
 
 const PARTITIONS: u8 = 12;
 const STEP: Duration = Duration::from_millis(500);
@@ -196,7 +195,6 @@ impl History {
 }
 
 fn run(seed: u64) {
-    let _seed = SeedGuard::new(seed);
     let random = StdRng::seed_from_u64(seed);
     let mut history = History { group: Group::default(), clients: Vec::new(), now: Instant::now(), random };
 
@@ -220,8 +218,5 @@ fn run(seed: u64) {
 
 #[test]
 fn ka_50_no_partition_has_two_owners_and_every_rebalance_ends() {
-    let histories: u64 = std::env::var("NARAD_HISTORIES").map_or(80, |count| count.parse().unwrap());
-    let first = seed();
-
-    (0..histories).for_each(|number| run(first.wrapping_add(number)));
+    for_each_seed(80, run);
 }

@@ -11,7 +11,7 @@ mod member;
 mod stored;
 mod sync;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(super) use self::{
     group::{Group, Phase},

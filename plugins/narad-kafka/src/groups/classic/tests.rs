@@ -15,7 +15,7 @@ pub(super) const REBALANCE: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The first request of a member that gets `id` at once.
-pub(super) fn first(id: &str) -> Join {
+pub(in crate::groups) fn first(id: &str) -> Join {
     Join {
         member_id: String::new(),
         new_id: id.to_owned(),

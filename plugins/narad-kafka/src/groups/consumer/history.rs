@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_core::internal::testkit::{SeedGuard, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 
@@ -15,7 +14,7 @@ use super::{
     member::SESSION,
     tests::{beat, topics},
 };
-use crate::groups::member::Sender;
+use crate::groups::{history::for_each_seed, member::Sender};
 
 const STEP: Duration = Duration::from_secs(1);
 
@@ -166,7 +165,6 @@ impl History {
 }
 
 fn run(seed: u64) {
-    let _seed = SeedGuard::new(seed);
     let random = StdRng::seed_from_u64(seed);
     let now = Instant::now();
     let mut history =
@@ -192,8 +190,5 @@ fn run(seed: u64) {
 
 #[test]
 fn ka_91_no_partition_has_two_owners_and_every_rebalance_ends() {
-    let histories: u64 = std::env::var("NARAD_HISTORIES").map_or(30, |count| count.parse().unwrap());
-    let first = seed();
-
-    (0..histories).for_each(|number| run(first.wrapping_add(number)));
+    for_each_seed(30, run);
 }

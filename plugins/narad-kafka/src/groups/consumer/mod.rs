@@ -12,7 +12,7 @@ mod mixed;
 mod stored;
 mod subscription;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(super) use self::{
     assign::Assignor,

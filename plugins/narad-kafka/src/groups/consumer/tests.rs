@@ -24,7 +24,7 @@ pub(super) fn topics(all: impl IntoIterator<Item = (u128, i32)>) -> Topics {
 }
 
 /// A heartbeat that changes nothing.
-pub(super) fn beat(sender: Sender<'_>) -> Heartbeat<'_> {
+pub(in crate::groups) fn beat(sender: Sender<'_>) -> Heartbeat<'_> {
     Heartbeat {
         sender,
         client: Client::default(),
