@@ -126,11 +126,6 @@ impl Writer {
             is_replaced: false,
         }
     }
-
-    /// For a process that does not own the log: refuses every entry.
-    pub(crate) fn read_only() -> Self {
-        Self { is_replaced: true, ..Self::new() }
-    }
 }
 
 impl SharedLog {
@@ -148,6 +143,17 @@ impl SharedLog {
             loss: Default::default(),
             is_forgotten: AtomicBool::new(false),
         }
+    }
+
+    /// Like [`new`](Self::new), but the log refuses every entry and sends no heartbeat.
+    pub(crate) fn read_only(
+        store: Arc<dyn ObjectStore>,
+        names: Names,
+        session: u64,
+        patience: Duration,
+    ) -> Self {
+        let writer = Mutex::new(Writer { is_replaced: true, ..Writer::new() });
+        Self { writer, beats: Mutex::new(None), ..Self::new(store, names, session, patience) }
     }
 
     /// Takes over the log below `prefix` from its owner, or creates it. Also returns the entries that are still needed.
@@ -341,14 +347,19 @@ impl SharedLog {
         at: Position,
         reason: &'static str,
     ) -> Result<Bytes, Error> {
-        if let Some(content) = read.map_err(Error::Unavailable)? {
-            return Ok(content);
+        match read.map_err(Error::Unavailable)? {
+            Some(content) => Ok(content),
+            None => Err(self.unusable(at, reason).await),
         }
-        // Only an answer shows that there is no such owner.
+    }
+
+    /// Returns the error for an object that is missing or damaged. A newer owner may have deleted it, and a late fence may
+    /// be in its place. Only an answer shows that there is no such owner.
+    pub(crate) async fn unusable(&self, at: Position, reason: &'static str) -> Error {
         match store::read(&*self.store, &self.successor(), self.deadline()).await {
-            Ok(Some(_)) => Err(Error::Replaced),
-            Ok(None) => Err(Error::Damaged { at, reason }),
-            Err(error) => Err(Error::Unavailable(error)),
+            Ok(Some(_)) => Error::Replaced,
+            Ok(None) => Error::Damaged { at, reason },
+            Err(error) => Error::Unavailable(error),
         }
     }
 

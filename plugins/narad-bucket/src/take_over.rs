@@ -1,16 +1,15 @@
 //! Takes a log over: begins a session, ends the logs of older ones, and finds the entries that are still needed.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, future::ready, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use object_store::ObjectStore;
-use tokio::{sync::Mutex, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
     Entry, Error, Options, Position, SharedLog, entry,
     error::MISSING_ENTRY,
-    log::Writer,
     names::Names,
     standby::newest_session,
     store::{self, Created},
@@ -22,8 +21,7 @@ const READS: usize = 64;
 /// The entries that older owners have left, oldest first.
 pub struct Entries {
     needed: Position,
-    /// `None` stands for a mark.
-    entries: BoxStream<'static, Result<Option<Entry>, Error>>,
+    entries: BoxStream<'static, Result<Entry, Error>>,
 }
 
 impl fmt::Debug for Entries {
@@ -40,28 +38,12 @@ impl Entries {
 
     /// Returns the next entry, or `None` after the last one.
     pub async fn next(&mut self) -> Option<Result<Entry, Error>> {
-        loop {
-            match self.entries.next().await {
-                Some(Ok(None)) => {}
-                Some(Ok(Some(entry))) => return Some(Ok(entry)),
-                Some(Err(error)) => return Some(Err(error)),
-                None => return None,
-            }
-        }
+        self.entries.next().await
     }
 }
 
 /// The objects of the log: their positions and sizes.
 type Objects = BTreeMap<Position, u64>;
-
-/// Reads the log for one session.
-#[derive(Debug, Clone)]
-struct Reader {
-    store: Arc<dyn ObjectStore>,
-    names: Names,
-    session: u64,
-    patience: Duration,
-}
 
 /// What a process must know of the log before it begins a session.
 #[derive(Debug)]
@@ -76,7 +58,6 @@ pub(crate) struct Survey {
 /// A session that has begun, and does not own the log yet.
 #[derive(Debug)]
 pub(crate) struct TakeOver {
-    reader: Reader,
     /// The log as far as it was listed.
     objects: Objects,
     /// The listing begins here. All sessions before it have their fences.
@@ -111,18 +92,17 @@ pub(crate) async fn look(
 ) -> Result<(SharedLog, Entries), Error> {
     let first = first_needed(&*store, &names, patience).await?;
     let mut objects = list_log(&*store, &names, first, patience).await?;
-    let mut look = Reader { store, names, session: 1, patience };
+    let mut session = 1;
     if let Some((&last, &size)) = objects.last_key_value() {
         if size > 0 {
             // The next owner would put its fence there.
             objects.insert(Position { slot: last.slot.saturating_add(1), ..last }, 0);
         }
-        look.session = last.session.saturating_add(1);
+        session = last.session.saturating_add(1);
     }
-    let entries = look.entries(&objects, first).await?;
-    let (writer, beats) = (Mutex::new(Writer::read_only()), Mutex::new(None));
-    let Reader { store, names, session, .. } = look;
-    Ok((SharedLog { writer, beats, ..SharedLog::new(store, names, session, patience) }, entries))
+    let log = SharedLog::read_only(store, names, session, patience);
+    let entries = log.entries(&objects, first).await?;
+    Ok((log, entries))
 }
 
 impl Survey {
@@ -162,27 +142,25 @@ impl TakeOver {
         if created.map_err(Error::Unavailable)? != Created::Ours {
             return Err(Error::Replaced);
         }
-        let reader = Reader { store: Arc::clone(&store), names: names.clone(), session, patience };
         let log = SharedLog { claim: content, ..SharedLog::new(store, names, session, patience) };
-        Ok((log, Self { reader, objects, first }))
+        Ok((log, Self { objects, first }))
     }
 
     /// Ends the logs of older sessions, and returns the entries that are still needed. Can be repeated after an error.
     pub(crate) async fn finish(&mut self, log: &SharedLog) -> Result<Entries, Error> {
-        for older in self.first.session.max(1)..self.reader.session {
-            self.end_log(older).await?;
+        for older in self.first.session.max(1)..log.session {
+            self.end_log(log, older).await?;
         }
         // A newer owner may have deleted entries, and a fence of this one may have landed in the place of one of them.
-        let (entries, ()) =
-            tokio::try_join!(self.reader.entries(&self.objects, self.first), log.check_is_newest())?;
+        let (entries, ()) = tokio::try_join!(log.entries(&self.objects, self.first), log.check_is_newest())?;
         log.writer.lock().await.needed = entries.needed;
         tracing::debug!(session = log.session, needed = %entries.needed, "took the log over");
         Ok(entries)
     }
 
     /// Puts a fence behind the last entry of an older session. Its owner can append nothing after that.
-    async fn end_log(&mut self, older: u64) -> Result<(), Error> {
-        let Reader { store, names, patience, .. } = &self.reader;
+    async fn end_log(&mut self, log: &SharedLog, older: u64) -> Result<(), Error> {
+        let SharedLog { store, names, patience, .. } = log;
         let free_slot = |objects: &Objects| match last_of(objects, older) {
             Some((_, 0)) => None,
             Some((last, _)) => Some(Position { slot: last.slot.saturating_add(1), ..last }),
@@ -193,8 +171,7 @@ impl TakeOver {
             // Only a listing that began after this session shows a slot that no trim has freed or will free.
             self.objects.extend(list_log(&**store, names, from, *patience).await?);
             let Some(at) = free_slot(&self.objects) else { break };
-            let created =
-                store::create(&**store, &names.entry(at), &Bytes::new(), self.reader.deadline()).await;
+            let created = store::create(&**store, &names.entry(at), &Bytes::new(), log.deadline()).await;
             let size = match created.map_err(Error::Unavailable)? {
                 Created::Ours => 0,
                 Created::Other(entry) => entry.len() as u64,
@@ -235,11 +212,7 @@ pub(crate) fn entries_from(
     Ok(found)
 }
 
-impl Reader {
-    fn deadline(&self) -> Instant {
-        Instant::now() + self.patience
-    }
-
+impl SharedLog {
     /// Returns the entries that are still needed. `objects` were listed from `first` on.
     async fn entries(&self, objects: &Objects, first: Position) -> Result<Entries, Error> {
         let needed = self.find_needed(objects).await?;
@@ -250,15 +223,20 @@ impl Reader {
             Ok(positions) => positions,
             Err(at) => return Err(self.unusable(at, MISSING_ENTRY).await),
         };
-        let reader = self.clone();
-        let read = move |at| {
-            let reader = reader.clone();
+        // The stream outlives this call, so it needs a log of its own.
+        let reader =
+            Self::read_only(Arc::clone(&self.store), self.names.clone(), self.session, self.patience);
+        let reader = Arc::new(reader);
+        let read = move |at: Position| {
+            let reader = Arc::clone(&reader);
             async move {
-                let (_, payload) = reader.read_entry(at).await?;
-                Ok(payload.map(|payload| Entry { at, payload }))
+                let read = reader.read_entry(at).await;
+                // A mark has no payload, and is left out.
+                read.map(|(_, payload)| payload.map(|payload| Entry { at, payload })).transpose()
             }
         };
-        Ok(Entries { needed, entries: stream::iter(positions).map(read).buffered(READS).boxed() })
+        let entries = stream::iter(positions).map(read).buffered(READS).filter_map(ready).boxed();
+        Ok(Entries { needed, entries })
     }
 
     /// Returns the first entry that is still needed. The last entry says which one that is.
@@ -273,22 +251,10 @@ impl Reader {
     /// Returns the first entry that was still needed when this one was written, and its payload.
     async fn read_entry(&self, at: Position) -> Result<(Position, Option<Bytes>), Error> {
         let read = store::read(&*self.store, &self.names.entry(at), self.deadline()).await;
-        match read.map_err(Error::Unavailable)? {
-            Some(content) => match entry::decode(&content) {
-                Ok(decoded) => Ok(decoded),
-                Err(reason) => Err(self.unusable(at, reason).await),
-            },
-            None => Err(self.unusable(at, MISSING_ENTRY).await),
-        }
-    }
-
-    /// Returns the error for an entry that is missing or damaged. A newer owner may have deleted it, because it is not needed any
-    /// more, and a late fence may be in its place.
-    async fn unusable(&self, at: Position, reason: &'static str) -> Error {
-        match store::read(&*self.store, &self.names.session(self.session + 1), self.deadline()).await {
-            Ok(Some(_)) => Error::Replaced,
-            Ok(None) => Error::Damaged { at, reason },
-            Err(error) => Error::Unavailable(error),
+        let content = self.required(read, at, MISSING_ENTRY).await?;
+        match entry::decode(&content) {
+            Ok(decoded) => Ok(decoded),
+            Err(reason) => Err(self.unusable(at, reason).await),
         }
     }
 }

@@ -90,7 +90,7 @@ impl Found {
         let large = files.flat_map(|(_, file)| file.extents.pieces()).filter(|piece| piece.len() >= SMALL);
         let objects = large.map(|piece| piece.object).collect();
         match log.missing_data(objects).await.map_err(Error::Unavailable)? {
-            Some(object) => log.required(Ok(None), object, MISSING_DATA).await.map(drop),
+            Some(object) => Err(log.unusable(object, MISSING_DATA).await),
             None => Ok(()),
         }
     }
