@@ -247,12 +247,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        BucketDisk, Local, Options,
-        disk::tests::{content_of, is_from_a_loss},
+        BucketDisk,
+        disk::tests::{DIR, content_of, is_from_a_loss, own_directory, simulate},
         testkit::{Faults, SimBucket},
     };
 
-    const DIR: &str = "/data";
     const TOPIC: &str = "/data/topic";
     const FILES: [&str; 2] = ["/data/topic/0.log", "/data/topic/state"];
 
@@ -276,8 +275,7 @@ mod tests {
 
     async fn take_over(disk: &SimDisk, bucket: &SimBucket) -> BucketDisk {
         loop {
-            let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
-            match Shared::take_over(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await {
+            match own_directory(disk, bucket).await {
                 Ok(shared) => return BucketDisk { shared, tasks: Vec::new() },
                 Err(Error::Damaged { at, reason }) => panic!("{at} {reason}"),
                 Err(error) if is_from_a_loss(&error) => panic!("{error}"),
@@ -447,11 +445,7 @@ mod tests {
         let (first, cases) = (number("NARAD_SEED"), number("NARAD_CASES").unwrap_or(300));
         let mut total = [0; 3];
         for seed in first.map_or(0..cases, |seed| seed..seed + 1) {
-            let runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = { runtime }.enable_time().start_paused(true).build().unwrap();
-            let run = || {
-                runtime.block_on(async { timeout(Duration::from_secs(3600), history(seed)).await.unwrap() })
-            };
+            let run = || simulate(async { timeout(Duration::from_secs(3600), history(seed)).await.unwrap() });
             let counts = std::panic::catch_unwind(run);
             let counts = counts.unwrap_or_else(|_| panic!("repeat it with NARAD_SEED={seed}"));
             total = std::array::from_fn(|index| total[index] + counts[index]);

@@ -97,18 +97,7 @@ impl Opening {
 }
 
 impl Shared {
-    /// Like [`BucketDisk::open`], but the test sends the changes and makes the checkpoints.
-    #[cfg(test)]
-    pub(super) async fn take_over(
-        local: Local,
-        store: Arc<dyn ObjectStore>,
-        prefix: &object_store::path::Path,
-        options: Options,
-    ) -> Result<Arc<Self>, Error> {
-        Self::open(Opening::prepare(local, store, prefix, options).await?).await
-    }
-
-    async fn open(opening: Opening) -> Result<Arc<Self>, Error> {
+    pub(super) async fn open(opening: Opening) -> Result<Arc<Self>, Error> {
         let Opening { local, store, names, options, note, files, survey } = opening;
         let Local { disk, dir } = local.clone();
         let local_error = |source| Error::Directory { path: dir.clone(), source };

@@ -18,7 +18,7 @@ use std::{
     collections::BTreeMap,
     env, io,
     panic::{RefUnwindSafe, catch_unwind},
-    path::Path,
+    path::{Path, PathBuf},
     rc::Rc,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -38,13 +38,15 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{BucketDisk, Local, file::OpenFile, inventory::BOOT_ID, snapshot, state::Shared, tree::Name};
+use super::{
+    BucketDisk, Local, Opening, file::OpenFile, inventory::BOOT_ID, snapshot, state::Shared, tree::Name,
+};
 use crate::{
     Error, Options,
     testkit::{Faults, Limits, SimBucket},
 };
 
-const DIR: &str = "/data";
+pub(super) const DIR: &str = "/data";
 
 /// The content of each file; `None` for a directory.
 type Directory = BTreeMap<String, Option<Vec<u8>>>;
@@ -110,9 +112,31 @@ async fn directory_of(shared: &Arc<Shared>) -> io::Result<Directory> {
     Ok(directory)
 }
 
-async fn own_directory(disk: &SimDisk, bucket: &SimBucket) -> Result<Arc<Shared>, Error> {
+fn path(name: &str) -> PathBuf {
+    Path::new(DIR).join(name)
+}
+
+fn create(owned: &BucketDisk, name: &str, content: &[u8]) {
+    owned.open(&path(name), OpenMode::CreateNew).unwrap().write_all_at(content, 0).unwrap();
+}
+
+async fn start(disk: &SimDisk, bucket: &SimBucket, options: Options) -> Result<Arc<Shared>, Error> {
     let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
-    Shared::take_over(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await
+    Shared::open(Opening::prepare(local, Arc::new(bucket.clone()), &"a".into(), options).await?).await
+}
+
+pub(super) async fn own_directory(disk: &SimDisk, bucket: &SimBucket) -> Result<Arc<Shared>, Error> {
+    start(disk, bucket, Options::default()).await
+}
+
+/// Returns an owner for which the test sends the changes and makes the checkpoints.
+async fn owner(disk: &SimDisk, bucket: &SimBucket) -> BucketDisk {
+    BucketDisk { shared: own_directory(disk, bucket).await.unwrap(), tasks: Vec::new() }
+}
+
+/// Returns an owner on a new disk that does both by itself.
+async fn open_with(bucket: &SimBucket, options: Options) -> BucketDisk {
+    BucketDisk::start(start(&SimDisk::new(0), bucket, options).await.unwrap())
 }
 
 /// Takes the directory over, and checks what is there.
@@ -197,7 +221,7 @@ fn for_seeds<T>(every: u64, history: impl Fn(u64) -> T + RefUnwindSafe) -> Vec<T
 }
 
 /// Runs a test in one thread, with simulated time.
-fn simulate<T>(test: impl Future<Output = T>) -> T {
+pub(super) fn simulate<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.unwrap().block_on(test)
 }
@@ -206,9 +230,8 @@ fn simulate<T>(test: impl Future<Output = T>) -> T {
 async fn with_a_segment() -> (SimBucket, Vec<u8>) {
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let content: Vec<u8> = (1..=250).cycle().take(400_000).collect();
-    let owned = BucketDisk { shared: own_directory(&disk, &bucket).await.unwrap(), tasks: Vec::new() };
-    let segment = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
-    segment.write_all_at(&content, 0).unwrap();
+    let owned = owner(&disk, &bucket).await;
+    create(&owned, "0.log", &content);
     owned.shared.send().await.unwrap();
     checkpoint(&owned.shared).await.unwrap();
     (bucket, content)
@@ -248,19 +271,17 @@ fn sh_02_a_start_that_was_interrupted_can_be_repeated() {
 
 #[test]
 fn sh_02_a_power_loss_does_not_bring_back_what_a_start_has_removed() {
-    let path = Path::new(DIR).join("0.log");
     for seed in 0..20 {
         simulate(async {
             let bucket = SimBucket::new(seed, Faults::default());
             let (first, second) = (SimDisk::new(seed), SimDisk::new(seed));
             for (disk, content) in [(&first, [1; 9]), (&second, [2; 9])] {
-                let owned =
-                    BucketDisk { shared: own_directory(disk, &bucket).await.unwrap(), tasks: Vec::new() };
+                let owned = owner(disk, &bucket).await;
                 if owned.shared.find("0.log").is_some() {
-                    owned.remove_file(&path).unwrap();
+                    owned.remove_file(&path("0.log")).unwrap();
                     owned.shared.send().await.unwrap();
                 }
-                owned.open(&path, OpenMode::CreateNew).unwrap().write_all_at(&content, 0).unwrap();
+                create(&owned, "0.log", &content);
                 owned.shared.checkpoint().await.unwrap();
                 disk.sync_dir(Path::new(DIR)).unwrap();
             }

@@ -8,14 +8,12 @@ use super::*;
 
 #[test]
 fn sh_02_a_checkpoint_has_no_trace_of_a_file_that_was_removed_meanwhile() {
-    let path = |name: &str| Path::new(DIR).join(name);
     // Too large to share an object, so it is read after the other files.
     let large = vec![7; 9 << 20];
     for wait in (0..600).step_by(30) {
         simulate(async {
             let (disk, bucket) = (SimDisk::new(0), SimBucket::new(wait, Faults::default()));
-            let owned =
-                BucketDisk { shared: own_directory(&disk, &bucket).await.unwrap(), tasks: Vec::new() };
+            let owned = owner(&disk, &bucket).await;
             for (name, content) in [("small", &large[..9]), ("large", &large)] {
                 owned.open(&path(name), OpenMode::CreateNew).unwrap().write_all_at(content, 0).unwrap();
             }
@@ -40,10 +38,8 @@ fn sh_02_a_checkpoint_has_no_trace_of_a_file_that_was_removed_meanwhile() {
 fn sh_05_an_owner_that_was_replaced_deletes_nothing() {
     simulate(async {
         let (bucket, content) = with_a_segment().await;
-        let old =
-            BucketDisk { shared: own_directory(&SimDisk::new(1), &bucket).await.unwrap(), tasks: Vec::new() };
-        let state = old.open(&Path::new(DIR).join("state"), OpenMode::CreateNew).unwrap();
-        state.write_all_at(b"abc", 0).unwrap();
+        let old = owner(&SimDisk::new(1), &bucket).await;
+        create(&old, "state", b"abc");
         old.shared.send().await.unwrap();
         own_directory(&SimDisk::new(2), &bucket).await.unwrap();
 
@@ -83,7 +79,7 @@ async fn sh_02_a_checkpoint_waits_for_a_change_that_has_begun() {
     let mut shared = own_directory(&disk, &bucket).await.unwrap();
     Arc::get_mut(&mut shared).unwrap().clock = Arc::new(StoppingClock(Arc::clone(&barrier)));
     let owned = BucketDisk { shared: Arc::clone(&shared), tasks: Vec::new() };
-    let file = owned.open(&Path::new(DIR).join("state"), OpenMode::CreateNew).unwrap();
+    let file = owned.open(&path("state"), OpenMode::CreateNew).unwrap();
     let writing =
         thread::Builder::new().name("writer".into()).spawn(move || file.write_all_at(b"abc", 0).unwrap());
     barrier.wait();

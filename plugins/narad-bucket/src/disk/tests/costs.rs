@@ -17,8 +17,7 @@ use crate::{
 };
 
 async fn open(bucket: &SimBucket) -> BucketDisk {
-    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
-    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await.unwrap()
+    open_with(bucket, Options::default()).await
 }
 
 fn cloud(latency_ms: u64) -> SimBucket {
@@ -73,8 +72,7 @@ async fn a_start_reads_few_objects_although_each_file_was_written_at_another_tim
     let bucket = cloud(0);
     let owned = open(&bucket).await;
     for number in 0..300 {
-        let file = owned.open(&Path::new(DIR).join(number.to_string()), OpenMode::CreateNew).unwrap();
-        file.write_all_at(b"1", 0).unwrap();
+        create(&owned, &number.to_string(), b"1");
         // Otherwise a checkpoint moves no more in these tests.
         while owned.shared.checkpoint().await.is_ok() && owned.shared.objects.lock().is_untidy {}
     }
@@ -89,14 +87,13 @@ async fn a_start_reads_few_objects_although_each_file_was_written_at_another_tim
 async fn a_checkpoint_writes_what_has_changed_and_not_the_names_of_all_files() {
     let bucket = cloud(10);
     let owned = open(&bucket).await;
-    let create =
-        |number: u32| owned.open(&Path::new(DIR).join(format!("{number:020}.log")), OpenMode::CreateNew);
-    (0..3000).for_each(|number| create(number).unwrap().write_all_at(b"old", 0).unwrap());
+    let name = |number: u32| format!("{number:020}.log");
+    (0..3000).for_each(|number| create(&owned, &name(number), b"old"));
     checkpoint(&owned.shared).await.unwrap();
     let (requests, bytes) = (bucket.requests(), bucket.written_bytes());
 
-    create(3000).unwrap().write_all_at(b"new", 0).unwrap();
-    owned.remove_file(&Path::new(DIR).join(format!("{:020}.log", 0))).unwrap();
+    create(&owned, &name(3000), b"new");
+    owned.remove_file(&path(&name(0))).unwrap();
     checkpoint(&owned.shared).await.unwrap();
 
     assert!(bucket.requests() - requests < 15, "{} requests", bucket.requests() - requests);
@@ -113,12 +110,11 @@ async fn sh_07_space_comes_back_within_two_minutes_also_after_a_crash() {
         let bucket = cloud(50);
         let mut owned = open(&bucket).await;
         for (name, len) in [("0.log", 3 << 20), ("1.log", 300_000)] {
-            let file = owned.open(&Path::new(DIR).join(name), OpenMode::CreateNew).unwrap();
-            file.write_all_at(&vec![7; len], 0).unwrap();
+            create(&owned, name, &vec![7; len]);
         }
         sleep(Duration::from_secs(60)).await;
 
-        owned.remove_file(&Path::new(DIR).join("0.log")).unwrap();
+        owned.remove_file(&path("0.log")).unwrap();
         if crashes {
             owned.shared.checkpoint().await.unwrap();
             owned = open(&bucket).await;
@@ -136,9 +132,8 @@ async fn sh_07_space_comes_back_within_two_minutes_also_after_a_crash() {
 #[tokio::test(start_paused = true)]
 async fn no_listing_has_to_end_within_one_timeout() {
     let bucket = SimBucket::new(0, Faults::default());
-    let old =
-        BucketDisk { shared: own_directory(&SimDisk::new(0), &bucket).await.unwrap(), tasks: Vec::new() };
-    let file = old.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let old = owner(&SimDisk::new(0), &bucket).await;
+    let file = old.open(&path("0.log"), OpenMode::CreateNew).unwrap();
     for at in 0..300 {
         file.write_all_at(b"1", at).unwrap();
         old.shared.send().await.unwrap();
@@ -166,7 +161,7 @@ async fn no_listing_has_to_end_within_one_timeout() {
 async fn a_close_with_little_time_skips_the_checkpoint_and_gives_the_directory_up() {
     let bucket = cloud(400);
     let owned = open(&bucket).await;
-    owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap().write_all_at(b"abc", 0).unwrap();
+    create(&owned, "0.log", b"abc");
     sleep(Duration::from_millis(1100)).await;
 
     owned.close_within(Duration::from_secs(4)).await.unwrap();
@@ -192,7 +187,7 @@ async fn only_the_owner_can_prove_that_it_is_the_owner() {
 #[tokio::test(start_paused = true)]
 async fn writes_wait_for_a_checkpoint_when_memory_holds_too_much_of_the_log() {
     let owned = open(&cloud(10)).await;
-    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let file = owned.open(&path("0.log"), OpenMode::CreateNew).unwrap();
     owned.shared.state.lock().held.add(1 << 30);
 
     assert_eq!(file.write_at(b"1", 0).unwrap_err().kind(), io::ErrorKind::WouldBlock);
@@ -202,11 +197,10 @@ async fn writes_wait_for_a_checkpoint_when_memory_holds_too_much_of_the_log() {
 
 #[tokio::test(start_paused = true)]
 async fn disks_share_their_memory_and_one_without_checkpoints_stops_no_other() {
-    let (options, local) =
-        (Options::default(), || Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() });
-    let stuck = Shared::take_over(local(), Arc::new(cloud(10)), &"a".into(), options.clone()).await.unwrap();
-    let owned = BucketDisk::open(local(), Arc::new(cloud(10)), &"a".into(), options).await.unwrap();
-    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let options = Options::default();
+    let stuck = start(&SimDisk::new(0), &cloud(10), options.clone()).await.unwrap();
+    let owned = open_with(&cloud(10), options).await;
+    let file = owned.open(&path("0.log"), OpenMode::CreateNew).unwrap();
     let writes_after = |mib: usize| {
         owned.shared.state.lock().held.add(mib << 20);
         file.write_at(b"1", 0).is_ok()
@@ -297,7 +291,7 @@ async fn a_refused_entry_is_named_although_heartbeats_get_through() {
     let bucket = SimBucket::new(0, Faults::default());
     bucket.set_limits(Limits { object_bytes: 1000, ..Limits::default() });
     let owned = open(&bucket).await;
-    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let file = owned.open(&path("0.log"), OpenMode::CreateNew).unwrap();
 
     file.write_all_at(&[7; 2000], 0).unwrap();
 
@@ -310,10 +304,9 @@ async fn a_refused_entry_is_named_although_heartbeats_get_through() {
 
 #[tokio::test(start_paused = true)]
 async fn only_commits_wait_for_the_write_interval() {
-    let (write_interval, local) =
-        (Duration::from_secs(5), Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() });
+    let write_interval = Duration::from_secs(5);
     let options = Options { write_interval, delays_only_commits: true, ..Options::default() };
-    let owned = BucketDisk::open(local, Arc::new(cloud(10)), &"a".into(), options).await.unwrap();
+    let owned = open_with(&cloud(10), options).await;
     let mut seconds = Vec::new();
 
     for name in ["0.log", "meta", "more", "1.log", "2.log"] {

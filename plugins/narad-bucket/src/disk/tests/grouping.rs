@@ -14,7 +14,7 @@ async fn writes_waited(callers: u32, pause_ms: u64) -> f64 {
     bucket.set_limits(Limits { latency: LATENCY, ..Limits::default() });
     tokio::spawn(Arc::clone(&shared).keep_sending());
     let owned = BucketDisk { shared, tasks: Vec::new() };
-    let file = owned.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let file = owned.open(&path("0.log"), OpenMode::CreateNew).unwrap();
     let call = async |number: u32| {
         let mut waited = Duration::ZERO;
         sleep(LATENCY * number / callers).await;
@@ -49,11 +49,9 @@ async fn callers_that_come_back_late_are_hardly_waited_for() {
 #[tokio::test(start_paused = true)]
 async fn jn_46_a_sync_in_order_waits_for_no_write_but_fails_after_a_takeover() {
     let options = Options { delays_only_commits: true, ..Options::default() };
-    let bucket = Arc::new(SimBucket::new(0, Faults::default()));
-    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
-    let shared = Shared::take_over(local, bucket, &"a".into(), options).await.unwrap();
+    let shared = start(&SimDisk::new(0), &SimBucket::new(0, Faults::default()), options).await.unwrap();
     let owned = BucketDisk { shared, tasks: Vec::new() };
-    let file = owned.open(&Path::new(DIR).join("file"), OpenMode::CreateNew).unwrap();
+    let file = owned.open(&path("file"), OpenMode::CreateNew).unwrap();
     file.write_all_at(&[1], 0).unwrap();
     let wanted = || {
         let state = owned.shared.state.lock();

@@ -3,7 +3,7 @@
 use narad_core::internal::Replica;
 
 use super::{
-    losses::{assert_has, lose, open, path, put},
+    losses::{assert_has, lose, open, put},
     *,
 };
 use crate::{begin_hand_over, finish_hand_over};
@@ -15,8 +15,7 @@ const TIME: Duration = Duration::from_secs(4);
 async fn with_files(options: Options) -> (BucketDisk, SimBucket) {
     let bucket = SimBucket::new(0, Faults::default());
     bucket.set_limits(Limits::of_a_cloud(LATENCY));
-    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
-    let owned = BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await.unwrap();
+    let owned = open_with(&bucket, options).await;
     put(&owned, "0.log").await.unwrap();
     checkpoint(&owned.shared).await.unwrap();
     put(&owned, "1.log").await.unwrap();
@@ -37,7 +36,7 @@ async fn requests_in_a_row<T>(work: impl Future<Output = Result<T, Error>>) -> u
 async fn a_hand_over_takes_two_requests_in_a_row_to_give_and_six_to_take() {
     let (owned, bucket) = with_files(of_a_node()).await;
     begin_hand_over(&owned).await;
-    owned.open(&path("2.log"), OpenMode::CreateNew).unwrap().write_all_at(b"2.log", 0).unwrap();
+    create(&owned, "2.log", b"2.log");
 
     let to_give = requests_in_a_row(finish_hand_over(&owned, TIME)).await;
     let to_take = requests_in_a_row(open(&SimDisk::new(1), &bucket)).await;

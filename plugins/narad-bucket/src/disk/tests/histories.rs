@@ -6,7 +6,6 @@ use super::*;
 
 /// Makes one random change.
 pub(super) fn change(disk: &BucketDisk, directory: &mut Directory, rng: &mut StdRng) -> io::Result<()> {
-    let path = |name: &str| Path::new(DIR).join(name);
     let names: Vec<String> = directory.keys().cloned().collect();
     let files: Vec<&String> = names.iter().filter(|name| directory[*name].is_some()).collect();
     let dirs: Vec<&String> = names.iter().filter(|name| directory[*name].is_none()).collect();

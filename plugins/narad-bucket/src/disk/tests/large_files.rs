@@ -14,9 +14,8 @@ struct Owner {
 impl Owner {
     async fn of_a_large_file() -> Self {
         let bucket = SimBucket::new(0, Faults::default());
-        let shared = own_directory(&SimDisk::new(0), &bucket).await.unwrap();
-        let disk = BucketDisk { shared, tasks: Vec::new() };
-        disk.open(&Path::new(DIR).join("file"), OpenMode::CreateNew).unwrap();
+        let disk = owner(&SimDisk::new(0), &bucket).await;
+        disk.open(&path("file"), OpenMode::CreateNew).unwrap();
         let mut owner = Self { bucket, disk, content: Vec::new() };
         owner.write(0, &Vec::from_iter((1..=250).cycle().take(LEN)));
         owner.store().await;
@@ -24,7 +23,7 @@ impl Owner {
     }
 
     fn write(&mut self, at: usize, bytes: &[u8]) {
-        let file = self.disk.open(&Path::new(DIR).join("file"), OpenMode::ReadWrite).unwrap();
+        let file = self.disk.open(&path("file"), OpenMode::ReadWrite).unwrap();
         file.write_all_at(bytes, at as u64).unwrap();
         self.content.resize(self.content.len().max(at + bytes.len()), 0);
         self.content[at..at + bytes.len()].copy_from_slice(bytes);

@@ -1,19 +1,10 @@
 //! Tests what happens to local copies: damage, a full disk, eviction.
 
+use narad_core::internal::Replica;
+use object_store::ObjectStoreExt;
+
 use super::*;
 use crate::testkit::Right;
-
-fn path(name: &str) -> std::path::PathBuf {
-    Path::new(DIR).join(name)
-}
-
-async fn owner(disk: &SimDisk, bucket: &SimBucket) -> BucketDisk {
-    BucketDisk { shared: own_directory(disk, bucket).await.unwrap(), tasks: Vec::new() }
-}
-
-fn put(owned: &BucketDisk, name: &str, content: &[u8]) {
-    owned.open(&path(name), OpenMode::CreateNew).unwrap().write_all_at(content, 0).unwrap();
-}
 
 async fn get(owned: &BucketDisk, name: &str) -> Vec<u8> {
     content_of(&owned.shared, owned.shared.find(name).unwrap()).await.unwrap()
@@ -31,7 +22,7 @@ fn data_bytes(bucket: &SimBucket) -> usize {
 async fn a_checkpoint_stores_what_was_written_and_not_what_the_disk_has() {
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
-    put(&owned, "0.log", &pattern(9000));
+    create(&owned, "0.log", &pattern(9000));
     disk.alter(path("0.log"), |bytes| bytes.truncate(3000));
 
     owned.close().await.unwrap();
@@ -44,8 +35,8 @@ async fn damage_between_two_starts_is_repaired_and_counted() {
     for (name, len) in [("0.log", 9000), ("0.log", 900_000), ("state", 8), ("state", 900_000)] {
         let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
         let first = owner(&disk, &bucket).await;
-        put(&first, name, &pattern(len));
-        put(&first, "sound.log", &pattern(len));
+        create(&first, name, &pattern(len));
+        create(&first, "sound.log", &pattern(len));
         first.close().await.unwrap();
         disk.crash_process();
         disk.alter(path(name), |bytes| bytes[len / 2] ^= 4);
@@ -65,12 +56,12 @@ async fn a_directory_that_the_disk_has_lost_comes_back() {
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
     owned.create_dir(&path("topic")).unwrap();
-    put(&owned, "topic/0.log", b"first");
+    create(&owned, "topic/0.log", b"first");
     disk.remove_file(&path("topic/0.log")).unwrap();
     disk.remove_dir(&path("topic")).unwrap();
 
     assert_eq!(owned.list(&path("topic")).unwrap().len(), 1);
-    put(&owned, "topic/1.log", b"second");
+    create(&owned, "topic/1.log", b"second");
 
     assert_eq!(get(&owned, "topic/0.log").await, b"first");
     assert_eq!(disk.contents(path("topic/0.log")).unwrap(), b"first");
@@ -78,10 +69,9 @@ async fn a_directory_that_the_disk_has_lost_comes_back() {
 
 #[tokio::test(start_paused = true)]
 async fn an_object_that_fails_its_checksum_is_not_replaced_by_what_was_read() {
-    use object_store::ObjectStoreExt;
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
-    put(&owned, "0.log", &pattern(1000));
+    create(&owned, "0.log", &pattern(1000));
     checkpoint(&owned.shared).await.unwrap();
     let (object, _) =
         bucket.sizes().into_iter().find(|(path, _)| path.as_ref().starts_with("a/data/")).unwrap();
@@ -113,9 +103,9 @@ async fn a_full_disk_refuses_no_write_while_it_has_copies() {
         files.iter().for_each(|file| file.write_all_at(bytes, at).unwrap());
         checkpoint(&owned.shared).await.unwrap();
     }
-    put(&owned, "3.log", &content[..900_000]);
+    create(&owned, "3.log", &content[..900_000]);
     owned.create_dir(&path("ingress-local")).unwrap();
-    put(&owned, "ingress-local/0.log", &content[..900_000]);
+    create(&owned, "ingress-local/0.log", &content[..900_000]);
 
     for name in names {
         assert!(get(&owned, name).await == content, "{name}");
@@ -193,12 +183,11 @@ async fn a_slow_read_goes_on_while_bytes_arrive() {
 #[tokio::test(start_paused = true)]
 async fn copies_are_evicted_and_the_trouble_is_named_while_deletes_are_refused() {
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
-    let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
     let options = Options { keep_local_bytes: 0, ..Options::default() };
-    let owned = BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await.unwrap();
+    let owned = BucketDisk::start(start(&disk, &bucket, options).await.unwrap());
     bucket.set_limits(Limits { denied: vec![Right::Delete], ..Limits::default() });
 
-    put(&owned, "0.log", &pattern(1000));
+    create(&owned, "0.log", &pattern(1000));
     sleep(Duration::from_secs(100)).await;
 
     assert_eq!(disk.contents(path("0.log")), None);
@@ -212,10 +201,9 @@ async fn copies_are_evicted_and_the_trouble_is_named_while_deletes_are_refused()
 
 #[tokio::test(start_paused = true)]
 async fn a_state_file_that_is_damaged_in_the_bucket_is_not_served() {
-    use object_store::ObjectStoreExt;
     let bucket = SimBucket::new(0, Faults::default());
     let first = owner(&SimDisk::new(0), &bucket).await;
-    put(&first, "state", b"right");
+    create(&first, "state", b"right");
     first.close().await.unwrap();
     bucket
         .put(&first.shared.log.names.data(crate::Position { session: 1, slot: 0 }), "wrong".into())
@@ -232,7 +220,7 @@ async fn a_state_file_that_is_damaged_in_the_bucket_is_not_served() {
 async fn a_small_file_can_be_read_after_it_was_opened_and_removed() {
     let bucket = SimBucket::new(0, Faults::default());
     let first = owner(&SimDisk::new(0), &bucket).await;
-    put(&first, "state", b"abc");
+    create(&first, "state", b"abc");
     first.close().await.unwrap();
     let second = owner(&SimDisk::new(1), &bucket).await;
     let (file, mut content) = (second.open(&path("state"), OpenMode::Read).unwrap(), [0; 3]);
@@ -245,13 +233,12 @@ async fn a_small_file_can_be_read_after_it_was_opened_and_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_directory_that_cannot_be_read_is_not_included_and_holds_up_no_checkpoint() {
-    use narad_core::internal::Replica;
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
     owned.exclude(&path("topic")).unwrap();
     owned.create_dir(&path("topic")).unwrap();
-    put(&owned, "topic/0.log", b"local");
-    put(&owned, "1.log", b"shared");
+    create(&owned, "topic/0.log", b"local");
+    create(&owned, "1.log", b"shared");
     disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("0.log").onwards());
 
     let failed = owned.include(path("topic")).await.unwrap_err();
@@ -265,10 +252,9 @@ async fn a_directory_that_cannot_be_read_is_not_included_and_holds_up_no_checkpo
 
 #[tokio::test(start_paused = true)]
 async fn the_objects_of_a_checkpoint_that_has_failed_are_deleted() {
-    use object_store::ObjectStoreExt;
     let bucket = SimBucket::new(0, Faults::default());
     let owned = owner(&SimDisk::new(0), &bucket).await;
-    put(&owned, "0.log", b"abc");
+    create(&owned, "0.log", b"abc");
     let taken = owned.shared.log.names.checkpoint(crate::Position { session: 1, slot: 1 });
     bucket.put(&taken, "something else".into()).await.unwrap();
 
@@ -280,7 +266,6 @@ async fn the_objects_of_a_checkpoint_that_has_failed_are_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn an_excluded_directory_outlasts_damage_to_its_marker_and_to_the_note() {
-    use narad_core::internal::Replica;
     for (name, is_removed) in
         [("topic/NOT-IN-BUCKET", true), ("topic/NOT-IN-BUCKET", false), ("BUCKET", false)]
     {
@@ -288,7 +273,7 @@ async fn an_excluded_directory_outlasts_damage_to_its_marker_and_to_the_note() {
         let first = owner(&disk, &bucket).await;
         first.exclude(&path("topic")).unwrap();
         first.create_dir(&path("topic")).unwrap();
-        put(&first, "topic/0.log", b"local");
+        create(&first, "topic/0.log", b"local");
         first.close().await.unwrap();
         disk.crash_process();
         disk.alter(path(name), |bytes| bytes[3] ^= 0x40);
@@ -324,7 +309,7 @@ async fn a_copy_that_is_being_fetched_is_not_listed_and_holds_up_no_removal() {
     let bucket = SimBucket::new(0, Faults { delay: Duration::from_millis(50), ..Faults::default() });
     let first = owner(&SimDisk::new(0), &bucket).await;
     first.create_dir(&path("topic")).unwrap();
-    put(&first, "topic/0.log", &pattern(400_000));
+    create(&first, "topic/0.log", &pattern(400_000));
     first.close().await.unwrap();
     let disk = SimDisk::new(1);
     let owned = owner(&disk, &bucket).await;
@@ -342,12 +327,11 @@ async fn a_copy_that_is_being_fetched_is_not_listed_and_holds_up_no_removal() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_directory_does_not_inherit_a_failed_inclusion() {
-    use narad_core::internal::testkit::{CallKind, Failure, Fault};
     let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
     let owned = owner(&disk, &bucket).await;
     owned.shared.exclude("topic").unwrap();
     owned.create_dir(&path("topic")).unwrap();
-    put(&owned, "topic/0.log", b"first");
+    create(&owned, "topic/0.log", b"first");
     disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("0.log").onwards());
     owned.shared.include("topic".into()).await.unwrap_err();
 

@@ -6,10 +6,6 @@ use object_store::{ObjectStoreExt, path::Path as ObjectPath};
 
 use super::*;
 
-pub(super) fn path(name: &str) -> std::path::PathBuf {
-    Path::new(DIR).join(name)
-}
-
 pub(super) async fn open(disk: &SimDisk, bucket: &SimBucket) -> Result<BucketDisk, Error> {
     let local = Local { disk: Arc::new(disk.process()), dir: DIR.into() };
     BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), Options::default()).await

@@ -8,17 +8,13 @@ use super::*;
 /// Returns a new owner of a segment of ones. Each of its pieces has one of these lengths and an object of its own.
 async fn owner_of(pieces: &[usize]) -> (SimBucket, BucketDisk) {
     let bucket = SimBucket::new(0, Faults::default());
-    let owner = async || BucketDisk {
-        shared: own_directory(&SimDisk::new(0), &bucket).await.unwrap(),
-        tasks: Vec::new(),
-    };
-    let first = owner().await;
-    let file = first.open(&Path::new(DIR).join("0.log"), OpenMode::CreateNew).unwrap();
+    let first = owner(&SimDisk::new(0), &bucket).await;
+    let file = first.open(&path("0.log"), OpenMode::CreateNew).unwrap();
     for &len in pieces {
         file.write_all_at(&vec![1; len], file.len().unwrap()).unwrap();
         checkpoint(&first.shared).await.unwrap();
     }
-    let second = owner().await;
+    let second = owner(&SimDisk::new(0), &bucket).await;
     (bucket, second)
 }
 
@@ -45,7 +41,7 @@ async fn sh_08_a_read_sees_a_change_of_what_was_read_ahead() {
     let (_bucket, owned) = owner_of(&[400_000]).await;
     byte_at(&owned, 0).await.unwrap();
 
-    owned.open(&Path::new(DIR).join("0.log"), OpenMode::ReadWrite).unwrap().write_all_at(&[2], 9).unwrap();
+    owned.open(&path("0.log"), OpenMode::ReadWrite).unwrap().write_all_at(&[2], 9).unwrap();
 
     assert!(owned.shared.copy_of(owned.shared.find("0.log").unwrap()).is_none());
     assert_eq!(byte_at(&owned, 9).await.unwrap(), 2);
@@ -102,9 +98,8 @@ async fn sh_08_many_small_reads_make_a_local_copy_but_ever_more_rarely() {
 #[tokio::test(start_paused = true)]
 async fn sh_08_small_reads_make_no_copy_that_is_too_large_to_keep() {
     let (bucket, _) = owner_of(&[1_500_000]).await;
-    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
     let options = Options { keep_local_bytes: 1_400_000, ..Options::default() };
-    let shared = Shared::take_over(local, Arc::new(bucket), &"a".into(), options).await.unwrap();
+    let shared = start(&SimDisk::new(0), &bucket, options).await.unwrap();
 
     assert!(reads_that_copy(&BucketDisk { shared, tasks: Vec::new() }, 1_200_000).await.is_empty());
 }

@@ -3,7 +3,7 @@
 use narad_core::{internal::Replica, testkit::Survival};
 
 use super::{
-    losses::{assert_has, lose, objects_of, open, path, put},
+    losses::{assert_has, lose, objects_of, open, put},
     *,
 };
 
@@ -93,7 +93,7 @@ async fn sh_13_a_start_after_a_crash_stores_each_lost_object_again() {
 async fn sh_13_a_large_state_file_survives_the_loss_of_its_object() {
     let (disk, bucket) = (machine(0), SimBucket::new(0, Faults::default()));
     let (owned, content) = (open(&disk, &bucket).await.unwrap(), vec![7; 400_000]);
-    owned.open(&path("state"), OpenMode::CreateNew).unwrap().write_all_at(&content, 0).unwrap();
+    create(&owned, "state", &content);
     checkpoint(&owned.shared).await.unwrap();
     lose(&bucket, "a/data/").await;
     kill(owned, &disk);
@@ -397,7 +397,7 @@ async fn sh_13_changes_that_the_bucket_never_got_do_not_prevent_the_repair() {
     let owned = with_files(&disk, &bucket).await;
     lose_an_entry(&bucket).await;
     owned.remove_file(&path("0.log")).unwrap();
-    owned.open(&path("new"), OpenMode::CreateNew).unwrap().write_all_at(b"state", 0).unwrap();
+    create(&owned, "new", b"state");
     owned.remove_file(&path("1.log")).unwrap();
     owned.rename(&path("new"), &path("state")).unwrap();
     kill(owned, &disk);
@@ -443,7 +443,7 @@ async fn history(seed: u64) -> usize {
     let (disk, bucket) = (machine(seed), SimBucket::new(seed, Faults::default()));
     let mut rng = StdRng::seed_from_u64(seed);
     let mut directory = Directory::new();
-    let mut owned = BucketDisk { shared: own_directory(&disk, &bucket).await.unwrap(), tasks: Vec::new() };
+    let mut owned = owner(&disk, &bucket).await;
     let mut rebuilds = 0;
     for _ in 0..4 {
         for _ in 0..rng.random_range(5..40) {

@@ -11,9 +11,7 @@ const SECRET: &str = "secret";
 const UPKEEP: Duration = Duration::from_secs(300);
 
 async fn open(bucket: &SimBucket, clock: &ManualClock) -> BucketDisk {
-    let local = Local { disk: Arc::new(SimDisk::new(0)), dir: DIR.into() };
-    let options = Options { clock: Arc::new(clock.clone()), ..Options::default() };
-    BucketDisk::open(local, Arc::new(bucket.clone()), &"a".into(), options).await.unwrap()
+    open_with(bucket, Options { clock: Arc::new(clock.clone()), ..Options::default() }).await
 }
 
 async fn objects_with_secret(bucket: &SimBucket) -> usize {
