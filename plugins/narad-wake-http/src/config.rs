@@ -62,36 +62,6 @@ fn default_max_pending() -> u32 {
     4_096
 }
 
-/// Why a configuration is invalid.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum HttpWakeError {
-    /// The notifier cannot post to this URL.
-    #[error("url: {reason}")]
-    Url {
-        /// What is wrong. Does not contain the URL, which may have a password in it.
-        reason: String,
-    },
-    /// The environment variable of the token is not set, or its content cannot be sent in a header.
-    #[error("bearer_token_env: the environment variable {name} {reason}")]
-    Token {
-        /// The name of the variable.
-        name: String,
-        /// What is wrong.
-        reason: &'static str,
-    },
-    /// A setting is out of bounds.
-    #[error("{setting} is {value}; it has to be {bounds}")]
-    OutOfBounds {
-        /// The name of the setting.
-        setting: &'static str,
-        /// Its value.
-        value: String,
-        /// The valid values.
-        bounds: &'static str,
-    },
-}
-
 impl HttpWakeConfig {
     /// Creates a configuration that posts to `url`, with defaults for everything else.
     pub fn new(url: impl Into<String>) -> Self {
@@ -106,14 +76,13 @@ impl HttpWakeConfig {
         }
     }
 
-    pub(crate) fn settings(self, from: String) -> Result<Settings, HttpWakeError> {
-        check_url(&self.url)?;
+    pub(crate) fn settings(self, from: String) -> Result<Settings, String> {
+        check_url(&self.url).map_err(|reason| format!("url: {reason}"))?;
         check_time("linger", self.linger, Duration::ZERO, "at most 1h")?;
         check_time("timeout", self.timeout, Duration::from_millis(1), "1ms to 1h")?;
         check_time("max_backoff", self.max_backoff, Duration::from_millis(1), "1ms to 1h")?;
         if !(1..=MOST_PENDING).contains(&self.max_pending) {
-            let value = self.max_pending.to_string();
-            return Err(HttpWakeError::OutOfBounds { setting: "max_pending", value, bounds: "1 to 1048576" });
+            return Err(format!("max_pending is {}; it has to be 1 to {MOST_PENDING}", self.max_pending));
         }
         let token = self.bearer_token_env.map(token).transpose()?;
         Ok(Settings {
@@ -126,50 +95,40 @@ impl HttpWakeConfig {
     }
 }
 
-fn check_url(url: &str) -> Result<(), HttpWakeError> {
-    let wrong = |reason: String| Err(HttpWakeError::Url { reason });
-    let url: Uri = match url.parse() {
-        Ok(url) => url,
-        Err(error) => return wrong(format!("not a URL: {error}")),
-    };
+/// The error does not contain the URL, which may have a password in it.
+fn check_url(url: &str) -> Result<(), String> {
+    let url = url.parse::<Uri>().map_err(|error| format!("not a URL: {error}"))?;
     match url.scheme_str() {
         Some("http") => {}
         Some("https") if cfg!(feature = "https") => {}
-        Some("https") => return wrong("https needs the feature \"https\" of narad-wake-http".to_owned()),
-        Some(other) => return wrong(format!("cannot post to {other}: it begins with http:// or https://")),
-        None => return wrong("it has to begin with http:// or https://".to_owned()),
+        Some("https") => return Err("https needs the feature \"https\" of narad-wake-http".to_owned()),
+        Some(other) => return Err(format!("cannot post to {other}: it begins with http:// or https://")),
+        None => return Err("it has to begin with http:// or https://".to_owned()),
     }
     match url.authority() {
-        Some(authority) if authority.as_str().contains('@') => wrong(
-            "a password in it would be shown in logs; bearer_token_env names a variable with a token"
-                .to_owned(),
-        ),
+        Some(authority) if authority.as_str().contains('@') => {
+            Err("a password in it would be shown in logs; bearer_token_env names a variable with a token"
+                .to_owned())
+        }
         Some(authority) if !authority.host().is_empty() => Ok(()),
-        _ => wrong("it names no host".to_owned()),
+        _ => Err("it names no host".to_owned()),
     }
 }
 
-fn check_time(
-    setting: &'static str,
-    WithUnits(time): WithUnits,
-    least: Duration,
-    bounds: &'static str,
-) -> Result<(), HttpWakeError> {
-    if (least..=LONGEST).contains(&time) {
+fn check_time(setting: &str, time: WithUnits, least: Duration, bounds: &str) -> Result<(), String> {
+    if (least..=LONGEST).contains(&time.0) {
         return Ok(());
     }
-    Err(HttpWakeError::OutOfBounds { setting, value: WithUnits(time).to_string(), bounds })
+    Err(format!("{setting} is {time}; it has to be {bounds}"))
 }
 
-fn token(name: String) -> Result<Secret, HttpWakeError> {
-    let token = match env::var(&name) {
-        Ok(token) if !token.is_empty() => token,
-        _ => return Err(HttpWakeError::Token { name, reason: "is not set" }),
+fn token(name: String) -> Result<Secret, String> {
+    let reason = match env::var(&name).ok().filter(|token| !token.is_empty()) {
+        Some(token) if token.bytes().all(|byte| byte.is_ascii_graphic()) => return Ok(token.into()),
+        Some(_) => "holds more than printable ASCII",
+        None => "is not set",
     };
-    if token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Ok(token.into());
-    }
-    Err(HttpWakeError::Token { name, reason: "holds more than printable ASCII" })
+    Err(format!("bearer_token_env: the environment variable {name} {reason}"))
 }
 
 /// Registers `http`.

@@ -54,5 +54,5 @@ mod pending;
 mod post;
 mod sender;
 
-pub use config::{HttpWakeConfig, HttpWakeError, register};
+pub use config::{HttpWakeConfig, register};
 pub use notifier::{HttpWake, HttpWakeCounts};

@@ -8,11 +8,11 @@ use std::{
 
 use narad_core::{
     identity::LogIdentity,
-    plugin::{WakeNotifier, WakeReason},
+    plugin::{PluginError, WakeNotifier, WakeReason},
 };
 
 use crate::{
-    config::{HttpWakeConfig, HttpWakeError},
+    config::HttpWakeConfig,
     sender::{Settings, Shared},
 };
 
@@ -45,7 +45,7 @@ impl HttpWake {
     ///
     /// # Errors
     /// If the URL or another setting is invalid. It sends nothing, so it does not notice a missing receiver.
-    pub fn new(from: impl Into<String>, config: HttpWakeConfig) -> Result<Self, HttpWakeError> {
+    pub fn new(from: impl Into<String>, config: HttpWakeConfig) -> Result<Self, PluginError> {
         let topics = config.topics.clone();
         let settings = Arc::new(config.settings(from.into())?);
         Ok(Self { shared: Arc::default(), settings, topics })
