@@ -1,10 +1,6 @@
 //! The notifier: remembers notifications, and leaves posting to its thread.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::Ordering},
-    thread,
-};
+use std::{collections::BTreeSet, sync::Arc, thread};
 
 use narad_core::{
     identity::LogIdentity,
@@ -53,12 +49,7 @@ impl HttpWake {
 
     /// Returns what it has done so far.
     pub fn counts(&self) -> HttpWakeCounts {
-        let counts = &self.shared.counts;
-        HttpWakeCounts {
-            taken: counts.taken.load(Ordering::Relaxed),
-            failed: counts.failed.load(Ordering::Relaxed),
-            refused: counts.refused.load(Ordering::Relaxed),
-        }
+        *self.shared.counts.lock()
     }
 
     fn start(&self) -> bool {

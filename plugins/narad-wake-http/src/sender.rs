@@ -1,19 +1,12 @@
 //! The posting thread: waits for notifications, collects them for a moment, posts them, and tries again after a
 //! failure.
 
-use std::{
-    mem,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{mem, sync::Arc, time::Duration};
 
 use parking_lot::{Condvar, Mutex};
 
 use crate::{
-    body,
+    HttpWakeCounts, body,
     pending::Pending,
     post::{Outcome, Poster},
 };
@@ -36,7 +29,7 @@ pub(crate) struct Settings {
 pub(crate) struct Shared {
     state: Mutex<State>,
     changed: Condvar,
-    pub(crate) counts: Counts,
+    pub(crate) counts: Mutex<HttpWakeCounts>,
 }
 
 #[derive(Debug, Default)]
@@ -46,14 +39,6 @@ pub(crate) struct State {
     /// True while the thread waits for notifications.
     idle: bool,
     stopped: bool,
-}
-
-/// See [`HttpWakeCounts`](crate::HttpWakeCounts).
-#[derive(Debug, Default)]
-pub(crate) struct Counts {
-    pub(crate) taken: AtomicU64,
-    pub(crate) failed: AtomicU64,
-    pub(crate) refused: AtomicU64,
 }
 
 impl Shared {
@@ -87,19 +72,19 @@ impl Shared {
                     if failures > 0 {
                         tracing::info!(url, "notifications are taken again");
                     }
-                    self.counts.taken.fetch_add(1, Ordering::Relaxed);
+                    self.counts.lock().taken += 1;
                     (carried, failures) = (Pending::default(), 0);
                 }
                 Outcome::Refused(status) => {
                     tracing::warn!(url, %status, "a notification was refused, and is not posted again");
-                    self.counts.refused.fetch_add(1, Ordering::Relaxed);
+                    self.counts.lock().refused += 1;
                     (carried, failures) = (Pending::default(), 0);
                 }
                 Outcome::Failed(error) => {
                     if failures == 0 {
                         tracing::warn!(url, error, "a notification could not be posted; trying again");
                     }
-                    self.counts.failed.fetch_add(1, Ordering::Relaxed);
+                    self.counts.lock().failed += 1;
                     if !self.sleep(backoff(failures, settings.max_backoff)) {
                         return;
                     }
