@@ -11,7 +11,10 @@ use serde::Deserialize;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use crate::key::{KEY_BYTES, Key};
+use crate::{
+    error::AeadError,
+    key::{KEY_BYTES, Key},
+};
 
 /// The length of a frame's random bytes, from which its key and nonce are derived.
 pub(crate) const SALT_BYTES: usize = 24;
@@ -31,10 +34,6 @@ pub enum Cipher {
     #[serde(rename = "chacha20-poly1305")]
     ChaCha20Poly1305,
 }
-
-/// The cipher refused: the records are too long to encrypt, or the encrypted bytes were changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Refused;
 
 impl Cipher {
     /// Returns its number in a frame.
@@ -56,7 +55,7 @@ impl Cipher {
         salt: &[u8; SALT_BYTES],
         bound: &[u8],
         bytes: &mut [u8],
-    ) -> Result<[u8; TAG_BYTES], Refused> {
+    ) -> Result<[u8; TAG_BYTES], AeadError> {
         match self {
             Self::Aes256Gcm => seal::<Aes256Gcm>(self, key, salt, bound, bytes),
             Self::ChaCha20Poly1305 => seal::<ChaCha20Poly1305>(self, key, salt, bound, bytes),
@@ -71,7 +70,7 @@ impl Cipher {
         bound: &[u8],
         bytes: &mut [u8],
         tag: &[u8; TAG_BYTES],
-    ) -> Result<(), Refused> {
+    ) -> Result<(), AeadError> {
         match self {
             Self::Aes256Gcm => open::<Aes256Gcm>(self, key, salt, bound, bytes, tag),
             Self::ChaCha20Poly1305 => open::<ChaCha20Poly1305>(self, key, salt, bound, bytes, tag),
@@ -85,10 +84,10 @@ fn seal<C: AeadInOut + KeyInit>(
     salt: &[u8; SALT_BYTES],
     bound: &[u8],
     bytes: &mut [u8],
-) -> Result<[u8; TAG_BYTES], Refused> {
+) -> Result<[u8; TAG_BYTES], AeadError> {
     let (cipher, nonce) = of_frame::<C>(cipher, key, salt)?;
-    let tag = cipher.encrypt_inout_detached(&nonce, bound, bytes.into()).map_err(|_| Refused)?;
-    tag.as_slice().try_into().map_err(|_| Refused)
+    let tag = cipher.encrypt_inout_detached(&nonce, bound, bytes.into()).map_err(|_| AeadError::Refused)?;
+    tag.as_slice().try_into().map_err(|_| AeadError::Refused)
 }
 
 fn open<C: AeadInOut + KeyInit>(
@@ -98,10 +97,10 @@ fn open<C: AeadInOut + KeyInit>(
     bound: &[u8],
     bytes: &mut [u8],
     tag: &[u8; TAG_BYTES],
-) -> Result<(), Refused> {
+) -> Result<(), AeadError> {
     let (cipher, nonce) = of_frame::<C>(cipher, key, salt)?;
-    let tag = Tag::<C>::try_from(&tag[..]).map_err(|_| Refused)?;
-    cipher.decrypt_inout_detached(&nonce, bound, bytes.into(), &tag).map_err(|_| Refused)
+    let tag = Tag::<C>::try_from(&tag[..]).map_err(|_| AeadError::Refused)?;
+    cipher.decrypt_inout_detached(&nonce, bound, bytes.into(), &tag).map_err(|_| AeadError::Refused)
 }
 
 /// The key and nonce of one frame. Both come from the frame's 192 random bits, so no other frame has them.
@@ -109,11 +108,14 @@ fn of_frame<C: AeadInOut + KeyInit>(
     cipher: Cipher,
     key: &Key,
     salt: &[u8; SALT_BYTES],
-) -> Result<(C, Nonce<C>), Refused> {
+) -> Result<(C, Nonce<C>), AeadError> {
     let mut derived = Zeroizing::new([0; KEY_BYTES + NONCE_BYTES]);
     Hkdf::<Sha256>::new(Some(salt), key.bytes())
         .expand_multi_info(&[b"narad-codec-aead frame", &[cipher.number()]], &mut *derived)
-        .map_err(|_| Refused)?;
+        .map_err(|_| AeadError::Refused)?;
     let (key, nonce) = derived.split_at(KEY_BYTES);
-    Ok((C::new_from_slice(key).map_err(|_| Refused)?, Nonce::<C>::try_from(nonce).map_err(|_| Refused)?))
+    Ok((
+        C::new_from_slice(key).map_err(|_| AeadError::Refused)?,
+        Nonce::<C>::try_from(nonce).map_err(|_| AeadError::Refused)?,
+    ))
 }

@@ -5,6 +5,7 @@ use narad_core::{identity::LogIdentity, plugin::FrameContext};
 
 use crate::{
     cipher::{Cipher, SALT_BYTES, TAG_BYTES},
+    error::AeadError,
     key::FINGERPRINT_BYTES,
 };
 
@@ -15,13 +16,6 @@ pub(crate) struct Prefix {
     pub(crate) key_id: u32,
     pub(crate) fingerprint: [u8; FINGERPRINT_BYTES],
     pub(crate) salt: [u8; SALT_BYTES],
-}
-
-/// Why the bytes are not a frame of this codec.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Malformed {
-    TooShort,
-    UnknownCipher(u8),
 }
 
 /// The parts of a frame.
@@ -44,13 +38,13 @@ impl Prefix {
 }
 
 /// Splits a frame into its parts. The caller must not trust them yet.
-pub(crate) fn take_apart(stored: &[u8]) -> Result<Parts<'_>, Malformed> {
-    let (&[cipher], rest) = stored.split_first_chunk().ok_or(Malformed::TooShort)?;
-    let cipher = Cipher::from_number(cipher).ok_or(Malformed::UnknownCipher(cipher))?;
-    let (key_id, rest) = rest.split_first_chunk().ok_or(Malformed::TooShort)?;
-    let (&fingerprint, rest) = rest.split_first_chunk().ok_or(Malformed::TooShort)?;
-    let (&salt, rest) = rest.split_first_chunk().ok_or(Malformed::TooShort)?;
-    let (encrypted, tag) = rest.split_last_chunk().ok_or(Malformed::TooShort)?;
+pub(crate) fn take_apart(stored: &[u8]) -> Result<Parts<'_>, AeadError> {
+    let (&[cipher], rest) = stored.split_first_chunk().ok_or(AeadError::TooShort)?;
+    let cipher = Cipher::from_number(cipher).ok_or(AeadError::UnknownCipher { number: cipher })?;
+    let (key_id, rest) = rest.split_first_chunk().ok_or(AeadError::TooShort)?;
+    let (&fingerprint, rest) = rest.split_first_chunk().ok_or(AeadError::TooShort)?;
+    let (&salt, rest) = rest.split_first_chunk().ok_or(AeadError::TooShort)?;
+    let (encrypted, tag) = rest.split_last_chunk().ok_or(AeadError::TooShort)?;
     let prefix = Prefix { cipher, key_id: u32::from_be_bytes(*key_id), fingerprint, salt };
     Ok(Parts { prefix, encrypted, tag })
 }

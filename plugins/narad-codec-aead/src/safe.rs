@@ -7,7 +7,7 @@ use crate::{
     cipher::{Cipher, SALT_BYTES, TAG_BYTES},
     error::AeadError,
     key::{Key, KeyRing},
-    layout::{Malformed, Prefix, take_apart},
+    layout::{Prefix, take_apart},
 };
 
 /// The keys, and the cipher for new frames and files.
@@ -44,7 +44,7 @@ impl Safe {
         let body = out.len();
         fill(out)?;
         let bytes = out.get_mut(body..).ok_or(AeadError::NestedBroke)?;
-        let tag = self.cipher.seal(key, &salt, &bound(&prefix), bytes).map_err(|_| AeadError::Refused)?;
+        let tag = self.cipher.seal(key, &salt, &bound(&prefix), bytes)?;
         out.extend_from_slice(&tag);
         Ok(())
     }
@@ -55,10 +55,7 @@ impl Safe {
         stored: &[u8],
         bound: impl FnOnce(&Prefix) -> Vec<u8>,
     ) -> Result<Vec<u8>, AeadError> {
-        let parts = take_apart(stored).map_err(|malformed| match malformed {
-            Malformed::TooShort => AeadError::TooShort,
-            Malformed::UnknownCipher(number) => AeadError::UnknownCipher { number },
-        })?;
+        let parts = take_apart(stored)?;
         let Prefix { cipher, key_id, fingerprint, salt } = parts.prefix;
         let key = self.key(key_id)?;
         if fingerprint != key.fingerprint() {
