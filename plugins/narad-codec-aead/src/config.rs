@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{Aead, Cipher, KeyError, KeySource, files::SealedFiles, safe::Safe};
+use crate::{Aead, Cipher, DEFAULT_VARIABLE, KeySource, files::SealedFiles, safe::Safe};
 
 /// The configuration of the codec `aead`.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
@@ -51,7 +51,8 @@ pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
 
 fn build(config: AeadConfig, context: &PluginContext<'_>) -> Result<Arc<dyn Codec>, PluginError> {
     if context.is_from_outside() && config.keys != KeySource::default() {
-        return Err(KeyError::NotForTopics.into());
+        let reason = "only an admin may say where keys are";
+        return Err(format!("keys: {reason}; without it they are those in {DEFAULT_VARIABLE}").into());
     }
     let mut keys = config.keys.read()?;
     if let Some(id) = config.active_key {

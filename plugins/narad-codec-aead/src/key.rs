@@ -10,12 +10,13 @@ use hkdf::Hkdf;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use crate::source::{KeyError, KeyProblem};
+use crate::source::KeyError;
 
 /// The length of a key in bytes.
 pub const KEY_BYTES: usize = 32;
 /// The length of a fingerprint in bytes.
 pub(crate) const FINGERPRINT_BYTES: usize = 4;
+pub(crate) const NO_KEY: &str = "it holds no key";
 
 /// A key with its fingerprint. Frames contain the fingerprint. It distinguishes a wrong key from a damaged frame, and
 /// reveals nothing about the key.
@@ -25,11 +26,11 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    fn new(bytes: Zeroizing<[u8; KEY_BYTES]>) -> Result<Self, KeyProblem> {
+    fn new(bytes: Zeroizing<[u8; KEY_BYTES]>) -> Result<Self, KeyError> {
         let mut fingerprint = [0; FINGERPRINT_BYTES];
         Hkdf::<Sha256>::new(None, &*bytes)
             .expand(b"narad-codec-aead fingerprint", &mut fingerprint)
-            .map_err(|_| KeyProblem::Derivation)?;
+            .map_err(|_| KeyError("a key could not be prepared".to_owned()))?;
         Ok(Self { bytes, fingerprint })
     }
 
@@ -75,10 +76,6 @@ impl KeyRing {
     /// # Errors
     /// If a line is not a valid key, if two keys have the same number, or if there is no key.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        Ok(Self::from_text(text)?)
-    }
-
-    pub(crate) fn from_text(text: &str) -> Result<Self, KeyProblem> {
         let (mut keys, mut active) = (BTreeMap::new(), None);
         // A carriage return alone ends a line too.
         for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
@@ -91,24 +88,24 @@ impl KeyRing {
             for entry in line.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
                 let (id, key) = entry_of(entry, number)?;
                 if keys.insert(id, key).is_some() {
-                    return Err(KeyProblem::Twice { line: number, id });
+                    return Err(KeyError(format!("line {number}: there is a key {id} already")));
                 }
                 active = Some(id);
             }
         }
-        Ok(Self { keys, active: active.ok_or(KeyProblem::Empty)? })
+        Ok(Self { keys, active: active.ok_or_else(|| KeyError(NO_KEY.to_owned()))? })
     }
 
     /// Makes another key the active one.
     ///
     /// # Errors
-    /// `NoActive` if there is no key with this number.
+    /// If there is no key with this number.
     pub fn with_active(self, id: u32) -> Result<Self, KeyError> {
         if self.keys.contains_key(&id) {
-            Ok(Self { active: id, ..self })
-        } else {
-            Err(KeyError::NoActive { id, known: self.ids().collect() })
+            return Ok(Self { active: id, ..self });
         }
+        let known: Vec<_> = self.ids().collect();
+        Err(KeyError(format!("key {id} is to encrypt new frames and is not there; there are {known:?}")))
     }
 
     /// Returns the number of the key that encrypts new frames.
@@ -126,22 +123,22 @@ impl KeyRing {
     }
 }
 
-fn entry_of(entry: &str, line: usize) -> Result<(u32, Key), KeyProblem> {
-    let (id, key) = entry.split_once(':').ok_or(KeyProblem::NoColon { line })?;
-    let id = id.trim().parse::<u32>().ok().filter(|id| *id > 0).ok_or(KeyProblem::Number { line })?;
+fn entry_of(entry: &str, line: usize) -> Result<(u32, Key), KeyError> {
+    const LENGTH: &str = "has another length than 32 bytes; if its base64 is wrapped, join the lines";
+    let bad_line = |problem: &str| KeyError(format!("line {line}: {problem}"));
+    let (id, key) = entry.split_once(':').ok_or_else(|| bad_line("expected <number>:<key in base64>"))?;
+    let id = id.trim().parse::<u32>().ok().filter(|id| *id > 0);
+    let id = id.ok_or_else(|| bad_line("the number before the colon is not one of 1 to 4294967295"))?;
+    let bad_key = |problem: &str| bad_line(&format!("key {id} {problem}"));
     // Leave room for a longer key, so that the error can say whether the key is too long or not base64.
     let mut room = Zeroizing::new([0; 4 * KEY_BYTES]);
     let bytes = match Base64::decode(key.trim(), &mut *room) {
-        Ok(bytes) => bytes,
-        Err(base64ct::Error::InvalidLength) if key.len() > 5 * KEY_BYTES => {
-            return Err(KeyProblem::Length { line, id });
-        }
-        Err(_) => return Err(KeyProblem::Encoding { line, id }),
+        Ok(bytes) if bytes.len() == KEY_BYTES => bytes,
+        Ok(_) => return Err(bad_key(LENGTH)),
+        Err(base64ct::Error::InvalidLength) if key.len() > 5 * KEY_BYTES => return Err(bad_key(LENGTH)),
+        Err(_) => return Err(bad_key("is not base64 with its padding")),
     };
     let mut exact = Zeroizing::new([0; KEY_BYTES]);
-    if bytes.len() != KEY_BYTES {
-        return Err(KeyProblem::Length { line, id });
-    }
     exact.copy_from_slice(bytes);
     Ok((id, Key::new(exact)?))
 }

@@ -75,5 +75,5 @@ pub use self::{
     config::{AeadConfig, register},
     error::AeadError,
     key::{KEY_BYTES, KeyRing},
-    source::{DEFAULT_VARIABLE, KeyError, KeyProblem, KeySource},
+    source::{DEFAULT_VARIABLE, KeyError, KeySource},
 };

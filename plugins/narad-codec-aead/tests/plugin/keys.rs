@@ -1,8 +1,13 @@
 //! Tests the sources of keys, and that no error contains what was read.
 
-use std::{fs, io::Write, os::unix::fs::PermissionsExt, path::PathBuf};
+use std::{
+    fs,
+    io::Write,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
 
-use narad_codec_aead::{KeyError, KeyProblem, KeyRing, KeySource};
+use narad_codec_aead::{KeyRing, KeySource};
 use tempfile::TempDir;
 
 use crate::support::{ONE, TWO};
@@ -15,17 +20,19 @@ fn file(content: &[u8], mode: u32) -> (TempDir, PathBuf) {
     (dir, path)
 }
 
-fn problem(text: &str) -> KeyProblem {
-    match KeyRing::parse(text).unwrap_err() {
-        KeyError::Text(problem) => {
-            let shown = format!("{problem} {problem:?}");
-            for part in text.split([':', '\n', ',']).filter(|part| part.len() > 12) {
-                assert!(!shown.contains(part), "{shown} repeats {part}");
-            }
-            problem
-        }
-        other => panic!("{other}"),
+fn problem(text: &str) -> String {
+    let error = KeyRing::parse(text).unwrap_err();
+    let shown = format!("{error} {error:?}");
+    for part in text.split([':', '\n', ',']).filter(|part| part.len() > 12) {
+        assert!(!shown.contains(part), "{shown} repeats {part}");
     }
+    error.to_string()
+}
+
+#[track_caller]
+fn assert_refused(path: &Path, why: &str) {
+    let shown = KeyRing::from_file(path).unwrap_err().to_string();
+    assert!(shown.contains(path.to_str().unwrap()) && shown.contains(why), "{shown}");
 }
 
 #[test]
@@ -44,22 +51,23 @@ fn what_is_no_key_is_refused_by_its_line() {
     let long = "A".repeat(44);
     let longer = "A".repeat(400);
     for (text, expected) in [
-        (String::new(), KeyProblem::Empty),
-        ("# nothing\n\n".to_owned(), KeyProblem::Empty),
-        (ONE[2..].to_owned(), KeyProblem::NoColon { line: 1 }),
-        (format!("{ONE}\nx{TWO}"), KeyProblem::Number { line: 2 }),
-        (format!("0{}", &ONE[1..]), KeyProblem::Number { line: 1 }),
-        (format!("4294967296{}", &ONE[1..]), KeyProblem::Number { line: 1 }),
-        (format!("{ONE}\n{ONE}"), KeyProblem::Twice { line: 2, id: 1 }),
-        (format!("3:{short}"), KeyProblem::Length { line: 1, id: 3 }),
-        (format!("3:{long}"), KeyProblem::Length { line: 1, id: 3 }),
-        (format!("3:{longer}"), KeyProblem::Length { line: 1, id: 3 }),
-        ("3:".to_owned(), KeyProblem::Length { line: 1, id: 3 }),
-        (ONE.replace('=', ""), KeyProblem::Encoding { line: 1, id: 1 }),
-        (ONE.replace("b24=", "b2?="), KeyProblem::Encoding { line: 1, id: 1 }),
-        (ONE.replace("b25", "b2é"), KeyProblem::Encoding { line: 1, id: 1 }),
+        (String::new(), "it holds no key"),
+        ("# nothing\n\n".to_owned(), "it holds no key"),
+        (ONE[2..].to_owned(), "line 1: expected <number>:"),
+        (format!("{ONE}\nx{TWO}"), "line 2: the number before the colon"),
+        (format!("0{}", &ONE[1..]), "line 1: the number before the colon"),
+        (format!("4294967296{}", &ONE[1..]), "line 1: the number before the colon"),
+        (format!("{ONE}\n{ONE}"), "line 2: there is a key 1 already"),
+        (format!("3:{short}"), "line 1: key 3 has another length"),
+        (format!("3:{long}"), "line 1: key 3 has another length"),
+        (format!("3:{longer}"), "line 1: key 3 has another length"),
+        ("3:".to_owned(), "line 1: key 3 has another length"),
+        (ONE.replace('=', ""), "line 1: key 1 is not base64"),
+        (ONE.replace("b24=", "b2?="), "line 1: key 1 is not base64"),
+        (ONE.replace("b25", "b2é"), "line 1: key 1 is not base64"),
     ] {
-        assert_eq!(problem(&text), expected, "{text}");
+        let shown = problem(&text);
+        assert!(shown.starts_with(expected), "{text}: {shown}");
     }
 }
 
@@ -71,10 +79,7 @@ fn a_file_is_read_that_only_its_owner_and_our_group_can_read() {
     }
     for mode in [0o644, 0o444, 0o660, 0o650, 0o604, 0o620, 0o602, 0o610, 0o601] {
         let (_dir, path) = file(ONE.as_bytes(), mode);
-        let error = KeyRing::from_file(&path).unwrap_err();
-        assert!(matches!(&error, KeyError::Exposed { mode: found, .. } if *found == mode), "{error}");
-        let shown = error.to_string();
-        assert!(shown.contains(path.to_str().unwrap()) && shown.contains(&format!("{mode:04o}")), "{shown}");
+        assert_refused(&path, &format!("is open to other users (mode {mode:04o})"));
     }
 }
 
@@ -92,7 +97,7 @@ fn another_group_may_read_only_a_file_of_root() {
 
     std::os::unix::fs::chown(&path, Some(4242), None).unwrap();
 
-    assert!(matches!(KeyRing::from_file(&path), Err(KeyError::Exposed { mode: 0o440, .. })));
+    assert_refused(&path, "is open to other users (mode 0440)");
 }
 
 #[test]
@@ -101,28 +106,21 @@ fn a_file_that_cannot_be_one_of_keys_is_refused_by_name() {
     let shown = KeyRing::from_file(&path).unwrap_err().to_string();
     assert!(shown.contains("keys: it is not text"), "{shown}");
     fs::write(&path, vec![b'#'; (64 << 10) + 1]).unwrap();
-    assert!(matches!(KeyRing::from_file(&path), Err(KeyError::File { problem: KeyProblem::TooLarge, .. })));
+    assert_refused(&path, "it is larger than 64 KiB");
     fs::write(&path, b"").unwrap();
-    assert!(matches!(KeyRing::from_file(&path), Err(KeyError::File { problem: KeyProblem::Empty, .. })));
+    assert_refused(&path, "it holds no key");
     // It looks like a regular file, but a read waits for the next kernel message.
     let kernel = PathBuf::from("/proc/kmsg");
     if kernel.exists() {
         assert!(KeyRing::from_file(&kernel).is_err());
     }
-    let missing = dir.path().join("missing");
-    assert!(
-        matches!(KeyRing::from_file(&missing), Err(KeyError::Unreadable { path, .. }) if path == missing)
-    );
-    let directory = KeyRing::from_file(dir.path());
-    assert!(matches!(directory, Err(KeyError::File { problem: KeyProblem::NotAFile, .. })));
+    assert_refused(&dir.path().join("missing"), "(os error 2)");
+    assert_refused(dir.path(), "it is not a regular file");
     let fifo = dir.path().join("fifo");
     let made = std::process::Command::new("mkfifo").arg(&fifo).status().is_ok_and(|status| status.success());
     if made {
-        let refused = KeyRing::from_file(&fifo);
-        assert!(
-            matches!(refused, Err(KeyError::File { problem: KeyProblem::NotAFile, .. })),
-            "it does not wait"
-        );
+        // It does not wait for the other end.
+        assert_refused(&fifo, "it is not a regular file");
     }
 }
 
