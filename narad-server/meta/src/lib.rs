@@ -10,6 +10,7 @@
 //! This crate is a part of narad-server. Any release can change its items.
 
 mod backend;
+mod change;
 mod compaction;
 mod coordinators;
 pub mod copy;
@@ -59,6 +60,7 @@ pub use self::{
     topic::{expects_default_group, is_queue},
     user::{external_user, is_external},
 };
+pub use change::Change;
 pub use database::RedbMetaStore;
 pub use error::MetaError;
 pub use group::{Group, GroupStart, is_group_name};

@@ -4,11 +4,12 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
+use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::{
-    Group, Learned, Link, Linked, MetaError, MoveStep, NewLink, SchemaVersion, TableChange, TableRefusal,
-    Topic, TopicChange, User, UserChange, journal::Changed,
+    Change, Group, Learned, Link, Linked, MetaError, MoveStep, NewLink, SchemaVersion, TableChange,
+    TableRefusal, Topic, TopicChange, User, UserChange, change::typed, journal::Changed,
 };
 
 /// Keeps a broker's metadata.
@@ -29,6 +30,9 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     /// answer covers at least that one. `None` means that anything may have changed.
     fn changed_since(&self, version: u64) -> Option<Changed>;
 
+    /// Makes a change, and returns its result as JSON. Callers use the typed methods below, which all lead here.
+    async fn make_change(&self, change: Change) -> Result<Value, MetaError>;
+
     /// Adds a topic and returns it with its version.
     ///
     /// # Errors
@@ -46,7 +50,9 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         topic: Topic,
         schema: Option<Arc<str>>,
         groups: Vec<Group>,
-    ) -> Result<Topic, MetaError>;
+    ) -> Result<Topic, MetaError> {
+        typed(self.make_change(Change::CreateTopic(topic, schema, groups)).await?)
+    }
 
     /// Adds a topic that is a child from the start, with or without its own schema. Makes all of the changes or none.
     ///
@@ -57,20 +63,26 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         child: Topic,
         schema: Option<Arc<str>>,
         link: NewLink,
-    ) -> Result<Linked, MetaError>;
+    ) -> Result<Linked, MetaError> {
+        typed(self.make_change(Change::CreateChild(child, schema, link)).await?)
+    }
 
     /// Makes a topic the child of another. The link gets an epoch that was never used before. A child without a schema
     /// gets the parent's current one as its first version.
     ///
     /// # Errors
     /// `Link` if a rule forbids it. `NotFound` if a topic does not exist or is another incarnation.
-    async fn attach(&self, child: &str, child_id: Incarnation, link: NewLink) -> Result<Linked, MetaError>;
+    async fn attach(&self, child: &str, child_id: Incarnation, link: NewLink) -> Result<Linked, MetaError> {
+        typed(self.make_change(Change::Attach(child.to_owned(), child_id, link)).await?)
+    }
 
     /// Removes the link of `child` with this `epoch`.
     ///
     /// # Errors
     /// `NotLinked` if there is no such link.
-    async fn detach(&self, child: &str, epoch: u64) -> Result<(), MetaError>;
+    async fn detach(&self, child: &str, epoch: u64) -> Result<(), MetaError> {
+        typed(self.make_change(Change::Detach(child.to_owned(), epoch)).await?)
+    }
 
     /// Returns all links, ordered by the child's name.
     async fn links(&self) -> Result<Vec<Link>, MetaError>;
@@ -91,17 +103,23 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         name: &str,
         id: Incarnation,
         change: TopicChange,
-    ) -> Result<Topic, MetaError>;
+    ) -> Result<Topic, MetaError> {
+        typed(self.make_change(Change::UpdateTopic(name.to_owned(), id, change)).await?)
+    }
 
     /// Adds new facts about topics' partitions to their history. An existing fact stays if it is later. Skips deleted
     /// topics, and changes no topic's version.
-    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError>;
+    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {
+        typed(self.make_change(Change::Remember(learned)).await?)
+    }
 
     /// Sets [`Topic::has_default_group`].
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation.
-    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError>;
+    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
+        typed(self.make_change(Change::NoteDefaultGroup(name.to_owned(), id)).await?)
+    }
 
     /// Changes [`Topic::table`] and, in the same step, the topic. Returns the whole topic, or why nothing was changed.
     ///
@@ -113,19 +131,25 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
         id: Incarnation,
         table: TableChange,
         change: TopicChange,
-    ) -> Result<Result<Topic, TableRefusal>, MetaError>;
+    ) -> Result<Result<Topic, TableRefusal>, MetaError> {
+        typed(self.make_change(Change::UpdateTable(name.to_owned(), id, table, change)).await?)
+    }
 
     /// Takes a step of a move between shards. Returns false if the step is refused.
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation.
-    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError>;
+    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
+        typed(self.make_change(Change::StepMove(name.to_owned(), id, step)).await?)
+    }
 
     /// Deletes a topic and its links. Its children become independent topics.
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation.
-    async fn delete_topic(&self, name: &str, id: Incarnation) -> Result<(), MetaError>;
+    async fn delete_topic(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
+        typed(self.make_change(Change::DeleteTopic(name.to_owned(), id)).await?)
+    }
 
     /// Returns all schema versions of the topic with this incarnation, in order.
     async fn schemas(&self, id: Incarnation) -> Result<Vec<SchemaVersion>, MetaError>;
@@ -138,7 +162,9 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// `NotFound` if the topic does not exist or is another incarnation. `TooManyGroups`.
-    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError>;
+    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
+        typed(self.make_change(Change::CreateGroup(topic.to_owned(), group)).await?)
+    }
 
     /// Returns the consumer groups of all topics.
     async fn groups(&self) -> Result<Vec<Group>, MetaError>;
@@ -147,10 +173,14 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError>;
 
     /// Stores when these groups were last used, and whether they have expired.
-    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError>;
+    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
+        typed(self.make_change(Change::TouchGroups(used)).await?)
+    }
 
     /// Deletes a consumer group, but never a later one of the same name. Does nothing if it no longer exists.
-    async fn delete_group(&self, group: Group) -> Result<(), MetaError>;
+    async fn delete_group(&self, group: Group) -> Result<(), MetaError> {
+        typed(self.make_change(Change::DeleteGroup(group)).await?)
+    }
 
     /// Returns true if a topic with this incarnation existed and was deleted. Its data may then be removed. Returns
     /// false if it never existed.
@@ -160,19 +190,25 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     async fn coordinators(&self) -> Result<BTreeMap<u32, u32>, MetaError>;
 
     /// Gives `slot` to `shard`, unless it has one. Returns the shard that it has.
-    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError>;
+    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
+        typed(self.make_change(Change::PickCoordinator(slot, shard)).await?)
+    }
 
     /// Returns the id of the metadata, if one is picked.
     async fn id(&self) -> Result<Option<u64>, MetaError>;
 
     /// Stores `id` as that of the metadata, unless they have one. Returns the stored id.
-    async fn pick_id(&self, id: u64) -> Result<u64, MetaError>;
+    async fn pick_id(&self, id: u64) -> Result<u64, MetaError> {
+        typed(self.make_change(Change::PickId(id)).await?)
+    }
 
     /// Adds a user and returns it with its version.
     ///
     /// # Errors
     /// `UserExists` if the name is taken.
-    async fn create_user(&self, user: User) -> Result<User, MetaError>;
+    async fn create_user(&self, user: User) -> Result<User, MetaError> {
+        typed(self.make_change(Change::CreateUser(user)).await?)
+    }
 
     /// Returns the user with exactly this name.
     async fn user(&self, name: &str) -> Result<Option<User>, MetaError>;
@@ -184,14 +220,18 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// `NoUser` if there is no such user. `UserChanged` if the password is not the one that `change` expects.
-    async fn update_user(&self, name: &str, change: UserChange) -> Result<User, MetaError>;
+    async fn update_user(&self, name: &str, change: UserChange) -> Result<User, MetaError> {
+        typed(self.make_change(Change::UpdateUser(name.to_owned(), change)).await?)
+    }
 
     /// Deletes a user. In the same step, its topics lose their owner, so that a later user of that name does not own
     /// them.
     ///
     /// # Errors
     /// `NoUser` if there is no such user.
-    async fn delete_user(&self, name: &str) -> Result<(), MetaError>;
+    async fn delete_user(&self, name: &str) -> Result<(), MetaError> {
+        typed(self.make_change(Change::DeleteUser(name.to_owned())).await?)
+    }
 
     /// Releases the store's resources. Every later call returns `Closed`.
     async fn close(&self);

@@ -10,17 +10,16 @@ use std::{
 use async_trait::async_trait;
 use narad_core::identity::Incarnation;
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
-use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::sync::watch;
 
 use super::{
-    change::{Change, decode, encode, read_answer},
+    change::{decode, encode, read_answer},
     image::{Image, Position},
     records::Records,
 };
 use crate::{
-    Group, Learned, Link, Linked, MetaError, MetaStore, MoveStep, NewLink, SchemaVersion, TableChange,
-    TableRefusal, Topic, TopicChange, User, UserChange,
+    Change, Group, Link, MetaError, MetaStore, SchemaVersion, Topic, User,
     journal::{Changed, Journal},
     reads,
 };
@@ -86,11 +85,6 @@ impl MetaCopy {
     fn records(&self) -> Result<MappedRwLockReadGuard<'_, Records>, MetaError> {
         RwLockReadGuard::try_map(self.records.read(), Option::as_ref).map_err(|_| MetaError::Closed)
     }
-
-    async fn change<T: DeserializeOwned>(&self, change: Change) -> Result<T, MetaError> {
-        drop(self.records()?);
-        read_answer(&self.leader.change(encode(&change)?).await?)
-    }
 }
 
 /// Returns what `copy` has loaded, for [`image_after`](super::image::image_after).
@@ -114,30 +108,9 @@ impl MetaStore for MetaCopy {
         self.journal.since(version)
     }
 
-    async fn create_topic_with(
-        &self,
-        topic: Topic,
-        schema: Option<Arc<str>>,
-        groups: Vec<Group>,
-    ) -> Result<Topic, MetaError> {
-        self.change(Change::CreateTopic(topic, schema, groups)).await
-    }
-
-    async fn create_child(
-        &self,
-        child: Topic,
-        schema: Option<Arc<str>>,
-        link: NewLink,
-    ) -> Result<Linked, MetaError> {
-        self.change(Change::CreateChild(child, schema, link)).await
-    }
-
-    async fn attach(&self, child: &str, child_id: Incarnation, link: NewLink) -> Result<Linked, MetaError> {
-        self.change(Change::Attach(child.to_owned(), child_id, link)).await
-    }
-
-    async fn detach(&self, child: &str, epoch: u64) -> Result<(), MetaError> {
-        self.change(Change::Detach(child.to_owned(), epoch)).await
+    async fn make_change(&self, change: Change) -> Result<Value, MetaError> {
+        drop(self.records()?);
+        read_answer(&self.leader.change(encode(&change)?).await?)
     }
 
     async fn links(&self) -> Result<Vec<Link>, MetaError> {
@@ -163,41 +136,6 @@ impl MetaStore for MetaCopy {
         Ok(listed(page.map(|(_, topic)| topic)))
     }
 
-    async fn update_topic(
-        &self,
-        name: &str,
-        id: Incarnation,
-        change: TopicChange,
-    ) -> Result<Topic, MetaError> {
-        self.change(Change::UpdateTopic(name.to_owned(), id, change)).await
-    }
-
-    async fn update_table(
-        &self,
-        name: &str,
-        id: Incarnation,
-        table: TableChange,
-        change: TopicChange,
-    ) -> Result<Result<Topic, TableRefusal>, MetaError> {
-        self.change(Change::UpdateTable(name.to_owned(), id, table, change)).await
-    }
-
-    async fn remember(&self, learned: Vec<Learned>) -> Result<(), MetaError> {
-        self.change(Change::Remember(learned)).await
-    }
-
-    async fn note_default_group(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
-        self.change(Change::NoteDefaultGroup(name.to_owned(), id)).await
-    }
-
-    async fn step_move(&self, name: &str, id: Incarnation, step: MoveStep) -> Result<bool, MetaError> {
-        self.change(Change::StepMove(name.to_owned(), id, step)).await
-    }
-
-    async fn delete_topic(&self, name: &str, id: Incarnation) -> Result<(), MetaError> {
-        self.change(Change::DeleteTopic(name.to_owned(), id)).await
-    }
-
     async fn schemas(&self, id: Incarnation) -> Result<Vec<SchemaVersion>, MetaError> {
         Ok(self.records()?.schemas.get(&id).cloned().unwrap_or_default())
     }
@@ -211,24 +149,12 @@ impl MetaStore for MetaCopy {
             .map(|schema| schema.text))
     }
 
-    async fn create_group(&self, topic: &str, group: Group) -> Result<Group, MetaError> {
-        self.change(Change::CreateGroup(topic.to_owned(), group)).await
-    }
-
     async fn groups(&self) -> Result<Vec<Group>, MetaError> {
         Ok(listed(self.records()?.groups.values().flatten()))
     }
 
     async fn groups_of(&self, topic: Incarnation) -> Result<Vec<Group>, MetaError> {
         Ok(listed(self.records()?.groups.get(&topic).into_iter().flatten()))
-    }
-
-    async fn touch_groups(&self, used: Vec<Group>) -> Result<(), MetaError> {
-        self.change(Change::TouchGroups(used)).await
-    }
-
-    async fn delete_group(&self, group: Group) -> Result<(), MetaError> {
-        self.change(Change::DeleteGroup(group)).await
     }
 
     async fn is_deleted(&self, id: Incarnation) -> Result<bool, MetaError> {
@@ -243,20 +169,8 @@ impl MetaStore for MetaCopy {
         Ok(self.records()?.coordinators.clone())
     }
 
-    async fn pick_coordinator(&self, slot: u32, shard: u32) -> Result<u32, MetaError> {
-        self.change(Change::PickCoordinator(slot, shard)).await
-    }
-
     async fn id(&self) -> Result<Option<u64>, MetaError> {
         Ok(self.records()?.id)
-    }
-
-    async fn pick_id(&self, id: u64) -> Result<u64, MetaError> {
-        self.change(Change::PickId(id)).await
-    }
-
-    async fn create_user(&self, user: User) -> Result<User, MetaError> {
-        self.change(Change::CreateUser(user)).await
     }
 
     async fn user(&self, name: &str) -> Result<Option<User>, MetaError> {
@@ -266,14 +180,6 @@ impl MetaStore for MetaCopy {
 
     async fn users(&self) -> Result<Vec<User>, MetaError> {
         Ok(listed(self.records()?.users.values()))
-    }
-
-    async fn update_user(&self, name: &str, change: UserChange) -> Result<User, MetaError> {
-        self.change(Change::UpdateUser(name.to_owned(), change)).await
-    }
-
-    async fn delete_user(&self, name: &str) -> Result<(), MetaError> {
-        self.change(Change::DeleteUser(name.to_owned())).await
     }
 
     async fn close(&self) {
