@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use crate::{LinkRefusal, group::MAX_GROUPS};
 
 /// Why a metastore operation failed.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum MetaError {
     /// A topic has this name, or one that differs only in case.
@@ -67,6 +67,7 @@ pub enum MetaError {
     #[error("no space left for metadata: {source}")]
     DiskFull {
         /// The store's error.
+        #[serde(with = "text")]
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
     /// This version of the program cannot read the record. Use the version that wrote it.
@@ -91,6 +92,7 @@ pub enum MetaError {
         /// The file.
         path: PathBuf,
         /// The store's error.
+        #[serde(with = "text")]
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
     /// The store failed before the operation began, or during a read. Nothing was changed. Retry: the next call reopens
@@ -98,6 +100,7 @@ pub enum MetaError {
     #[error("the metastore is not available: {source}")]
     Unavailable {
         /// The store's error.
+        #[serde(with = "text")]
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
     /// The store was closed.
@@ -107,6 +110,24 @@ pub enum MetaError {
     #[error("the metastore failed: {source}")]
     Failed {
         /// The store's error.
+        #[serde(with = "text")]
         source: Arc<dyn std::error::Error + Send + Sync>,
     },
+}
+
+/// Sends a source to another node as its text.
+mod text {
+    use std::{error::Error, sync::Arc};
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    type Source = Arc<dyn Error + Send + Sync>;
+
+    pub(super) fn serialize<S: Serializer>(source: &Source, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(source)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Source, D::Error> {
+        Ok(Arc::from(Box::<dyn Error + Send + Sync>::from(String::deserialize(from)?)))
+    }
 }

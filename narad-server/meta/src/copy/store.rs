@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::{
-    change::{decode, encode, read_answer},
+    change::{decode, encode},
     image::{Image, Position},
     records::Records,
 };
@@ -110,7 +110,8 @@ impl MetaStore for MetaCopy {
 
     async fn make_change(&self, change: Change) -> Result<Value, MetaError> {
         drop(self.records()?);
-        read_answer(&self.leader.change(encode(&change)?).await?)
+        let answer = self.leader.change(encode(&change)?).await?;
+        decode::<Result<Value, MetaError>>(&answer)?
     }
 
     async fn links(&self) -> Result<Vec<Link>, MetaError> {
