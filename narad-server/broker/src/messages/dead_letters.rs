@@ -48,10 +48,6 @@ pub(crate) struct Copies(pub(crate) Weak<Messages>);
 
 #[async_trait]
 impl DeadLetters for Copies {
-    async fn copy(&self, letter: DeadLetter) -> bool {
-        self.copy_each(vec![letter]).await == [true]
-    }
-
     async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
         let mut copied = vec![false; letters.len()];
         if let Some(messages) = self.0.upgrade()

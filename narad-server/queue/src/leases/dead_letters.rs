@@ -1,7 +1,7 @@
 //! Moves messages to their dead-letter topic. The copy is committed first, then the message is settled.
 //!
 //! `PartitionQueue::put_back` in `partition/aside.rs` decides that a message was delivered too often; `set_limit` in
-//! the same file does so when the limit changes. The broker implements [`DeadLetters::copy`] in
+//! the same file does so when the limit changes. The broker implements [`DeadLetters::copy_each`] in
 //! `broker/src/messages/dead_letters.rs`.
 
 use std::{fmt::Debug, panic::AssertUnwindSafe, sync::Arc, time::Duration};
@@ -51,19 +51,9 @@ pub struct DeadLetter {
 /// Copies messages to dead-letter topics.
 #[async_trait]
 pub trait DeadLetters: Debug + Send + Sync + 'static {
-    /// Copies a message to its dead-letter topic. Returns true once the copy is durable. Returns false if the topic
-    /// cannot accept it now; the queue then retries.
-    async fn copy(&self, letter: DeadLetter) -> bool;
-
-    /// Like [`copy`](Self::copy), for several messages of one topic. Returns each outcome. No message overtakes one
-    /// of its key.
-    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
-        let mut copied = Vec::new();
-        for letter in letters {
-            copied.push(copied.last() != Some(&false) && self.copy(letter).await);
-        }
-        copied
-    }
+    /// Copies messages of one topic to its dead-letter topic. No message overtakes one of its key. Returns true for each
+    /// copy that is durable, and false for each that the topic cannot accept now; the queue then retries.
+    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool>;
 }
 
 /// A message that was taken from its queue to be copied.

@@ -37,10 +37,6 @@ struct Batches(Mutex<Vec<Vec<u64>>>);
 
 #[async_trait]
 impl DeadLetters for Batches {
-    async fn copy(&self, _: DeadLetter) -> bool {
-        false
-    }
-
     async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
         let offsets = letters.iter().map(|letter| letter.record.offset.get());
         self.0.lock().push(offsets.clone().collect());
@@ -146,25 +142,4 @@ async fn many_dead_letters_share_a_batch_and_go_apart_after_a_failure() {
     let batches = batches.0.lock();
     assert_eq!(batches[0], Vec::from_iter(0..100));
     assert_eq!(batches[1].len(), 1);
-}
-
-/// Like [`Batches`], for one message at a time.
-#[derive(Debug, Default)]
-struct Singly(Batches);
-
-#[async_trait]
-impl DeadLetters for Singly {
-    async fn copy(&self, letter: DeadLetter) -> bool {
-        self.0.copy_each(vec![letter]).await[0]
-    }
-}
-
-#[tokio::test]
-async fn single_copies_end_at_the_first_refusal() {
-    let (bed, singly) = (Bed::open(&SimDisk::new(seed())), Arc::new(Singly::default()));
-    bed.queues.set_dead_letters(Arc::<Singly>::clone(&singly));
-
-    die_in_a_run(bed, "x", |_| {}).await;
-
-    assert_eq!(*singly.0.0.lock(), [[0], [1]]);
 }

@@ -28,9 +28,11 @@ pub(crate) struct Slow(pub(crate) Semaphore);
 
 #[async_trait]
 impl DeadLetters for Slow {
-    async fn copy(&self, _: DeadLetter) -> bool {
-        self.0.acquire().await.unwrap().forget();
-        true
+    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
+        for _ in 0..letters.len() {
+            self.0.acquire().await.unwrap().forget();
+        }
+        vec![true; letters.len()]
     }
 }
 
@@ -73,9 +75,9 @@ struct PanicsOnce(AtomicBool);
 
 #[async_trait]
 impl DeadLetters for PanicsOnce {
-    async fn copy(&self, _: DeadLetter) -> bool {
+    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
         assert!(self.0.swap(true, Ordering::Relaxed), "the first copy panics");
-        true
+        vec![true; letters.len()]
     }
 }
 

@@ -46,12 +46,12 @@ struct Dead {
 
 #[async_trait]
 impl DeadLetters for Dead {
-    async fn copy(&self, letter: DeadLetter) -> bool {
+    async fn copy_each(&self, letters: Vec<DeadLetter>) -> Vec<bool> {
         let takes = !self.is_away.load(Ordering::SeqCst);
         if takes {
-            self.copies.lock().insert((letter.group.id, letter.record.offset.get()));
+            self.copies.lock().extend(letters.iter().map(|one| (one.group.id, one.record.offset.get())));
         }
-        takes
+        vec![takes; letters.len()]
     }
 }
 
