@@ -151,21 +151,11 @@ impl Queues {
         Ok(())
     }
 
-    /// Moves a leased message to the dead-letter topic, with `reason`. Its lease ends. When this returns `Ok`, the copy
-    /// survives a crash.
+    /// Moves leased messages to the dead-letter topic in order, with `reason`. Their leases end. Returns each outcome:
+    /// after `Ok` the copy survives a crash, and after `NotMoved` the message is moved later.
     ///
     /// # Errors
-    /// `Gone` as in [`settle`](Self::settle). `NotMoved` if the message is moved later.
-    pub async fn reject(
-        &self,
-        topic: &QueueTopic,
-        receipt: Receipt,
-        reason: Arc<str>,
-    ) -> Result<(), QueueError> {
-        self.reject_each(topic, &[receipt], reason).await?.into_iter().collect()
-    }
-
-    /// Like [`reject`](Self::reject), for several leases. Tries them in order, and returns each outcome.
+    /// `Gone` as in [`settle`](Self::settle), for one lease or for all.
     pub async fn reject_each(
         &self,
         topic: &QueueTopic,

@@ -106,7 +106,8 @@ async fn a_reject_frees_its_place_in_flight_before_the_copy_is_made() {
     assert!(poll(&mut waiting).is_none());
     rest().await;
 
-    let mut reject = Box::pin(bed.queues.reject(&bed.topic, first.receipt, "why".into()));
+    let receipts = [first.receipt];
+    let mut reject = Box::pin(bed.queues.reject_each(&bed.topic, &receipts, "why".into()));
 
     assert!(poll(&mut reject).is_none(), "the dead-letter topic hangs");
     // No other task has run since the reject.

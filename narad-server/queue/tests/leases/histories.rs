@@ -206,7 +206,8 @@ impl World {
             2 => {
                 self.dead.is_away.store(self.random.random_ratio(1, 3), Ordering::SeqCst);
                 // If it is away, the queue tries again.
-                let rejected = self.queues.reject(&topic, delivery.receipt, "why".into()).await;
+                let rejected = self.queues.reject_each(&topic, &[delivery.receipt], "why".into()).await;
+                let rejected = rejected.and_then(|mut outcomes| outcomes.remove(0));
                 assert_eq!(matches!(rejected, Err(QueueError::Gone)), !is_valid, "{rejected:?}");
                 self.dead.is_away.store(false, Ordering::SeqCst);
                 if is_valid {

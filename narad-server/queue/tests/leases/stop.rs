@@ -15,7 +15,7 @@ async fn a_stop_waits_until_its_deadline_for_a_reject_whose_caller_has_gone() {
     let (bed, dead) = bed_with_dead_letters();
     bed.put(0, &["first"]);
     let receipt = bed.next().await.receipt;
-    assert!(poll(&mut Box::pin(bed.queues.reject(&bed.topic, receipt, "why".into()))).is_none());
+    assert!(poll(&mut Box::pin(bed.queues.reject_each(&bed.topic, &[receipt], "why".into()))).is_none());
     timeout(BOUND, bed.queues.stop_dead_letters(Duration::from_millis(1))).await.unwrap();
     let mut stop = Box::pin(bed.queues.stop_dead_letters(HOUR));
     assert!(poll(&mut stop).is_none(), "the dead-letter topic hangs");
@@ -35,7 +35,7 @@ async fn after_a_stop_only_a_reject_begins_a_move() {
 
     bed.settle(&returned, Settle::Release { after: Duration::ZERO }).await.unwrap();
     rest().await;
-    bed.queues.reject(&bed.topic, rejected.receipt, "why".into()).await.unwrap();
+    bed.queues.reject_each(&bed.topic, &[rejected.receipt], "why".into()).await.unwrap().remove(0).unwrap();
 
     assert_eq!(dead.0.available_permits(), 1);
 }
