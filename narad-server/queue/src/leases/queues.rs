@@ -17,12 +17,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    Consume, DeadLetters, Delivery, Group, QueueError, QueueTopic, Receipt, Settle, consume,
-    group::QueueId,
-    partition::{PartitionQueue, SavedQueue},
-    pump,
-    shared::Shared,
-    signals::Signals,
+    Consume, DeadLetters, Delivery, Group, QueueError, QueueTopic, Receipt, Settle, consume, group::QueueId,
+    partition::SavedQueue, pump, shared::Shared, signals::Signals, topic::Cell,
 };
 
 /// How many deleted incarnations to remember, so that a late request does not recreate their queue.
@@ -297,35 +293,30 @@ impl Queues {
     /// Returns the partitions, with their topics, that give out nothing new to a group because more than ten million
     /// delivered messages wait for a retry or for the dead-letter topic.
     pub fn crowded(&self) -> BTreeSet<(Arc<str>, PartitionId)> {
-        let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
-        let mut crowded = BTreeSet::new();
-        for queue in queues {
-            queue.with(|state| {
-                let cells = state.cells.iter().zip((0..).map(PartitionId));
-                let cells =
-                    cells.filter(|(cell, _)| cell.queue.as_ref().is_some_and(PartitionQueue::is_crowded));
-                crowded.extend(cells.map(|(_, partition)| (Arc::clone(&state.topic.spec.name), partition)));
-            });
-        }
-        crowded
+        self.find_in_cells(|cell| cell.queue.as_ref()?.is_crowded().then_some(())).into_keys().collect()
     }
 
     /// Returns the partitions in which consumers wait for a record that could not be read, each with the reason.
     pub fn failed_reads(&self) -> BTreeMap<(Arc<str>, PartitionId), String> {
+        self.find_in_cells(|cell| {
+            let (offset, reason) = cell.failed_read.as_ref()?;
+            (cell.queue.as_ref()?.first_unsettled() <= *offset).then(|| reason.clone())
+        })
+    }
+
+    /// Returns what `find` finds in the partitions of all groups, by topic and partition.
+    fn find_in_cells<T>(&self, find: impl Fn(&Cell) -> Option<T>) -> BTreeMap<(Arc<str>, PartitionId), T> {
         let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
-        let mut failed = BTreeMap::new();
+        let mut found = BTreeMap::new();
         for queue in queues {
             queue.with(|state| {
                 for (cell, partition) in state.cells.iter().zip((0..).map(PartitionId)) {
-                    if let Some((offset, reason)) = &cell.failed_read
-                        && cell.queue.as_ref().is_some_and(|queue| queue.first_unsettled() <= *offset)
-                    {
-                        failed.insert((Arc::clone(&state.topic.spec.name), partition), reason.clone());
-                    }
+                    found
+                        .extend(find(cell).map(|one| ((Arc::clone(&state.topic.spec.name), partition), one)));
                 }
             });
         }
-        failed
+        found
     }
 
     /// Returns the messages that keep a frontier from moving, because they fail again and again.
