@@ -67,7 +67,7 @@ struct Lease {
 }
 
 /// The queue state of one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct PartitionQueue {
     /// All offsets below this are settled or set aside.
     base: Offset,
@@ -104,25 +104,7 @@ pub(super) struct PartitionQueue {
 
 impl PartitionQueue {
     fn from_start(base: Offset) -> Self {
-        Self {
-            base,
-            next: base,
-            passed: OffsetSet::default(),
-            acked_in_position: Vec::new(),
-            leases: BTreeMap::new(),
-            expiries: BTreeSet::new(),
-            picked: BTreeSet::new(),
-            returned: BTreeSet::new(),
-            recalled: BTreeSet::new(),
-            unsettled: Unsettled::default(),
-            parked: Parked::default(),
-            turns: Turns::default(),
-            most_in_full: MOST_IN_FULL,
-            has_dead_letter: false,
-            max_deliveries: 0,
-            has_details: false,
-            has_changed: false,
-        }
+        Self { base, next: base, most_in_full: MOST_IN_FULL, ..Self::default() }
     }
 
     /// Returns the highest offset up to which everything is settled.
