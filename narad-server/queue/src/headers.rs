@@ -16,15 +16,10 @@ pub const PRODUCER: &str = "narad-producer";
 /// The prefix of the headers in which a front end keeps its own data. They stay with each copy of a message.
 pub const OF_FRONT_END: &str = "narad-x-";
 
-/// Returns the value of one of the broker's headers.
-pub fn own<'h>(headers: &'h Headers, name: &str) -> Option<&'h [u8]> {
-    headers.get(name)
-}
-
 /// Removes one of the broker's headers, if it is there.
 #[inline]
 pub fn remove(headers: &mut Headers, name: &str) {
-    if !headers.is_empty() && own(headers, name).is_some() {
+    if !headers.is_empty() && headers.get(name).is_some() {
         // This fails only for empty names, and these headers have none.
         *headers = Headers::new(headers.iter().filter(|(found, _)| *found != name)).unwrap_or_default();
     }

@@ -1,7 +1,6 @@
 //! Refuses to copy an encrypted message to a topic that would store it in clear.
 
 use narad_core::format::Record;
-use narad_queue::headers::own;
 
 use super::dead_letters::DEAD_TOPIC;
 use crate::{BrokerError, topics::TopicEntry};
@@ -25,7 +24,7 @@ pub(super) fn check_stays_encrypted(
 /// Like [`check_stays_encrypted`], for a redrive. A dead letter may go back to where it came from, but not to a later topic of
 /// that name.
 pub(super) fn check_redrive(from: &TopicEntry, to: &TopicEntry, letter: &Record) -> Result<(), BrokerError> {
-    let goes_back = own(&letter.headers, DEAD_TOPIC) == Some(to.topic.name.as_bytes())
+    let goes_back = letter.headers.get(DEAD_TOPIC) == Some(to.topic.name.as_bytes())
         && to.topic.created_at_ms <= letter.committed_at_ms;
     if goes_back { Ok(()) } else { check_stays_encrypted(from, to, "to") }
 }

@@ -10,7 +10,6 @@ use narad_core::{
     format::{Offset, Record},
     log::Compacted,
 };
-use narad_queue::headers::own;
 use narad_security::Caller;
 
 use super::{
@@ -129,8 +128,8 @@ impl Messages {
         if holder.topic.parent.as_ref().is_some_and(|link| link.id == source.id) {
             return Origin::Source;
         }
-        let Some(last) = own(&record.headers, DEAD_TOPIC) else { return Origin::Unknown };
-        let first = own(&record.headers, FIRST_TOPIC).unwrap_or(last);
+        let Some(last) = record.headers.get(DEAD_TOPIC) else { return Origin::Unknown };
+        let first = record.headers.get(FIRST_TOPIC).unwrap_or(last);
         if last == source.name.as_bytes() || family.names.contains(first) {
             return Origin::Source;
         }

@@ -14,7 +14,7 @@ use narad_core::{
 };
 use narad_meta::Action;
 use narad_queue::{
-    headers::{DELIVER_AT, GROUP, own},
+    headers::{DELIVER_AT, GROUP},
     leases::{Delivery, Receipt, Settle},
 };
 use narad_security::{Caller, quotas::Exceeded};
@@ -307,7 +307,7 @@ impl Messages {
     /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or
     /// group is gone, or the caller may not produce there.
     async fn origin(&self, redrive: &mut Redrive<'_>, headers: &Headers) -> Option<Target> {
-        let text = |name| own(headers, name).and_then(|value| std::str::from_utf8(value).ok());
+        let text = |name| headers.get(name).and_then(|value| std::str::from_utf8(value).ok());
         let name = text(DEAD_TOPIC).filter(|name| !redrive.missing.contains(*name))?;
         let group = text(DEAD_GROUP).unwrap_or_default();
         let Ok(topic) = self.topics.get(name).await else {
@@ -331,6 +331,6 @@ fn check_not_compacted(target: &TopicEntry) -> Result<(), BrokerError> {
 
 /// Returns when a message was both committed and due.
 fn available_at_ms(record: &Record) -> i64 {
-    let due = own(&record.headers, DELIVER_AT).and_then(|due| str::from_utf8(due).ok()?.parse::<i64>().ok());
+    let due = record.headers.get(DELIVER_AT).and_then(|due| str::from_utf8(due).ok()?.parse::<i64>().ok());
     due.unwrap_or(i64::MIN).max(record.committed_at_ms)
 }

@@ -124,9 +124,8 @@ impl Copy<'_> {
             return Ok(due.map_or(Pass::Failed, Pass::Due));
         }
         // Skip messages redriven from a dead-letter topic: they are for one group, and the children already got them.
-        let is_for_child = |record: &Record| {
-            record.offset < reached && headers::own(&record.headers, headers::GROUP).is_none()
-        };
+        let is_for_child =
+            |record: &Record| record.offset < reached && record.headers.get(headers::GROUP).is_none();
         let mut records: Vec<Record> = records.into_iter().filter(is_for_child).collect();
         records.iter_mut().for_each(|record| headers::remove(&mut record.headers, headers::PRODUCER));
         progress.head_due_ms = records.first().map(|record| self.due_ms(record, now));

@@ -6,7 +6,7 @@ use crate::partitioner;
 use narad_core::format::{Headers, Record};
 
 use super::{Receipt, due::Due, partition::PartitionQueue, shared::Shared, topic::State};
-use crate::headers::{GROUP, own};
+use crate::headers::GROUP;
 
 impl State {
     /// Starts the lease of a record for `length`, and returns how often the record was delivered, including this time.
@@ -61,7 +61,7 @@ impl State {
 
     /// Returns whether a message is for this group, and when it is due.
     pub(super) fn read(&self, headers: &Headers, shared: &Shared) -> (bool, Option<Due>) {
-        let group = own(headers, GROUP);
+        let group = headers.get(GROUP);
         (group.is_none_or(|group| group == self.topic.group.name.as_bytes()), shared.due(headers))
     }
 }

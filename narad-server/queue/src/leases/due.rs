@@ -6,7 +6,7 @@ use std::time::Duration;
 use narad_core::{clock::Clock, format::Headers, units::duration::millis};
 
 use super::{Queues, shared::Shared};
-use crate::headers::{DELIVER_AT, DUE, own};
+use crate::headers::{DELIVER_AT, DUE};
 
 /// The time that a message waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +68,7 @@ impl Shared {
 
     /// Returns when a message with these headers is due, if it has a time.
     pub(super) fn due(&self, headers: &Headers) -> Option<Due> {
-        let text = |name| std::str::from_utf8(own(headers, name)?).ok();
+        let text = |name| std::str::from_utf8(headers.get(name)?).ok();
         let wall = text(DELIVER_AT)?.parse().ok()?;
         let steady = text(DUE).and_then(|due| due.strip_prefix(&self.run)?.parse().ok());
         Some(steady.map_or(Due::Wall(wall), Due::Steady))
@@ -83,7 +83,7 @@ impl Queues {
 
     /// Returns how long a message with the header [`DUE`] still has to wait. Other queues cannot read that header.
     pub fn due_in(&self, headers: &Headers) -> Option<Duration> {
-        own(headers, DUE)?;
+        headers.get(DUE)?;
         let left = self.shared.due(headers)?.left(self.shared.clocks());
         Some(Duration::from_millis(u64::try_from(left).unwrap_or_default()))
     }

@@ -1,7 +1,7 @@
 //! The sequence of a batch, and the header that stores it with the batch's last record.
 
 use narad_core::format::Headers;
-use narad_queue::headers::{PRODUCER, own};
+use narad_queue::headers::PRODUCER;
 
 /// Sequence numbers wrap here.
 const WRAP: u32 = 1 << 31;
@@ -60,7 +60,7 @@ impl Mark {
 
     /// Returns the mark among `headers`, if there is one.
     pub(super) fn find(headers: &Headers) -> Option<Self> {
-        let mut numbers = str::from_utf8(own(headers, PRODUCER)?).ok()?.split(' ');
+        let mut numbers = str::from_utf8(headers.get(PRODUCER)?).ok()?.split(' ');
         let producer = numbers.next()?.parse().ok()?;
         let epoch = numbers.next()?.parse().ok()?;
         let first = numbers.next()?.parse().ok()?;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::shard::Staged;
 use narad_core::{format::Headers, identity::PartitionId};
-use narad_queue::headers::{DELIVER_AT, own};
+use narad_queue::headers::DELIVER_AT;
 use narad_security::quotas::Exceeded;
 
 use crate::shard::{Hosted, Shard};
@@ -42,7 +42,7 @@ fn due_ms(headers: &Headers) -> Option<i64> {
     if headers.is_empty() {
         return None;
     }
-    str::from_utf8(own(headers, DELIVER_AT)?).ok()?.parse().ok()
+    str::from_utf8(headers.get(DELIVER_AT)?).ok()?.parse().ok()
 }
 
 /// Returns the partition and the time of each delayed message.
