@@ -84,7 +84,7 @@ impl Session {
         reached.map_err(|error| BrokerError::InDoubt(format!("the change is made, but {error}")))?;
         // Counters, quotas and root's password file would follow by themselves, but only within a second.
         match request {
-            Request::CreateTopic { name, .. } => _ = topics.get(&name).await,
+            Request::CreateTopic(new) => _ = topics.get(&new.name).await,
             Request::DeleteTopic(topic) => _ = topics.get(&topic.name).await,
             Request::CreateUser(_)
             | Request::SetLimits { .. }

@@ -4,9 +4,7 @@
 
 use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
-use narad_meta::{
-    Action, GivenSettings, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User,
-};
+use narad_meta::{Action, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User};
 use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
@@ -24,24 +22,16 @@ use crate::{
         },
     },
     shard::Seek,
-    topics::{ChildOf, NewTopic, TopicEdit},
+    topics::{NewTopic, TopicEdit},
     users::NewPassword,
 };
 
 /// A change. The public method that asks for it has its description.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Request {
-    CreateTopic {
-        name: String,
-        settings: GivenSettings,
-        schema: Option<String>,
-        /// The parent, and the delay in milliseconds.
-        parent: Option<(TopicRef, u64)>,
-        spread: Option<bool>,
-        table: TableChange,
-    },
-    UpdateTopic(TopicRef, #[serde(with = "Edit")] TopicEdit),
-    UpdateTable(TopicRef, TableChange, #[serde(with = "Edit")] TopicEdit),
+    CreateTopic(Box<NewTopic>),
+    UpdateTopic(TopicRef, TopicEdit),
+    UpdateTable(TopicRef, TableChange, TopicEdit),
     RemoveSchema(TopicRef),
     DeleteTopic(TopicRef),
     AcceptLoss(TopicRef),
@@ -128,14 +118,6 @@ pub(super) enum Request {
     },
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "TopicEdit")]
-struct Edit {
-    settings: GivenSettings,
-    schema: Option<String>,
-    schema_base_version: Option<u32>,
-}
-
 impl Session {
     /// Checks that the caller may make a change, and makes it.
     pub(super) fn run(&self, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {
@@ -143,14 +125,13 @@ impl Session {
             let (caller, parts) = (&self.caller, &self.parts);
             let (topics, users, shards) = (&parts.topics, &parts.users, &parts.shards);
             Ok(match request {
-                Request::CreateTopic { name, settings, schema, parent, spread, table } => {
-                    self.check(Action::Create, &name)?;
-                    let mut new = NewTopic { name, settings, schema, parent: None, spread, table };
-                    if let Some((parent, delay_ms)) = parent {
-                        new.parent =
-                            Some(ChildOf { parent: self.still_owned(&parent).await?.record(), delay_ms });
+                Request::CreateTopic(mut new) => {
+                    self.check(Action::Create, &new.name)?;
+                    if let Some(of) = &mut new.parent {
+                        // The caller's record of the parent may be old.
+                        of.parent = self.still_owned(&TopicRef::of(&of.parent)).await?.record();
                     }
-                    topics.create(caller, new).await?.into()
+                    topics.create(caller, *new).await?.into()
                 }
                 Request::UpdateTopic(topic, edit) => {
                     let entry = self.still_owned(&topic).await?;

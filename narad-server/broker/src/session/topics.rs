@@ -123,9 +123,7 @@ impl Session {
             .with("schema", new.schema.is_some().then_some(true))
             .with("parent", new.parent.as_ref().map(|of| &*of.parent.name))
             .with("delay_ms", new.parent.as_ref().map(|of| of.delay_ms));
-        let NewTopic { name, settings, schema, parent, spread, table } = new;
-        let parent = parent.map(|of| (TopicRef::of(&of.parent), of.delay_ms));
-        self.change(change, Request::CreateTopic { name, settings, schema, parent, spread, table }).await
+        self.change(change, Request::CreateTopic(Box::new(new))).await
     }
 
     /// Changes `topic`, but never a later topic of the same name. Open logs, waiting consumers and produces use the new

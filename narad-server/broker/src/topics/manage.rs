@@ -11,6 +11,7 @@ use narad_meta::{
     Durability, GivenSettings, MetaError, SchemaChange, TableChange, Topic, TopicChange, TopicSettings,
 };
 use narad_security::{Caller, quotas::Exceeded};
+use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::{Planned, TopicEntry, Topics, old_delays::DELAYED_UNTIL, table::sets_policy};
@@ -32,7 +33,7 @@ const DOUBT_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAGE: usize = 1000;
 
 /// A topic to be created.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTopic {
     /// Its name: 1 to 200 of `A-Z a-z 0-9 . _ -`, neither `.` nor `..`.
     pub name: String,
@@ -51,7 +52,7 @@ pub struct NewTopic {
 }
 
 /// The parent of a new topic, and the delay.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChildOf {
     /// The parent.
     pub parent: Topic,
@@ -60,7 +61,7 @@ pub struct ChildOf {
 }
 
 /// The changes to a topic. What is `None` stays as it is.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicEdit {
     /// The new settings. `visibility_timeout_ms` cannot change, and `partitions` can only grow.
     pub settings: GivenSettings,
