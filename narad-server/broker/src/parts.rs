@@ -68,7 +68,7 @@ impl Parts {
             expire_offset_groups(&shards);
             let body_bytes = settings.max_request_memory_bytes.unwrap_or(256 << 20);
             let memory = Memory::new(body_bytes);
-            let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), memory.clone(), &settings));
+            let topics = Arc::new(Topics::new(&runtime, Arc::clone(&shards), memory.clone()));
             if shards.is_node() {
                 topics.follow_deletes();
             }

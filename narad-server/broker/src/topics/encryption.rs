@@ -123,7 +123,7 @@ impl Topics {
         for source in sources {
             let source = self.get(&source.name).await.ok();
             let Some(source) = source.filter(|one| one.hosted.is_encrypted() == Some(true)) else { continue };
-            let codec: &Value = source.topic.settings.codec.as_ref().unwrap_or(self.defaults.codec());
+            let codec = source.topic.settings.codec.as_ref().unwrap_or(&self.configuration().storage.codec);
             // The flag says that the targets of the topic are done.
             let mut path = vec![(Arc::clone(&source.topic), false)];
             while let Some((topic, is_done)) = path.pop() {

@@ -8,36 +8,15 @@ use narad_meta::{
     checked_retention,
 };
 use narad_security::Caller;
-use serde_json::Value;
 
 use super::{Planned, TopicEdit, Topics};
 use crate::{BrokerError, routing::calls, settings::BrokerSettings};
 
-/// What the configuration says about the settings of topics.
-pub(super) struct Defaults {
-    settings: TopicSettings,
-    /// Used only with a bucket.
-    durability: Durability,
-    codec: Value,
-    max_partitions: u32,
-}
-
-impl Defaults {
-    pub(super) fn codec(&self) -> &Value {
-        &self.codec
-    }
-
-    pub(super) fn of(settings: &BrokerSettings) -> Self {
-        Self {
-            settings: settings.topic.settings(),
-            durability: settings.storage.durability,
-            codec: settings.storage.codec.clone(),
-            max_partitions: settings.topic.max_partitions,
-        }
-    }
-}
-
 impl Topics {
+    pub(super) fn configuration(&self) -> &BrokerSettings {
+        &self.shards.common.settings
+    }
+
     /// Returns a topic with the settings in `given`, and with the defaults for the others. Does not store it.
     ///
     /// # Errors
@@ -49,7 +28,7 @@ impl Topics {
         name: &str,
         given: GivenSettings,
     ) -> Result<Topic, BrokerError> {
-        let mut settings = self.defaults.settings.clone();
+        let mut settings = self.configuration().topic.settings();
         let given = self.checked(caller, given, &settings).await?;
         let valid = TopicName::new(name).map_err(|_| BrokerError::TopicName(name.to_owned()))?;
         check_topic_name(name).map_err(|error| BrokerError::invalid("name", error.to_string()))?;
@@ -115,7 +94,7 @@ impl Topics {
         changed.settings.set(change.settings.clone());
         self.check_encrypted_links(caller, &changed, Some(topic), planned).await?;
         if change.settings.codec.is_some() {
-            change.default_codec = Some(self.defaults.codec.clone());
+            change.default_codec = Some(self.configuration().storage.codec.clone());
         }
         match &edit.schema {
             Some(text) => self.schemas.add_to(topic, change, text, edit.schema_base_version).await,
@@ -135,12 +114,12 @@ impl Topics {
         given: GivenSettings,
         current: &TopicSettings,
     ) -> Result<GivenSettings, BrokerError> {
-        let given = given.with_defaults(&self.defaults.settings);
+        let given = given.with_defaults(&self.configuration().topic.settings());
         calls::changes::check_plugins(&self.shards, given, current.clone(), caller.is_admin()).await
     }
 
     fn check_partitions(&self, partitions: u32) -> Result<(), BrokerError> {
-        let most = self.defaults.max_partitions;
+        let most = self.configuration().topic.max_partitions;
         if (1..=most).contains(&partitions) {
             return Ok(());
         }
@@ -167,7 +146,7 @@ impl Topics {
             (Some(Durability::Local), Some(topic)) if !topic.settings.is_local() => {
                 Err(BrokerError::InBucket(Arc::clone(&topic.name)))
             }
-            (None, None) => Ok(Some(self.defaults.durability)),
+            (None, None) => Ok(Some(self.configuration().storage.durability)),
             (given, _) => Ok(given),
         }
     }

@@ -12,15 +12,11 @@ use narad_core::{
 use narad_meta::{Topic, TopicName};
 use narad_security::quotas::RateLimits;
 
-use super::{
-    TopicLife, counters::PartitionCounters, deletes::Deletes, old_delays::Search, schemas::Schemas,
-    settings::Defaults,
-};
+use super::{TopicLife, counters::PartitionCounters, deletes::Deletes, old_delays::Search, schemas::Schemas};
 use crate::{
     BrokerError,
     memory::Memory,
     routing::Shards,
-    settings::BrokerSettings,
     shard::{Hosted, Metadata},
 };
 
@@ -30,7 +26,6 @@ pub(crate) struct Topics {
     pub(super) runtime: Runtime,
     pub(super) meta: Metadata,
     pub(super) shards: Arc<Shards>,
-    pub(super) defaults: Defaults,
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: Arc<tokio::sync::Mutex<()>>,
     pub(super) deletes: Deletes,
@@ -92,19 +87,13 @@ impl TopicEntry {
 }
 
 impl Topics {
-    pub(crate) fn new(
-        runtime: &Runtime,
-        shards: Arc<Shards>,
-        memory: Memory,
-        settings: &BrokerSettings,
-    ) -> Self {
+    pub(crate) fn new(runtime: &Runtime, shards: Arc<Shards>, memory: Memory) -> Self {
         let meta = shards.meta.clone();
         Self {
             schemas: Schemas::new(runtime.clone(), meta.clone(), memory),
             runtime: runtime.clone(),
             meta,
             shards,
-            defaults: Defaults::of(settings),
             routes: Arc::default(),
             deletes: Deletes::default(),
             has_message_check: AtomicBool::new(false),
