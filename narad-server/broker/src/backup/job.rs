@@ -67,33 +67,26 @@ struct Job {
 #[derive(Debug)]
 struct Outcome {
     ended: Duration,
-    result: Result<Written, String>,
-}
-
-/// See [`BackupState::Done`].
-#[derive(Debug, Clone, Copy)]
-struct Written {
-    topics: usize,
-    left_out: usize,
-    paused: Duration,
+    /// `Done` or `Failed`.
+    state: BackupState,
 }
 
 impl Job {
     /// Sets the outcome. Returns false if there is one already, which stays.
-    fn end(&self, ended: Duration, result: Result<Written, String>) -> bool {
+    fn end(&self, ended: Duration, state: BackupState) -> bool {
         let mut outcome = self.outcome.lock();
         let is_first = outcome.is_none();
-        outcome.get_or_insert(Outcome { ended, result });
+        outcome.get_or_insert(Outcome { ended, state });
         is_first
+    }
+
+    fn fail(&self, ended: Duration, error: &str) -> bool {
+        self.end(ended, BackupState::Failed { error: error.to_owned() })
     }
 
     fn report(&self, now: Duration) -> BackupReport {
         let outcome = self.outcome.lock();
-        let state = match outcome.as_ref().map(|outcome| &outcome.result) {
-            None => BackupState::Running,
-            Some(&Ok(Written { topics, left_out, paused })) => BackupState::Done { topics, left_out, paused },
-            Some(Err(error)) => BackupState::Failed { error: error.clone() },
-        };
+        let state = outcome.as_ref().map_or(BackupState::Running, |outcome| outcome.state.clone());
         let end = outcome.as_ref().map_or(now, |outcome| outcome.ended);
         BackupReport {
             id: self.id.clone(),
@@ -153,8 +146,8 @@ impl Backups {
             // A cancelled backup that hangs removes the files of its target when it wakes up.
             let is_in_the_way = |job: &&Arc<Job>| match &*job.outcome.lock() {
                 None => true,
-                Some(Outcome { result, .. }) => {
-                    result.as_ref().is_err_and(|error| error == CANCELLED)
+                Some(Outcome { state, .. }) => {
+                    matches!(state, BackupState::Failed { error } if error == CANCELLED)
                         && !*job.has_stopped.borrow()
                         && Path::new(&job.to) == Path::new(to)
                 }
@@ -180,14 +173,14 @@ impl Backups {
                 .unwrap_or_else(|_| Err(io::Error::other("it panicked; the broker's log says where")))
                 .map_err(|error| error.to_string());
             if let Err(error) = result
-                && running.end(backups.runtime.clock().monotonic(), Err(error.clone()))
+                && running.fail(backups.runtime.clock().monotonic(), &error)
             {
                 tracing::error!(to = running.to, error, "the backup failed");
             }
             running.has_stopped.send_replace(true);
         });
         if let Err(error) = thread {
-            job.end(clock.monotonic(), Err(error.to_string()));
+            job.fail(clock.monotonic(), &error.to_string());
             job.has_stopped.send_replace(true);
         }
         Ok(report)
@@ -205,7 +198,8 @@ impl Backups {
         let written =
             self.write(job, &target, reserve).and_then(|(Manifest { topics, left_out, .. }, paused)| {
                 let (topics, left_out) = (topics.len(), left_out.len());
-                if !job.end(self.runtime.clock().monotonic(), Ok(Written { topics, left_out, paused })) {
+                if !job.end(self.runtime.clock().monotonic(), BackupState::Done { topics, left_out, paused })
+                {
                     return Err(io::Error::other(CANCELLED));
                 }
                 tracing::info!(to = job.to, topics, left_out, "the backup is complete");
@@ -283,7 +277,7 @@ impl Backups {
         let job = self.jobs.lock().iter().find(|job| job.id == id).cloned();
         let job = job.ok_or_else(|| BrokerError::NoBackup(id.to_owned()))?;
         let now = self.runtime.clock().monotonic();
-        if job.end(now, Err(CANCELLED.to_owned())) {
+        if job.fail(now, CANCELLED) {
             tracing::info!(to = job.to, "the backup is cancelled");
             job.progress.is_cancelled.store(true, Relaxed);
             if let Some(snapshot) = job.snapshot.get().cloned() {
