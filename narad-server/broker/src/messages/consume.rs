@@ -138,7 +138,7 @@ impl Messages {
         for delivery in &mut deliveries {
             hide_own(&mut delivery.record);
             if let Some(counters) = entry.counters(delivery.partition) {
-                counters.consumed(1, delivery.record.payload.len() as u64);
+                counters.consumed.count(1, delivery.record.payload.len() as u64);
             }
         }
         Ok(deliveries)

@@ -319,7 +319,7 @@ impl Followed<'_> {
             payload_bytes += record.payload.len() as u64;
         }
         if let Some(counters) = entry.counters(partition) {
-            counters.consumed(run.records.len() as u64, payload_bytes);
+            counters.consumed.count(run.records.len() as u64, payload_bytes);
         }
         Ok(run)
     }

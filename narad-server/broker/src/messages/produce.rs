@@ -258,7 +258,7 @@ pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
     })?;
     for run in sizes.chunk_by(|(one, _), (next, _)| one == next).filter(|_| is_new(&written)) {
         if let Some(counters) = run.first().and_then(|(partition, _)| entry.counters(*partition)) {
-            counters.produced(run.len() as u64, run.iter().map(|(_, bytes)| bytes).sum());
+            counters.produced.count(run.len() as u64, run.iter().map(|(_, bytes)| bytes).sum());
         }
     }
     Ok(written)

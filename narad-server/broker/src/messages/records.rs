@@ -95,9 +95,10 @@ impl Answer {
         let Self { entry, flow, span, .. } = self;
         match &outcome {
             Ok(appended) if appended.is_repeat => {}
-            Ok(_) => {
-                entry.counters(flow.partition).iter().for_each(|one| one.produced(flow.count, flow.bytes))
-            }
+            Ok(_) => entry
+                .counters(flow.partition)
+                .iter()
+                .for_each(|one| one.produced.count(flow.count, flow.bytes)),
             Err(error) => {
                 traced::failed(span, error);
                 reason(error).into_iter().for_each(|reason| entry.life.reject(reason, flow.count));

@@ -16,19 +16,21 @@ use crate::shard::RunningCalls;
 /// Counters of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionCounters {
-    produced: Flow,
-    consumed: Flow,
+    /// Messages that were acknowledged to their producer.
+    pub(crate) produced: Flow,
+    /// Messages that were given to a consumer.
+    pub(crate) consumed: Flow,
 }
 
 /// Messages, and the bytes of their payloads.
 #[derive(Debug, Default)]
-struct Flow {
+pub(crate) struct Flow {
     messages: AtomicU64,
     bytes: AtomicU64,
 }
 
 impl Flow {
-    fn count(&self, messages: u64, bytes: u64) {
+    pub(crate) fn count(&self, messages: u64, bytes: u64) {
         self.messages.fetch_add(messages, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -39,16 +41,6 @@ impl Flow {
 }
 
 impl PartitionCounters {
-    /// Counts messages that were acknowledged to their producer, and the bytes of their payloads.
-    pub(crate) fn produced(&self, messages: u64, bytes: u64) {
-        self.produced.count(messages, bytes);
-    }
-
-    /// Counts messages that were given to a consumer, and the bytes of their payloads.
-    pub(crate) fn consumed(&self, messages: u64, bytes: u64) {
-        self.consumed.count(messages, bytes);
-    }
-
     /// Returns messages and bytes, first those produced, then those consumed; `None` if there were none.
     pub(crate) fn read(&self) -> Option<[(u64, u64); 2]> {
         let read = [self.produced.read(), self.consumed.read()];
