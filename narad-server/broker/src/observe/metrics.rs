@@ -16,7 +16,6 @@ use narad_core::{
     },
 };
 use narad_queue::fanout::LinkStats;
-use parking_lot::RwLock;
 
 use super::{Observer, group_series, metric_names, offset_group_series};
 use crate::{
@@ -34,16 +33,13 @@ const JOURNAL: &str = "ingress/produce";
 /// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
 const READING: Duration = Duration::from_millis(200);
 
-type Collect = Box<dyn Fn(&mut Families) + Send + Sync>;
-
-/// Series from outside the broker.
-#[derive(Default)]
-pub(super) struct ExtraSeries(RwLock<Vec<Collect>>);
+/// Adds series from outside the broker.
+pub(super) type Collect = Box<dyn Fn(&mut Families) + Send + Sync>;
 
 impl Observer {
     /// Registers `collect` as a source of extra series.
     pub(crate) fn add_series(&self, collect: impl Fn(&mut Families) + Send + Sync + 'static) {
-        self.extra_series.0.write().push(Box::new(collect));
+        self.extra_series.write().push(Box::new(collect));
     }
 
     /// Adds every series of this broker: those of each topic, those of the broker as a whole, and those of
@@ -98,7 +94,7 @@ impl Observer {
                 }
             }
             self.whole(&calls::reports::gauges(&self.shards).await, out).await;
-            for collect in self.extra_series.0.read().iter() {
+            for collect in self.extra_series.read().iter() {
                 collect(out);
             }
         })

@@ -3,8 +3,9 @@
 use std::sync::{Arc, atomic::AtomicBool};
 
 use narad_core::runtime::Runtime;
+use parking_lot::RwLock;
 
-use super::{activity::ActivityLog, metrics::ExtraSeries};
+use super::{activity::ActivityLog, metrics::Collect};
 use crate::{routing::Shards, topics::Topics};
 
 /// Reports on the topics and the shard of a broker. Changes nothing.
@@ -13,20 +14,19 @@ pub(crate) struct Observer {
     pub(super) topics: Arc<Topics>,
     pub(super) shards: Arc<Shards>,
     pub(super) activity: ActivityLog,
-    pub(super) extra_series: ExtraSeries,
+    pub(super) extra_series: RwLock<Vec<Collect>>,
     pub(super) is_stopping: AtomicBool,
 }
 
 impl Observer {
     /// Creates the observer. It samples the activity of the topics until it is dropped.
     pub(crate) fn start(runtime: &Runtime, topics: Arc<Topics>, shards: Arc<Shards>) -> Arc<Self> {
-        let (activity, extra_series) = (ActivityLog::default(), ExtraSeries::default());
         let observer = Arc::new(Self {
             runtime: runtime.clone(),
             topics,
             shards,
-            activity,
-            extra_series,
+            activity: ActivityLog::default(),
+            extra_series: RwLock::default(),
             is_stopping: AtomicBool::new(false),
         });
         observer.sample_periodically();
