@@ -4,7 +4,9 @@
 
 use futures_util::future::BoxFuture;
 use narad_core::identity::PartitionId;
-use narad_meta::{Action, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User};
+use narad_meta::{
+    Action, GivenUserLimits, Grant, Group, GroupStart, TableChange, Token, Topic, User, UserChange,
+};
 use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
@@ -194,14 +196,17 @@ impl Session {
                         return Err(BrokerError::invalid("body", "nothing to change"));
                     }
                     forbid_if(users.get(&user).await?.root, "root has no limits")?;
-                    users.set_limits(&user, limits).await?.into()
+                    users.edit(user, UserChange { limits, ..UserChange::default() }).await?.into()
                 }
                 Request::SetGrants { user, grants } => {
                     self.check_admin()?;
                     forbid_if(caller.is(&user), "you cannot change your own grants")?;
                     self.check_may_give(&grants)?;
                     forbid_if(users.get(&user).await?.root, "root needs no grants")?;
-                    users.set_grants(&user, grants).await?.into()
+                    users
+                        .edit(user, UserChange { grants: Some(grants), ..UserChange::default() })
+                        .await?
+                        .into()
                 }
                 Request::SetPassword { user, password } => {
                     self.password_owner(&user, password.is_confirmed).await?;

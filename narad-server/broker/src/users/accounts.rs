@@ -128,14 +128,19 @@ impl Users {
         self.meta.user(name).await?.ok_or_else(|| BrokerError::NoUser(name.to_owned()))
     }
 
-    pub(crate) async fn set_grants(
+    /// Changes the grants or the limits of a user. They apply from the user's next request.
+    pub(crate) async fn edit(
         self: &Arc<Self>,
-        name: &str,
-        grants: Vec<Grant>,
+        name: String,
+        change: UserChange,
     ) -> Result<User, BrokerError> {
-        let (users, name) = (Arc::clone(self), name.to_owned());
-        let change = UserChange { grants: Some(grants), ..UserChange::default() };
-        self.shards.change(async move { Ok(users.update(&name, change).await?) }).await
+        let users = Arc::clone(self);
+        let change = async move {
+            let user = users.update(&name, change).await?;
+            users.catch_up().await?;
+            Ok(user)
+        };
+        self.shards.change(change).await
     }
 
     /// Hashes `new` for `user`. With `current`, only if that is the user's password.

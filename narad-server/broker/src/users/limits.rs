@@ -1,28 +1,12 @@
-//! Changes the limits of users, and keeps their quotas and root's password file in step with the metadata.
+//! Keeps the quotas of users and root's password file in step with the metadata.
 
 use std::{collections::HashMap, sync::Arc};
 
-use narad_meta::{GivenUserLimits, MetaError, User, UserChange};
+use narad_meta::MetaError;
 
 use super::Users;
-use crate::BrokerError;
 
 impl Users {
-    /// Changes the limits of a user. They apply from the user's next request.
-    pub(crate) async fn set_limits(
-        self: &Arc<Self>,
-        name: &str,
-        limits: GivenUserLimits,
-    ) -> Result<User, BrokerError> {
-        let (users, name) = (Arc::clone(self), name.to_owned());
-        let change = async move {
-            let user = users.update(&name, UserChange { limits, ..UserChange::default() }).await?;
-            users.catch_up().await?;
-            Ok(user)
-        };
-        self.shards.change(change).await
-    }
-
     /// Gives the quotas the limits that the metadata have now, and forgets deleted users and root's former password.
     pub(crate) async fn catch_up(&self) -> Result<(), MetaError> {
         let (seen, followed) = &mut *self.followed.lock().await;
