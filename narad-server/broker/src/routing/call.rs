@@ -41,6 +41,8 @@ pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     const NAME: &'static str;
     /// False if the call must not be sent again after its answer was lost.
     const CAN_REPEAT: bool = true;
+    /// False if the call also runs while a move has paused the shard. It must not use the store then.
+    const NEEDS_PARTITIONS: bool = true;
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
     /// Returns true if the call waits for something that may never come. Its node is not pinged meanwhile.
@@ -48,9 +50,9 @@ pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
         false
     }
 
-    /// Returns false if the call also runs while a move has paused the shard. It must not use the store then.
+    /// Returns [`NEEDS_PARTITIONS`](Self::NEEDS_PARTITIONS). Override it if that depends on the arguments.
     fn needs_partitions(&self) -> bool {
-        true
+        Self::NEEDS_PARTITIONS
     }
 
     /// Returns the one partition that the call is for. If that has moved, the call follows it.
@@ -191,11 +193,8 @@ pub(super) struct End {
 
 impl Call for End {
     const NAME: &'static str = "end";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = ();
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.shards.endings.get(&self.id).inspect(|signal| signal.notify_one());
@@ -221,11 +220,8 @@ pub(crate) struct CallBack {
 
 impl Call for CallBack {
     const NAME: &'static str = "call_back";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Option<String>;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let Some((link, caller)) = at.shards.link.as_ref().zip(at.from.as_ref()) else { return Ok(None) };

@@ -146,11 +146,8 @@ pub(super) struct RunChange {
 impl Call for RunChange {
     const NAME: &'static str = "run_change";
     const CAN_REPEAT: bool = false;
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Option<(u64, Bytes)>;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let Ok(running) = Arc::clone(&at.served.locks.requests).try_read_owned() else { return Ok(None) };

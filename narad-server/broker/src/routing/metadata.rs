@@ -292,14 +292,11 @@ pub(super) struct Fetch {
 
 impl Call for Fetch {
     const NAME: &'static str = "fetch_metadata";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Option<Bytes>;
 
     fn is_waiting(&self) -> bool {
         self.waits
-    }
-
-    fn needs_partitions(&self) -> bool {
-        false
     }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
@@ -323,11 +320,8 @@ pub(super) struct IsDeleted {
 
 impl Call for IsDeleted {
     const NAME: &'static str = "is_deleted";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = bool;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
         Ok(metastore(at)?.is_deleted(self.id).await?)
@@ -343,11 +337,8 @@ pub(super) struct Change {
 impl Call for Change {
     const NAME: &'static str = "change_metadata";
     const CAN_REPEAT: bool = false;
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = (u64, Bytes);
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let here = at.clone();
@@ -363,11 +354,8 @@ pub(super) struct Confirm {}
 
 impl Call for Confirm {
     const NAME: &'static str = "confirm_metadata";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = u64;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         at.shard().prove_ownership().await?;

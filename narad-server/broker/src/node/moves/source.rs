@@ -69,11 +69,8 @@ pub(in crate::node) struct ReadFile {
 
 impl Call for ReadFile {
     const NAME: &'static str = "move_read";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Option<(Bytes, Hash)>;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         if self.tenure != at.served.tenure.id {
@@ -132,12 +129,9 @@ pub(in crate::node) struct Frozen {
 impl Call for Freeze {
     const NAME: &'static str = "move_freeze";
     const CAN_REPEAT: bool = false;
-    type Answer = Frozen;
-
     /// The pause waits for all calls that need them, so it would wait for this one.
-    fn needs_partitions(&self) -> bool {
-        false
-    }
+    const NEEDS_PARTITIONS: bool = false;
+    type Answer = Frozen;
 
     async fn run(self, at: &At) -> Result<Frozen, BrokerError> {
         let (at, (answer, answered)) = (at.clone(), oneshot::channel());

@@ -41,11 +41,8 @@ pub(super) type ChangeOwnTable = OwnTable<false>;
 impl<const IS_READ: bool> Call for OwnTable<IS_READ> {
     const NAME: &'static str = if IS_READ { "read_own_table" } else { "change_own_table" };
     const CAN_REPEAT: bool = IS_READ;
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = BTreeMap<String, String>;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         let tables = &at.served.tenure.tables;

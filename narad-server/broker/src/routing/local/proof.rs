@@ -83,11 +83,8 @@ pub(in crate::routing) struct Version {
 
 impl Call for Version {
     const NAME: &'static str = "metadata_version";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = u64;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<u64, BrokerError> {
         // Wait until a running `forget` is in the metadata.

@@ -149,11 +149,8 @@ pub(in crate::routing) struct TakeCensus {}
 
 impl Call for TakeCensus {
     const NAME: &'static str = "census";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Reaches;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Reaches, BrokerError> {
         at.check_proof()?;
@@ -168,11 +165,8 @@ pub(in crate::routing) struct HasGroup {
 
 impl Call for HasGroup {
     const NAME: &'static str = "has_offset_group";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = bool;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<bool, BrokerError> {
         at.check_proof()?;

@@ -85,11 +85,8 @@ async fn cut_later(shards: Weak<Shards>, cut: Cut) {
 
 impl Call for Cut {
     const NAME: &'static str = "cut_offset_groups";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = ();
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.check_proof()?;
@@ -105,11 +102,8 @@ pub(in crate::routing) struct RestoreGroups {
 
 impl Call for RestoreGroups {
     const NAME: &'static str = "restore_offset_groups";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = ();
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         at.served.tenure.tables.restore(&self.scope, &self.changes).await

@@ -110,11 +110,8 @@ impl Call for ChangeOffsetGroup {
     const NAME: &'static str = "change_offset_group";
     /// A repeat would undo what members have stored in between.
     const CAN_REPEAT: bool = false;
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Offsets;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Offsets, BrokerError> {
         at.check_proof()?;

@@ -199,11 +199,8 @@ pub(in crate::routing) struct ListOffsetGroups {
 
 impl Call for ListOffsetGroups {
     const NAME: &'static str = "offset_groups";
+    const NEEDS_PARTITIONS: bool = false;
     type Answer = Vec<OffsetGroup>;
-
-    fn needs_partitions(&self) -> bool {
-        false
-    }
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
         at.check_proof()?;
