@@ -389,13 +389,5 @@ impl Tables {
 
 /// Answers all changes of a commit with its failure.
 fn fail(answers: impl Iterator<Item = Answer>, error: BrokerError) {
-    let (text, kind, retry_after) = (error.to_string(), error.kind(), error.retry_after());
-    for answer in answers {
-        _ = answer.send(Err(match error {
-            BrokerError::Unconfirmed => BrokerError::Unconfirmed,
-            BrokerError::ShuttingDown => BrokerError::ShuttingDown,
-            BrokerError::DiskFull => BrokerError::DiskFull,
-            _ => BrokerError::Remote { text: text.clone(), kind, retry_after },
-        }));
-    }
+    answers.for_each(|answer| drop(answer.send(Err(error.shared()))));
 }

@@ -149,13 +149,12 @@ fn for_request(
     stored: &Result<Stored, BrokerError>,
     messages: Range<usize>,
 ) -> Option<Result<Vec<Place>, BrokerError>> {
-    Some(Err(match stored {
-        Ok(stored) => return Some(Ok(stored.places.get(messages).unwrap_or_default().to_vec())),
-        Err(BrokerError::InDoubt(why)) => BrokerError::InDoubt(why.clone()),
-        Err(BrokerError::Away(why)) => BrokerError::Away(why.clone()),
-        Err(BrokerError::Unconfirmed) => BrokerError::Unconfirmed,
-        Err(BrokerError::ReplicaAway) => BrokerError::ReplicaAway,
-        Err(BrokerError::Overloaded) => BrokerError::Overloaded,
-        Err(_) => return None,
-    }))
+    use BrokerError::{Away, InDoubt, Overloaded, ReplicaAway, Unconfirmed};
+    match stored {
+        Ok(stored) => Some(Ok(stored.places.get(messages).unwrap_or_default().to_vec())),
+        Err(error @ (InDoubt(_) | Away(_) | Unconfirmed | ReplicaAway | Overloaded)) => {
+            Some(Err(error.shared()))
+        }
+        Err(_) => None,
+    }
 }
