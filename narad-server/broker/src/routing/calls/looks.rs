@@ -57,21 +57,13 @@ pub(crate) async fn look(shards: &Arc<Shards>, node: Neighbours, queue: &Queue) 
 }
 
 impl At {
-    /// Runs `call` at another shard of this process.
-    async fn run_beside<C: Call>(&self, shard: u32, call: C) -> Result<C::Answer, BrokerError> {
-        let away = || BrokerError::Away(format!("shard {shard} is away: it is not open"));
-        let served = self.shards.served.borrow().get(&shard).cloned().ok_or_else(away)?;
-        let _running = served.begin_call(call.needs_partitions()).ok_or_else(away)?;
-        At { served: Arc::clone(&served), ..self.clone() }.run(call).await
-    }
-
     /// Returns `shards` without those that are known to have no message.
     async fn without_empty(&self, shards: Vec<u32>, queue: &Queue) -> Vec<u32> {
         if queue.is_repeatable() {
             return shards;
         }
         let look = |shard| async move {
-            let is_empty = self.run_beside(shard, IsEmpty(queue.clone())).await;
+            let is_empty = self.shards.run_here(shard, IsEmpty(queue.clone())).await;
             (!matches!(is_empty, Ok(true))).then_some(shard)
         };
         join_all(shards.into_iter().map(look)).await.into_iter().flatten().collect()
@@ -139,7 +131,7 @@ impl Call for LeaseAny {
         let Self { lease, first, others } = self;
         if lease.is_waiting() {
             let lease = &lease;
-            let line = |shard| async move { (shard, at.run_beside(shard, lease.clone()).await) };
+            let line = |shard| async move { (shard, at.shards.run_here(shard, lease.clone()).await) };
             // The other lines are dropped, and give back what they hold.
             let mut lines: FuturesUnordered<_> = others.into_iter().chain([first]).map(line).collect();
             let (shard, deliveries) = lines.next().await.ok_or(BrokerError::Stopped)?;
