@@ -124,24 +124,23 @@ struct Seen {
     heads: HashMap<Offset, i64>,
 }
 
-impl PartitionGaugeCache {
-    /// Scans every partition. Reads records for up to `reading` to find their age. Returns nothing if the disk does not
-    /// respond.
-    pub(in crate::shard) async fn look(
+impl Shard {
+    /// Reports every partition, sorted by topic. Reads records for up to `reading` to find their age. Returns nothing if
+    /// the disk does not answer.
+    pub(crate) async fn partition_gauges(
         &self,
-        shard: &Shard,
         reading: Duration,
         census: Arc<Census>,
     ) -> Vec<PartitionGauges> {
-        let (entries, logs) = (shard.catalog.entries(), shard.runtime.metrics().logs());
+        let (entries, logs) = (self.catalog.entries(), self.runtime.metrics().logs());
         let opens = logs.iter().filter_map(|log| {
             let identity = log.identity();
             Some(((identity.incarnation?, identity.partition), log.recovered().opens))
         });
         let opens: HashMap<_, _> = opens.collect();
-        let (store, queues, known) = (shard.store.clone(), Arc::clone(&shard.queues), Arc::clone(&self.0));
-        let groups = Arc::clone(&shard.groups);
-        let now_ms = shard.runtime.clock().unix_ms();
+        let (store, queues) = (self.store.clone(), Arc::clone(&self.queues));
+        let groups = Arc::clone(&self.groups);
+        let now_ms = self.runtime.clock().unix_ms();
         let look = move |known: &mut Known| {
             let until = Instant::now() + reading;
             let mut look = Look {
@@ -162,8 +161,8 @@ impl PartitionGaugeCache {
         };
         let looked = async {
             // Locked before a worker is asked, so that scans take at most one worker, even if the disk hangs.
-            let mut known = known.lock_owned().await;
-            shard.runtime.run_blocking("broker/metrics", move || look(&mut known)).await
+            let mut known = Arc::clone(&self.partition_gauges.0).lock_owned().await;
+            self.runtime.run_blocking("broker/metrics", move || look(&mut known)).await
         };
         timeout(PATIENCE, looked).await.unwrap_or_default()
     }
@@ -197,10 +196,10 @@ impl Look<'_> {
             let key = (entry.topic.id, partition);
             let adoption = entry.topic.adoption;
             let seen = before.get(&key).filter(|seen| seen.adoption == adoption).cloned();
-            let seen = seen.unwrap_or_else(|| Seen { adoption, ..Seen::default() });
-            let (gauges, seen) = self.partition(entry, partition, queues.remove(&partition), &groups, seen);
+            let mut seen = seen.unwrap_or_else(|| Seen { adoption, ..Seen::default() });
+            let queue = queues.remove(&partition);
+            partitions.extend(self.partition(entry, partition, queue, &groups, &mut seen));
             after.insert(key, seen);
-            partitions.extend(gauges);
         }
         let uses_default_group = partitions.iter().any(|partition| partition.uses_default_group);
         found.extend(partitions.into_iter().map(|one| PartitionGauges { uses_default_group, ..one }));
@@ -212,22 +211,16 @@ impl Look<'_> {
         partition: PartitionId,
         queue: Option<QueueStats>,
         groups: &[GroupQueues],
-        mut seen: Seen,
-    ) -> (Option<PartitionGauges>, Seen) {
+        seen: &mut Seen,
+    ) -> Option<PartitionGauges> {
         // A topic that is not served has no series here.
-        let (Ok(spec), name) = (entry.spec(), &entry.topic.name) else { return (None, seen) };
+        let spec = entry.spec().ok()?;
         let opens = self.opens.get(&(entry.topic.id, partition)).copied().unwrap_or_default();
         if seen.opens != opens {
             (seen.files, seen.frontier, seen.opens) = (None, None, opens);
         }
         let open = self.store.open_stats(spec, partition);
-        let stats = match open.or_else(|| seen.files.clone()) {
-            Some(stats) => stats,
-            None => match self.store.stats(spec, partition) {
-                Ok(stats) => stats,
-                Err(_) => return (None, seen),
-            },
-        };
+        let stats = open.or_else(|| seen.files.clone()).or_else(|| self.store.stats(spec, partition).ok())?;
         seen.files = (!stats.open).then(|| stats.clone());
         // A group notices a loss only when it consumes, and a stalled one does not.
         let noticed = queue.filter(|queue| after(queue.frontier) < stats.oldest).and_then(|_| {
@@ -294,25 +287,21 @@ impl Look<'_> {
         if let Some((lag, oldest_age)) = of_offset_groups {
             groups.insert(OFFSET_GROUPS, GroupGauges { lag, oldest_age, ..GroupGauges::UNKNOWN });
         }
-        let number = || Labels::new([("topic", &**name), ("partition", &partition.to_string())]);
+        let number = || Labels::new([("topic", &*entry.topic.name), ("partition", &partition.to_string())]);
         let labels = seen.labels.get_or_insert_with(number).clone();
-        let (bytes, segments) = (stats.bytes, stats.segments);
-        (
-            Some(PartitionGauges {
-                topic: Arc::clone(name),
-                partition,
-                labels,
-                kept: stats.high_watermark.map(|end| stats.oldest..end),
-                bytes,
-                segments,
-                lag,
-                groups,
-                uses_default_group,
-                oldest_age,
-                queue,
-            }),
-            seen,
-        )
+        Some(PartitionGauges {
+            topic: Arc::clone(&entry.topic.name),
+            partition,
+            labels,
+            kept: stats.high_watermark.map(|end| stats.oldest..end),
+            bytes: stats.bytes,
+            segments: stats.segments,
+            lag,
+            groups,
+            uses_default_group,
+            oldest_age,
+            queue,
+        })
     }
 
     /// Returns the age of the message at `head`.

@@ -18,7 +18,7 @@ use super::data_dir::Seen;
 use crate::{
     BrokerError,
     cluster::Member,
-    shard::{Census, Hosted, PartitionGauges, Shard, leases},
+    shard::{Hosted, Shard, leases},
 };
 
 /// How long a measurement waits for the disk.
@@ -243,16 +243,6 @@ impl Shard {
             stored.fold(0, u64::saturating_add)
         };
         timeout(PATIENCE, self.runtime.run_blocking("broker/quotas", look)).await.ok()
-    }
-
-    /// Reports every partition, sorted by topic. Reads records for up to `reading` to find their age. Returns nothing if
-    /// the disk does not answer.
-    pub(crate) async fn partition_gauges(
-        &self,
-        reading: Duration,
-        census: Arc<Census>,
-    ) -> Vec<PartitionGauges> {
-        self.partition_gauges.look(self, reading, census).await
     }
 
     /// Reports the shard as a whole. Answers within seconds, even if the disk hangs.
