@@ -128,22 +128,16 @@ impl Messages {
             let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
             let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
             // Report a failure only if nothing was moved. The caller repeats the call anyway.
-            match redrive {
-                Redrive { moved: 0, to: Some(_), refusal: Some(refusal), .. } => outcome.and(Err(refusal)),
-                Redrive {
-                    moved: 0,
-                    refusal:
-                        Some(
-                            refusal @ (BrokerError::RedriveToCompacted(_)
-                            | BrokerError::Invalid { name: "to", .. }),
-                        ),
-                    ..
-                } => outcome.and(Err(refusal)),
-                Redrive { moved: 0, refusal: Some(refusal), .. } if refusal.retry_after().is_some() => {
-                    outcome.and(Err(refusal))
-                }
-                Redrive { moved: 0, .. } => outcome.map(|()| 0),
-                Redrive { moved, .. } => Ok(moved),
+            if redrive.moved > 0 {
+                return Ok(redrive.moved);
+            }
+            outcome?;
+            match redrive.refusal {
+                Some(refusal) if redrive.to.is_some() || refusal.retry_after().is_some() => Err(refusal),
+                Some(
+                    refusal @ (BrokerError::RedriveToCompacted(_) | BrokerError::Invalid { name: "to", .. }),
+                ) => Err(refusal),
+                _ => Ok(0),
             }
         })
     }
