@@ -58,6 +58,18 @@ fn expired(used_ms: i64) -> i64 {
     (used_ms / -1000).min(-1)
 }
 
+/// Returns the change that gives each entry a new value, or removes it. It fails if one of them has changed.
+fn replacing<'a>(
+    entries: impl IntoIterator<Item = Entry<'a>>,
+    new: impl Fn(&Entry<'a>) -> Option<String>,
+) -> TableChange {
+    let mut change = TableChange::default();
+    for entry in entries {
+        change.only_if(entry.key, Some(entry.value.to_owned())).set(entry.key, new(&entry));
+    }
+    change
+}
+
 /// Returns the change that stores positions at the time `now_ms`. `None` removes a position.
 pub(crate) fn change_of(
     positions: impl IntoIterator<Item = (PartitionId, Option<Position>)>,
@@ -114,22 +126,12 @@ impl Positions {
 
     /// Returns the change that stores a use. It fails rather than undo a later change.
     pub(super) fn touched(&self, now_ms: i64) -> TableChange {
-        let mut change = TableChange::default();
-        if let Some(entry) = self.entries().next() {
-            change.only_if(entry.key, Some(entry.value.to_owned()));
-            change.set(entry.key, Some(value_of(entry.offset, now_ms, entry.note)));
-        }
-        change
+        replacing(self.entries().next(), |entry| Some(value_of(entry.offset, now_ms, entry.note)))
     }
 
     /// Returns the change that lets all positions expire. It fails if one of them has changed.
     pub(super) fn expired(&self, used_ms: i64) -> TableChange {
-        let mut change = TableChange::default();
-        for entry in self.entries() {
-            change.only_if(entry.key, Some(entry.value.to_owned()));
-            change.set(entry.key, Some(value_of(entry.offset, expired(used_ms), entry.note)));
-        }
-        change
+        replacing(self.entries(), |entry| Some(value_of(entry.offset, expired(used_ms), entry.note)))
     }
 
     /// Returns the change that makes a cut, if one is needed. It fails rather than undo a later change.
@@ -139,9 +141,7 @@ impl Positions {
         if entry.offset <= cut.end || entry.used_ms > cut.until_ms {
             return None;
         }
-        let mut change = TableChange::default();
-        change.only_if(key, Some(value.clone())).set(key, Some(value_of(cut.end, entry.used_ms, entry.note)));
-        Some(change)
+        Some(replacing([entry], |entry| Some(value_of(cut.end, entry.used_ms, entry.note))))
     }
 
     /// Returns the change that stores these positions at the time `now_ms`. It fails if the table has one of them.
@@ -156,10 +156,6 @@ impl Positions {
 
     /// Returns the change that removes all positions. It fails if one of them has changed.
     pub(super) fn removed(&self) -> TableChange {
-        let mut change = TableChange::default();
-        for entry in self.entries() {
-            change.only_if(entry.key, Some(entry.value.to_owned())).set(entry.key, None);
-        }
-        change
+        replacing(self.entries(), |_| None)
     }
 }
