@@ -195,18 +195,12 @@ impl Plugins {
         let formers = topic.former_codecs.iter().map(build);
         let formers = formers.collect::<Result<Vec<_>, _>>()?;
         // With a wrong key for older frames, consumers would never get past them to new messages.
-        for (store, former) in self
-            .store_of(topic)
-            .into_iter()
-            .flat_map(|store| formers.iter().map(move |former| (store, former)))
-        {
-            let name = Arc::clone(&topic.name);
-            store.check_keys(&TopicSpec::new(
-                name,
-                topic.id,
-                topic.settings.partitions,
-                Arc::clone(former),
-            ))?;
+        if let Some(store) = self.store_of(topic) {
+            let partitions = topic.settings.partitions;
+            for former in &formers {
+                let codec = Arc::clone(former);
+                store.check_keys(&TopicSpec::new(Arc::clone(&topic.name), topic.id, partitions, codec))?;
+            }
         }
         let mut readable = self.registry.readable_codecs(context)?;
         for codec in formers.into_iter().chain([Arc::clone(&codec)]) {
