@@ -9,6 +9,7 @@ use crate::{
     BrokerError,
     cluster::{PartitionMove, View},
     routing::{Shards, Summary, TopicRef, planned_places},
+    shard::check_partition,
 };
 
 /// Returns the moves that are not finished, by topic and partition.
@@ -28,11 +29,7 @@ pub(crate) async fn order_move(
         return Err(BrokerError::NotInCluster(format!("shard {shard}")));
     }
     let topic = shards.meta.topic(topic).await?.ok_or_else(|| BrokerError::NoTopic(topic.to_owned()))?;
-    if partition.0 >= topic.settings.partitions {
-        let reason = format!("{partition} is not there; the topic has {}", topic.settings.partitions);
-        return Err(BrokerError::invalid("partition", reason));
-    }
-    if is_local_shard(topic.shard_of(partition)) {
+    if is_local_shard(topic.shard_of(check_partition(&topic, partition)?)) {
         return Err(is_local(&topic));
     }
     order_moves(shards, vec![(TopicRef::of(&topic), vec![(partition, shard)])]).await
