@@ -129,13 +129,9 @@ impl ShardHost {
     }
 
     /// Runs a call of another node, and returns the reply.
-    pub async fn answer(&self, request: Bytes) -> Bytes {
-        self.run_request(&request).await
-    }
-
-    fn run_request<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Bytes> {
+    pub fn answer(&self, request: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
-            let (header, arguments) = match wire::split_request(request) {
+            let (header, arguments) = match wire::split_request(&request) {
                 Ok(split) => split,
                 Err(error) => return wire::not_understood(error),
             };
