@@ -100,11 +100,7 @@ impl Shard {
 
 /// Returns how many messages are known to wait in a partition.
 fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
-    delayed(shard, hosted, partition).max(shard.queues.parked(hosted.topic.id, partition) as u64)
-}
-
-/// Returns how many of the messages that this process has accepted for a partition are not due.
-fn delayed(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
     let now_ms = shard.runtime.clock().unix_ms();
-    hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms))
+    let delayed = hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms));
+    delayed.max(shard.queues.parked(hosted.topic.id, partition) as u64)
 }
