@@ -33,19 +33,14 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "listUsers",
                 summary: "List the users by name",
-                answers: &[Answer::json(200, "The users", |answers| {
-                    answers.subschema_for::<Vec<users::UserObject<'_>>>()
-                })],
+                answers: &[Answer::json::<Vec<users::UserObject<'_>>>(200, "The users")],
                 ..GET
             },
             Operation {
                 id: "createUser",
                 summary: "Create a user",
                 body: Body::Json(|requests| requests.subschema_for::<users::CreateBody>()),
-                answers: &[Answer::json(201, "The user", |answers| {
-                    answers.subschema_for::<users::UserObject<'_>>()
-                })
-                .leads_to(OF_A_NEW_USER)],
+                answers: &[Answer::json::<users::UserObject<'_>>(201, "The user").leads_to(OF_A_NEW_USER)],
                 errors: &[409],
                 ..POST
             },
@@ -58,9 +53,7 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "describeUser",
                 summary: "Describe a user",
-                answers: &[Answer::json(200, "The user", |answers| {
-                    answers.subschema_for::<users::UserObject<'_>>()
-                })],
+                answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
                 errors: &[404],
                 ..GET
             },
@@ -74,9 +67,7 @@ pub(super) static ROUTES: &[Route] = &[
             id: "setGrants",
             summary: "Replace the grants of a user",
             body: Body::Json(|requests| requests.subschema_for::<users::GrantsBody>()),
-            answers: &[Answer::json(200, "The user", |answers| {
-                answers.subschema_for::<users::UserObject<'_>>()
-            })],
+            answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
             errors: &[404],
             ..PUT
         }],
@@ -88,9 +79,7 @@ pub(super) static ROUTES: &[Route] = &[
             id: "setLimits",
             summary: "Change the limits of a user",
             body: Body::Json(|requests| requests.subschema_for::<GivenUserLimits>()),
-            answers: &[Answer::json(200, "The user", |answers| {
-                answers.subschema_for::<users::UserObject<'_>>()
-            })],
+            answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
             errors: &[404],
             ..PATCH
         }],
@@ -114,9 +103,7 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "listTokens",
                 summary: "List the API tokens of a user, oldest first",
-                answers: &[Answer::json(200, "The tokens", |answers| {
-                    answers.subschema_for::<Vec<tokens::TokenObject<'_>>>()
-                })],
+                answers: &[Answer::json::<Vec<tokens::TokenObject<'_>>>(200, "The tokens")],
                 errors: &[404],
                 ..GET
             },
@@ -124,9 +111,7 @@ pub(super) static ROUTES: &[Route] = &[
                 id: "createToken",
                 summary: "Create an API token for a user",
                 body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
-                answers: &[Answer::json(201, "The token", |answers| {
-                    answers.subschema_for::<tokens::TokenObject<'_>>()
-                })],
+                answers: &[Answer::json::<tokens::TokenObject<'_>>(201, "The token")],
                 errors: &[404, 409],
                 ..POST
             },
@@ -149,9 +134,7 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "listAccessKeys",
                 summary: "List the access keys of a user, oldest first",
-                answers: &[Answer::json(200, "The keys", |answers| {
-                    answers.subschema_for::<Vec<access_keys::KeyObject<'_>>>()
-                })],
+                answers: &[Answer::json::<Vec<access_keys::KeyObject<'_>>>(200, "The keys")],
                 errors: &[404],
                 ..GET
             },
@@ -159,9 +142,7 @@ pub(super) static ROUTES: &[Route] = &[
                 id: "createAccessKey",
                 summary: "Create an access key for a user",
                 body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
-                answers: &[Answer::json(201, "The key", |answers| {
-                    answers.subschema_for::<access_keys::KeyObject<'_>>()
-                })],
+                answers: &[Answer::json::<access_keys::KeyObject<'_>>(201, "The key")],
                 errors: &[404, 409],
                 ..POST
             },
@@ -184,19 +165,14 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "listBackups",
                 summary: "List the last backups since the broker has started",
-                answers: &[Answer::json(200, "The backups, the newest first", |answers| {
-                    answers.subschema_for::<backups::BackupList>()
-                })],
+                answers: &[Answer::json::<backups::BackupList>(200, "The backups, the newest first")],
                 ..GET
             },
             Operation {
                 id: "beginBackup",
                 summary: "Begin a backup of the data directory",
                 body: Body::Json(|requests| requests.subschema_for::<backups::NewBackup>()),
-                answers: &[Answer::json(202, "It has begun", |answers| {
-                    answers.subschema_for::<backups::BackupObject>()
-                })
-                .leads_to(&[Link {
+                answers: &[Answer::json::<backups::BackupObject>(202, "It has begun").leads_to(&[Link {
                     operation: "describeBackup",
                     parameters: &[("backup", "$response.body#/id")],
                 }])],
@@ -212,18 +188,17 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "describeBackup",
                 summary: "Say how far a backup is",
-                answers: &[Answer::json(200, "The backup", |answers| {
-                    answers.subschema_for::<backups::BackupObject>()
-                })],
+                answers: &[Answer::json::<backups::BackupObject>(200, "The backup")],
                 errors: &[404],
                 ..GET
             },
             Operation {
                 id: "cancelBackup",
                 summary: "Cancel a backup that runs, and remove its files",
-                answers: &[Answer::json(200, "The backup; one that had ended is unchanged", |answers| {
-                    answers.subschema_for::<backups::BackupObject>()
-                })],
+                answers: &[Answer::json::<backups::BackupObject>(
+                    200,
+                    "The backup; one that had ended is unchanged",
+                )],
                 errors: &[404],
                 ..DELETE
             },
@@ -236,10 +211,7 @@ pub(super) static ROUTES: &[Route] = &[
             id: "beginRestore",
             summary: "Begin to restore one topic of a backup",
             body: Body::Json(|requests| requests.subschema_for::<restores::NewRestore>()),
-            answers: &[Answer::json(202, "It has begun", |answers| {
-                answers.subschema_for::<restores::RestoreObject>()
-            })
-            .leads_to(&[Link {
+            answers: &[Answer::json::<restores::RestoreObject>(202, "It has begun").leads_to(&[Link {
                 operation: "describeRestore",
                 parameters: &[("restore", "$response.body#/id")],
             }])],
@@ -253,9 +225,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "describeRestore",
             summary: "Say whether a restore has ended, and how",
-            answers: &[Answer::json(200, "The restore", |answers| {
-                answers.subschema_for::<restores::RestoreObject>()
-            })],
+            answers: &[Answer::json::<restores::RestoreObject>(200, "The restore")],
             errors: &[404],
             ..GET
         }],
@@ -266,9 +236,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "listDirectories",
             summary: "List the data directories without a topic",
-            answers: &[Answer::json(200, "The directories", |answers| {
-                answers.subschema_for::<directories::Directories>()
-            })],
+            answers: &[Answer::json::<directories::Directories>(200, "The directories")],
             ..GET
         }],
     },
@@ -279,9 +247,7 @@ pub(super) static ROUTES: &[Route] = &[
             id: "adoptDirectory",
             summary: "Make a topic of a directory without one",
             body: Body::OptionalJson(|requests| requests.subschema_for::<GivenSettings>()),
-            answers: &[Answer::json(201, "The topic", |answers| {
-                answers.subschema_for::<topics::TopicObject<'_>>()
-            })],
+            answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic")],
             errors: &[404, 409],
             ..POST
         }],
@@ -297,9 +263,7 @@ pub(super) static ROUTES: &[Route] = &[
                 Kind::Number(0, u64::MAX >> 1),
                 "Return only samples after this time, in Unix milliseconds",
             )],
-            answers: &[Answer::json(200, "The topics, by name", |answers| {
-                answers.subschema_for::<activity::Activity<'_>>()
-            })],
+            answers: &[Answer::json::<activity::Activity<'_>>(200, "The topics, by name")],
             ..GET
         }],
     },
@@ -314,9 +278,7 @@ pub(super) static ROUTES: &[Route] = &[
                 Kind::OneOf(&["true", "false"]),
                 "Also ask each node how it is",
             )],
-            answers: &[Answer::json(200, "The nodes", |answers| {
-                answers.subschema_for::<cluster::Members<'_>>()
-            })],
+            answers: &[Answer::json::<cluster::Members<'_>>(200, "The nodes")],
             ..GET
         }],
     },
@@ -334,9 +296,7 @@ pub(super) static ROUTES: &[Route] = &[
                 )],
                 answers: &[
                     Answer::empty(204, "It has begun"),
-                    Answer::json(200, "What a drain would do", |answers| {
-                        answers.subschema_for::<cluster::Trial>()
-                    }),
+                    Answer::json::<cluster::Trial>(200, "What a drain would do"),
                 ],
                 errors: &[404, 409],
                 ..POST
@@ -360,9 +320,7 @@ pub(super) static ROUTES: &[Route] = &[
                 Kind::OneOf(&["true", "false"]),
                 "Give up the messages of its local partitions",
             )],
-            answers: &[Answer::json(200, "It is forgotten", |answers| {
-                answers.subschema_for::<local_partitions::Forgotten>()
-            })],
+            answers: &[Answer::json::<local_partitions::Forgotten>(200, "It is forgotten")],
             errors: &[404, 409],
             ..POST
         }],
@@ -373,9 +331,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "listShards",
             summary: "List the shards of the cluster, with their owners",
-            answers: &[Answer::json(200, "The shards", |answers| {
-                answers.subschema_for::<cluster::Shards<'_>>()
-            })],
+            answers: &[Answer::json::<cluster::Shards<'_>>(200, "The shards")],
             errors: &[404],
             ..GET
         }],
@@ -388,18 +344,14 @@ pub(super) static ROUTES: &[Route] = &[
                 id: "beginMove",
                 summary: "Hand the shard of a partition over to a node, or move the partition to another shard or node",
                 body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
-                answers: &[Answer::json(202, "It has begun", |answers| {
-                    answers.subschema_for::<cluster::Move>()
-                })],
+                answers: &[Answer::json::<cluster::Move>(202, "It has begun")],
                 errors: &[404, 409],
                 ..POST
             },
             Operation {
                 id: "listMoves",
                 summary: "List the moves of partitions that are not finished",
-                answers: &[Answer::json(200, "The moves", |answers| {
-                    answers.subschema_for::<cluster::Moves>()
-                })],
+                answers: &[Answer::json::<cluster::Moves>(200, "The moves")],
                 errors: &[404],
                 ..GET
             },
@@ -416,9 +368,7 @@ pub(super) static ROUTES: &[Route] = &[
                 Kind::Text,
                 "Cancel it only if it goes to a shard of this node",
             )],
-            answers: &[Answer::json(202, "It is cancelled", |answers| {
-                answers.subschema_for::<cluster::Aborted>()
-            })],
+            answers: &[Answer::json::<cluster::Aborted>(202, "It is cancelled")],
             errors: &[404, 409],
             ..POST
         }],
@@ -430,9 +380,7 @@ pub(super) static ROUTES: &[Route] = &[
             id: "spreadPartitions",
             summary: "Move partitions until they are spread evenly over the shards",
             body: Body::Json(|requests| requests.subschema_for::<cluster::NewSpread>()),
-            answers: &[Answer::json(202, "The moves that are not finished", |answers| {
-                answers.subschema_for::<cluster::Moves>()
-            })],
+            answers: &[Answer::json::<cluster::Moves>(202, "The moves that are not finished")],
             errors: &[404, 409],
             ..POST
         }],
@@ -443,9 +391,10 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "openapi",
             summary: "This document",
-            answers: &[Answer::json(200, "An OpenAPI document", |answers| {
-                answers.subschema_for::<serde_json::Map<String, serde_json::Value>>()
-            })],
+            answers: &[Answer::json::<serde_json::Map<String, serde_json::Value>>(
+                200,
+                "An OpenAPI document",
+            )],
             open: true,
             ..GET
         }],
@@ -456,7 +405,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "alive",
             summary: "Whether the server is up and not stopping",
-            answers: &[Answer::json(200, "It is", |answers| answers.subschema_for::<health::Alive>())],
+            answers: &[Answer::json::<health::Alive>(200, "It is")],
             errors: &[503],
             open: true,
             ..GET
@@ -468,7 +417,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "ready",
             summary: "Whether every partition was opened, and the server is neither drained nor stopping",
-            answers: &[Answer::json(200, "It is", |answers| answers.subschema_for::<health::Ready>())],
+            answers: &[Answer::json::<health::Ready>(200, "It is")],
             errors: &[503],
             open: true,
             ..GET
@@ -480,13 +429,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "metrics",
             summary: "Prometheus text",
-            answers: &[Answer {
-                status: 200,
-                says: "The metrics",
-                content: Content::Text,
-                headers: &[],
-                links: &[],
-            }],
+            answers: &[Answer::new(200, "The metrics", Content::Text)],
             ..GET
         }],
     },

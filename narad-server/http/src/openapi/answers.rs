@@ -1,6 +1,6 @@
 //! The responses in the OpenAPI document: statuses, contents and headers.
 
-use schemars::{Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use crate::requests::form::BINARY;
@@ -40,16 +40,16 @@ pub(crate) enum Content {
 }
 
 impl Answer {
-    pub(crate) const fn json(
-        status: u16,
-        says: &'static str,
-        schema: fn(&mut SchemaGenerator) -> Schema,
-    ) -> Self {
-        Self { status, says, content: Content::Json(schema), headers: &[], links: &[] }
+    pub(crate) const fn new(status: u16, says: &'static str, content: Content) -> Self {
+        Self { status, says, content, headers: &[], links: &[] }
+    }
+
+    pub(crate) const fn json<T: JsonSchema>(status: u16, says: &'static str) -> Self {
+        Self::new(status, says, Content::Json(SchemaGenerator::subschema_for::<T>))
     }
 
     pub(crate) const fn empty(status: u16, says: &'static str) -> Self {
-        Self { status, says, content: Content::None, headers: &[], links: &[] }
+        Self::new(status, says, Content::None)
     }
 
     pub(crate) const fn leads_to(self, links: &'static [Link]) -> Self {

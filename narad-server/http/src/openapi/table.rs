@@ -66,9 +66,9 @@ pub(super) const DELETE: Operation =
     Operation { method: "delete", answers: &[Answer::empty(204, "Removed")], ..GET };
 
 const APPENDED: Answer =
-    Answer::json(200, "With `expected_offset`: synced to disk at these offsets", |answers| {
-        answers.subschema_for::<append::Appended>()
-    });
+    Answer::json::<append::Appended>(200, "With `expected_offset`: synced to disk at these offsets");
+
+const WAIT_CLAMPED: &[(&str, &str)] = &[("X-Narad-Wait-Clamped", "The longest wait, when `wait` was longer")];
 
 const NEW_TOPIC: &[(&str, &str)] = &[("topic", "$response.body#/name")];
 const OF_A_NEW_TOPIC: &[Link] = &[
@@ -92,10 +92,7 @@ static ROUTES: &[Route] = &[
                 id: "createTopic",
                 summary: "Create a topic",
                 body: Body::Json(|requests| requests.subschema_for::<topics::CreateBody>()),
-                answers: &[Answer::json(201, "The topic", |answers| {
-                    answers.subschema_for::<topics::TopicObject<'_>>()
-                })
-                .leads_to(OF_A_NEW_TOPIC)],
+                answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic").leads_to(OF_A_NEW_TOPIC)],
                 errors: &[404, 409],
                 ..POST
             },
@@ -110,9 +107,7 @@ static ROUTES: &[Route] = &[
                     ),
                     Parameter::new("page_token", Kind::Text, "The `next_page_token` of the page before"),
                 ],
-                answers: &[Answer::json(200, "A page", |answers| {
-                    answers.subschema_for::<topics::TopicPage<'_>>()
-                })],
+                answers: &[Answer::json::<topics::TopicPage<'_>>(200, "A page")],
                 ..GET
             },
         ],
@@ -125,9 +120,7 @@ static ROUTES: &[Route] = &[
                 id: "describeTopic",
                 summary: "Describe a topic and its partitions",
                 query: &[PARTITION, GROUP],
-                answers: &[Answer::json(200, "The topic", |answers| {
-                    answers.subschema_for::<topics::DescribedTopic<'_>>()
-                })],
+                answers: &[Answer::json::<topics::DescribedTopic<'_>>(200, "The topic")],
                 errors: &[404],
                 ..GET
             },
@@ -135,9 +128,7 @@ static ROUTES: &[Route] = &[
                 id: "changeTopic",
                 summary: "Change a topic's settings or its schema",
                 body: Body::Json(|requests| requests.subschema_for::<topics::UpdateBody>()),
-                answers: &[Answer::json(200, "The topic", |answers| {
-                    answers.subschema_for::<topics::TopicObject<'_>>()
-                })],
+                answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
                 errors: &[404, 409],
                 ..PATCH
             },
@@ -155,9 +146,7 @@ static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "acceptLoss",
             summary: "Give up the messages of partitions whose files are missing",
-            answers: &[Answer::json(200, "The topic", |answers| {
-                answers.subschema_for::<topics::TopicObject<'_>>()
-            })],
+            answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
             errors: &[404],
             ..POST
         }],
@@ -170,9 +159,7 @@ static ROUTES: &[Route] = &[
             strict: true,
             summary: "Delete the messages of a partition below an offset",
             body: Body::Json(|requests| requests.subschema_for::<trim::TrimBody>()),
-            answers: &[Answer::json(200, "Where the partition begins now", |answers| {
-                answers.subschema_for::<trim::Trimmed>()
-            })],
+            answers: &[Answer::json::<trim::Trimmed>(200, "Where the partition begins now")],
             errors: &[404, 409],
             ..POST
         }],
@@ -184,9 +171,7 @@ static ROUTES: &[Route] = &[
             Operation {
                 id: "listSchemas",
                 summary: "List the versions of a topic's schema",
-                answers: &[Answer::json(200, "The versions", |answers| {
-                    answers.subschema_for::<schemas::Versions<'_>>()
-                })],
+                answers: &[Answer::json::<schemas::Versions<'_>>(200, "The versions")],
                 errors: &[404],
                 ..GET
             },
@@ -205,9 +190,7 @@ static ROUTES: &[Route] = &[
             Operation {
                 id: "listChildren",
                 summary: "List a topic's children and how far behind they are",
-                answers: &[Answer::json(200, "The children", |answers| {
-                    answers.subschema_for::<children::ChildList<'_>>()
-                })],
+                answers: &[Answer::json::<children::ChildList<'_>>(200, "The children")],
                 errors: &[404],
                 ..GET
             },
@@ -215,10 +198,7 @@ static ROUTES: &[Route] = &[
                 id: "attachChild",
                 summary: "Attach a child: copy each message to it that is committed from now on",
                 body: Body::Json(|requests| requests.subschema_for::<children::AttachBody>()),
-                answers: &[Answer::json(200, "The parent", |answers| {
-                    answers.subschema_for::<topics::TopicObject<'_>>()
-                })
-                .leads_to(&[Link {
+                answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The parent").leads_to(&[Link {
                     operation: "detachChild",
                     parameters: &[("topic", "$request.path.topic"), ("child", "$request.body#/child")],
                 }])],
@@ -243,9 +223,7 @@ static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "listGroups",
             summary: "List a topic's consumer groups",
-            answers: &[Answer::json(200, "The groups, by name", |answers| {
-                answers.subschema_for::<groups::GroupList<'_>>()
-            })],
+            answers: &[Answer::json::<groups::GroupList<'_>>(200, "The groups, by name")],
             errors: &[404],
             ..GET
         }],
@@ -259,12 +237,8 @@ static ROUTES: &[Route] = &[
                 summary: "Create a consumer group: it gets every message, with leases and a position of its own",
                 body: Body::OptionalJson(|requests| requests.subschema_for::<groups::NewGroup>()),
                 answers: &[
-                    Answer::json(200, "It was there, with the same start", |answers| {
-                        answers.subschema_for::<groups::GroupObject<'_>>()
-                    }),
-                    Answer::json(201, "The group", |answers| {
-                        answers.subschema_for::<groups::GroupObject<'_>>()
-                    }),
+                    Answer::json::<groups::GroupObject<'_>>(200, "It was there, with the same start"),
+                    Answer::json::<groups::GroupObject<'_>>(201, "The group"),
                 ],
                 errors: &[404, 409, 410],
                 ..PUT
@@ -284,9 +258,7 @@ static ROUTES: &[Route] = &[
             id: "compactTopic",
             strict: true,
             summary: "Compact all messages that were accepted before",
-            answers: &[Answer::json(200, "It is done", |answers| {
-                answers.subschema_for::<compaction::Done>()
-            })],
+            answers: &[Answer::json::<compaction::Done>(200, "It is done")],
             errors: &[404, 409],
             ..POST
         }],
@@ -299,9 +271,7 @@ static ROUTES: &[Route] = &[
             strict: true,
             summary: "Remove all messages of a key from a compacted topic",
             body: Body::Json(|requests| requests.subschema_for::<compaction::EraseBody>()),
-            answers: &[Answer::json(200, "No read finds them any more", |answers| {
-                answers.subschema_for::<compaction::Erased>()
-            })],
+            answers: &[Answer::json::<compaction::Erased>(200, "No read finds them any more")],
             errors: &[404, 409],
             ..POST
         }],
@@ -313,9 +283,7 @@ static ROUTES: &[Route] = &[
             id: "redrive",
             summary: "Move dead letters back to the topics they came from, or to another one",
             body: Body::OptionalJson(|requests| requests.subschema_for::<redrive::RedriveBody>()),
-            answers: &[Answer::json(200, "How many were moved; repeat it until that is 0", |answers| {
-                answers.subschema_for::<redrive::Moved>()
-            })],
+            answers: &[Answer::json::<redrive::Moved>(200, "How many were moved; repeat it until that is 0")],
             errors: &[404, 409],
             ..POST
         }],
@@ -348,12 +316,7 @@ static ROUTES: &[Route] = &[
             ],
             body: Body::Bytes(MAX_PAYLOAD_BYTES),
             repeatable: true,
-            answers: &[
-                APPENDED,
-                Answer::json(202, "It is synced to disk", |answers| {
-                    answers.subschema_for::<stored::StoredMessage>()
-                }),
-            ],
+            answers: &[APPENDED, Answer::json::<stored::StoredMessage>(202, "It is synced to disk")],
             errors: &[404, 409, 422],
             ..POST
         }],
@@ -366,12 +329,7 @@ static ROUTES: &[Route] = &[
             summary: "Produce up to a thousand messages, all or none, in order",
             repeatable: true,
             body: Body::Batch(|requests| requests.subschema_for::<batch::Batch<'_>>()),
-            answers: &[
-                APPENDED,
-                Answer::json(202, "They are synced to disk", |answers| {
-                    answers.subschema_for::<stored::Accepted>()
-                }),
-            ],
+            answers: &[APPENDED, Answer::json::<stored::Accepted>(202, "They are synced to disk")],
             errors: &[404, 409, 415, 422],
             ..POST
         }],
@@ -413,7 +371,7 @@ static ROUTES: &[Route] = &[
                     status: 200,
                     says: "The message, or with `max` the messages. Only these can be binary, if `Accept` names that form",
                     content: Content::Messages(message_json::delivered),
-                    headers: &[("X-Narad-Wait-Clamped", "The longest wait, when `wait` was longer")],
+                    headers: WAIT_CLAMPED,
                     links: &[Link {
                         operation: "ack",
                         parameters: &[
@@ -422,13 +380,7 @@ static ROUTES: &[Route] = &[
                         ],
                     }],
                 },
-                Answer {
-                    status: 204,
-                    says: "There is none",
-                    content: Content::None,
-                    headers: &[("X-Narad-Wait-Clamped", "The longest wait, when `wait` was longer")],
-                    links: &[],
-                },
+                Answer { headers: WAIT_CLAMPED, ..Answer::empty(204, "There is none") },
             ],
             errors: &[404, 409, 410],
             ..GET
@@ -444,9 +396,7 @@ static ROUTES: &[Route] = &[
                 PARTITION,
                 Parameter::new("time", Kind::Number(0, u64::MAX >> 1), "The time, in Unix milliseconds"),
             ],
-            answers: &[Answer::json(200, "Where it is, or the end of the partition", |answers| {
-                answers.subschema_for::<replay::FoundOffset>()
-            })],
+            answers: &[Answer::json::<replay::FoundOffset>(200, "Where it is, or the end of the partition")],
             errors: &[404],
             ..GET
         }],
@@ -488,9 +438,7 @@ static ROUTES: &[Route] = &[
             ],
             body: Body::OptionalJson(|requests| requests.subschema_for::<settle::AckBody>()),
             answers: &[
-                Answer::json(200, "The outcome for each lease", |answers| {
-                    answers.subschema_for::<settle::Results>()
-                }),
+                Answer::json::<settle::Results>(200, "The outcome for each lease"),
                 Answer::empty(204, "It is done"),
             ],
             errors: &[404, 409, 410],

@@ -18,9 +18,7 @@ pub(super) static ROUTES: &[Route] = &[
             strict: true,
             summary: "Delete all messages of a topic",
             body: Body::OptionalJson(|requests| requests.subschema_for::<seek::PurgeBody>()),
-            answers: &[Answer::json(200, "How many messages it deletes", |answers| {
-                answers.subschema_for::<seek::Purged>()
-            })],
+            answers: &[Answer::json::<seek::Purged>(200, "How many messages it deletes")],
             errors: &[404, 409],
             ..POST
         }],
@@ -33,9 +31,7 @@ pub(super) static ROUTES: &[Route] = &[
             strict: true,
             summary: "Move a consumer group to the start, the end, an offset or a time",
             body: Body::Json(|requests| requests.subschema_for::<seek::SeekBody>()),
-            answers: &[Answer::json(200, "What the group skips and repeats", |answers| {
-                answers.subschema_for::<seek::SeekAnswer>()
-            })],
+            answers: &[Answer::json::<seek::SeekAnswer>(200, "What the group skips and repeats")],
             errors: &[404, 409],
             ..POST
         }],
@@ -53,9 +49,7 @@ pub(super) static ROUTES: &[Route] = &[
                 "True to change nothing, and only list the changes",
             )],
             body: Body::Toml,
-            answers: &[Answer::json(200, "The changes", |answers| {
-                answers.subschema_for::<narad_broker::internal::Applied>()
-            })],
+            answers: &[Answer::json::<narad_broker::internal::Applied>(200, "The changes")],
             errors: &[404, 409],
             ..POST
         }],
