@@ -6,7 +6,7 @@ use narad_meta::{GivenSettings, GivenUserLimits};
 use super::{
     Answer, Body, Content, Link, Operation,
     parameters::{Kind, Parameter},
-    table::{DELETE, GET, PATCH, POST, PUT, Route},
+    table::{DELETE, GET, LONG, PATCH, POST, PUT, Route},
 };
 use crate::{
     METRICS, OPENAPI,
@@ -260,7 +260,7 @@ pub(super) static ROUTES: &[Route] = &[
             summary: "List what each topic did in the last hour",
             query: &[Parameter::new(
                 "since",
-                Kind::Number(0, u64::MAX >> 1),
+                LONG,
                 "Return only samples after this time, in Unix milliseconds",
             )],
             answers: &[Answer::json::<activity::Activity<'_>>(200, "The topics, by name")],
@@ -273,11 +273,7 @@ pub(super) static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "listMembers",
             summary: "List the living nodes, and dead ones with local partitions",
-            query: &[Parameter::new(
-                "detail",
-                Kind::OneOf(&["true", "false"]),
-                "Also ask each node how it is",
-            )],
+            query: &[Parameter::new("detail", Kind::Flag, "Also ask each node how it is")],
             answers: &[Answer::json::<cluster::Members<'_>>(200, "The nodes")],
             ..GET
         }],
@@ -289,11 +285,7 @@ pub(super) static ROUTES: &[Route] = &[
             Operation {
                 id: "drainMember",
                 summary: "Make a node give its shards and local partitions away",
-                query: &[Parameter::new(
-                    "dry_run",
-                    Kind::OneOf(&["true", "false"]),
-                    "Only say whether that is possible",
-                )],
+                query: &[Parameter::new("dry_run", Kind::Flag, "Only say whether that is possible")],
                 answers: &[
                     Answer::empty(204, "It has begun"),
                     Answer::json::<cluster::Trial>(200, "What a drain would do"),
@@ -317,7 +309,7 @@ pub(super) static ROUTES: &[Route] = &[
             summary: "Forget a node that is gone, or the disk that it has lost",
             query: &[Parameter::new(
                 "accept_loss",
-                Kind::OneOf(&["true", "false"]),
+                Kind::Flag,
                 "Give up the messages of its local partitions",
             )],
             answers: &[Answer::json::<local_partitions::Forgotten>(200, "It is forgotten")],

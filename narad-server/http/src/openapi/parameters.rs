@@ -18,6 +18,8 @@ pub(crate) enum Kind {
     Number(u64, u64),
     /// A duration, such as `1m30s`.
     Duration,
+    /// `true` or `false`.
+    Flag,
     /// One of these.
     OneOf(&'static [&'static str]),
     Text,
@@ -35,6 +37,7 @@ impl Parameter {
                 let pattern = "^(0|([0-9]{1,6}(\\.[0-9]{1,3})?(ns|us|ms|s|m|h|d)){1,3})$";
                 json!({"type": "string", "pattern": pattern})
             }
+            Kind::Flag => json!({"type": "string", "enum": ["true", "false"]}),
             Kind::OneOf(values) => json!({"type": "string", "enum": values}),
             Kind::Text => json!({"type": "string"}),
         };

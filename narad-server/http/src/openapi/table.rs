@@ -45,6 +45,8 @@ pub(crate) fn operation(path: &str, method: &Method) -> Option<&'static Operatio
 }
 
 const NUMBER: Kind = Kind::Number(0, u32::MAX as u64);
+/// An offset or a time.
+pub(super) const LONG: Kind = Kind::Number(0, u64::MAX >> 1);
 const PARTITION: Parameter = Parameter::new("partition", NUMBER, "The partition, counted from 0");
 const GROUP: Parameter = Parameter::new("group", Kind::Text, "The consumer group; the default one if absent");
 pub(super) const GET: Operation = Operation {
@@ -298,19 +300,19 @@ static ROUTES: &[Route] = &[
                 Parameter::new("key", Kind::Text, "Picks the partition if `partition` is not given"),
                 Parameter::new(
                     "tombstone",
-                    Kind::OneOf(&["true", "false"]),
+                    Kind::Flag,
                     "`true` sends a null payload, which deletes `key` in a compacted topic; the body is empty",
                 ),
                 PARTITION,
                 Parameter::new(
                     "expected_offset",
-                    Kind::Number(0, u64::MAX >> 1),
+                    LONG,
                     "Store the message only if it gets this offset; needs `partition`",
                 ),
                 Parameter::new("deliver_after", Kind::Duration, "Consumers get the message after this time"),
                 Parameter::new(
                     "deliver_at",
-                    Kind::Number(0, u64::MAX >> 1),
+                    LONG,
                     "Consumers get the message at this time, in Unix milliseconds; not with `deliver_after`",
                 ),
             ],
@@ -349,11 +351,7 @@ static ROUTES: &[Route] = &[
                     Kind::Number(1, 1000),
                     "Return a list of at most this many; without `offset` at most 100",
                 ),
-                Parameter::new(
-                    "offset",
-                    Kind::Number(0, u64::MAX >> 1),
-                    "Replay: read from here on; needs `partition`",
-                ),
+                Parameter::new("offset", LONG, "Replay: read from here on; needs `partition`"),
                 GROUP,
                 Parameter::new(
                     "start",
@@ -392,10 +390,7 @@ static ROUTES: &[Route] = &[
         operations: &[Operation {
             id: "findOffset",
             summary: "Find the first message that was committed at or after a time",
-            query: &[
-                PARTITION,
-                Parameter::new("time", Kind::Number(0, u64::MAX >> 1), "The time, in Unix milliseconds"),
-            ],
+            query: &[PARTITION, Parameter::new("time", LONG, "The time, in Unix milliseconds")],
             answers: &[Answer::json::<replay::FoundOffset>(200, "Where it is, or the end of the partition")],
             errors: &[404],
             ..GET
@@ -426,14 +421,10 @@ static ROUTES: &[Route] = &[
                 ),
                 Parameter::new(
                     "untouched",
-                    Kind::OneOf(&["true", "false"]),
+                    Kind::Flag,
                     "With `extend=0`: `true` says that no work on the message began, so this delivery does not count",
                 ),
-                Parameter::new(
-                    "reject",
-                    Kind::OneOf(&["true", "false"]),
-                    "`true` moves the message to the dead-letter topic",
-                ),
+                Parameter::new("reject", Kind::Flag, "`true` moves the message to the dead-letter topic"),
                 Parameter::new("reason", Kind::Text, "With `reject`: why, in at most 1024 bytes"),
             ],
             body: Body::OptionalJson(|requests| requests.subschema_for::<settle::AckBody>()),

@@ -45,7 +45,7 @@ pub(super) static ROUTES: &[Route] = &[
             summary: "Create and change the topics, groups and queues that a TOML file declares",
             query: &[Parameter::new(
                 "dry_run",
-                Kind::OneOf(&["true", "false"]),
+                Kind::Flag,
                 "True to change nothing, and only list the changes",
             )],
             body: Body::Toml,
