@@ -77,8 +77,8 @@ impl App {
     /// apply to those requests.
     pub fn routes_beside(self, others: Router) -> Routes {
         let beside_api = if self.0.settings.console { console::routes() } else { Router::new() };
-        let routes = openapi::routes(&self)
-            .fold(beside_api, |routes, route| routes.route(route.path, (route.handlers)()));
+        let routes = openapi::served(&self)
+            .fold(beside_api, |routes, operation| routes.route(operation.path, (operation.handler)()));
         let access = self.0.broker.access();
         self.served(routes, others, access, true)
     }

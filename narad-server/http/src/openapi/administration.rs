@@ -6,7 +6,7 @@ use narad_meta::{GivenSettings, GivenUserLimits};
 use super::{
     Answer, Body, Content, Link, Operation,
     parameters::{Kind, Parameter},
-    table::{DELETE, GET, LONG, PATCH, POST, PUT, Route},
+    table::{DELETE, GET, LONG, PATCH, POST, PUT},
 };
 use crate::{
     METRICS, OPENAPI,
@@ -25,404 +25,337 @@ const OF_A_NEW_USER: &[Link] = &[
     Link { operation: "deleteUser", parameters: NEW_USER },
 ];
 
-pub(super) static ROUTES: &[Route] = &[
-    Route {
+pub(super) static OPERATIONS: &[Operation] = &[
+    Operation {
         path: "/v1/users",
-        handlers: || get(users::list).post(users::create),
-        operations: &[
-            Operation {
-                id: "listUsers",
-                summary: "List the users by name",
-                answers: &[Answer::json::<Vec<users::UserObject<'_>>>(200, "The users")],
-                ..GET
-            },
-            Operation {
-                id: "createUser",
-                summary: "Create a user",
-                body: Body::Json(|requests| requests.subschema_for::<users::CreateBody>()),
-                answers: &[Answer::json::<users::UserObject<'_>>(201, "The user").leads_to(OF_A_NEW_USER)],
-                errors: &[409],
-                ..POST
-            },
-        ],
+        handler: || get(users::list),
+        id: "listUsers",
+        summary: "List the users by name",
+        answers: &[Answer::json::<Vec<users::UserObject<'_>>>(200, "The users")],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/users",
+        handler: || post(users::create),
+        id: "createUser",
+        summary: "Create a user",
+        body: Body::Json(|requests| requests.subschema_for::<users::CreateBody>()),
+        answers: &[Answer::json::<users::UserObject<'_>>(201, "The user").leads_to(OF_A_NEW_USER)],
+        errors: &[409],
+        ..POST
+    },
+    Operation {
         path: "/v1/users/{user}",
-        handlers: || get(users::describe).delete(users::delete),
-        operations: &[
-            Operation {
-                id: "describeUser",
-                summary: "Describe a user",
-                answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
-                errors: &[404],
-                ..GET
-            },
-            Operation { id: "deleteUser", summary: "Delete a user", errors: &[404], ..DELETE },
-        ],
+        handler: || get(users::describe),
+        id: "describeUser",
+        summary: "Describe a user",
+        answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/users/{user}",
+        handler: || delete(users::delete),
+        id: "deleteUser",
+        summary: "Delete a user",
+        errors: &[404],
+        ..DELETE
+    },
+    Operation {
         path: "/v1/users/{user}/grants",
-        handlers: || put(users::set_grants),
-        operations: &[Operation {
-            id: "setGrants",
-            summary: "Replace the grants of a user",
-            body: Body::Json(|requests| requests.subschema_for::<users::GrantsBody>()),
-            answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
-            errors: &[404],
-            ..PUT
-        }],
+        handler: || put(users::set_grants),
+        id: "setGrants",
+        summary: "Replace the grants of a user",
+        body: Body::Json(|requests| requests.subschema_for::<users::GrantsBody>()),
+        answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
+        errors: &[404],
+        ..PUT
     },
-    Route {
+    Operation {
         path: "/v1/users/{user}/limits",
-        handlers: || patch(users::set_limits),
-        operations: &[Operation {
-            id: "setLimits",
-            summary: "Change the limits of a user",
-            body: Body::Json(|requests| requests.subschema_for::<GivenUserLimits>()),
-            answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
-            errors: &[404],
-            ..PATCH
-        }],
+        handler: || patch(users::set_limits),
+        id: "setLimits",
+        summary: "Change the limits of a user",
+        body: Body::Json(|requests| requests.subschema_for::<GivenUserLimits>()),
+        answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
+        errors: &[404],
+        ..PATCH
     },
-    Route {
+    Operation {
         path: "/v1/users/{user}/password",
-        handlers: || put(users::set_password),
-        operations: &[Operation {
-            id: "setPassword",
-            summary: "Change a user's password",
-            body: Body::Json(|requests| requests.subschema_for::<users::PasswordBody>()),
-            answers: &[Answer::empty(204, "It is changed")],
-            errors: &[404, 409],
-            ..PUT
-        }],
+        handler: || put(users::set_password),
+        id: "setPassword",
+        summary: "Change a user's password",
+        body: Body::Json(|requests| requests.subschema_for::<users::PasswordBody>()),
+        answers: &[Answer::empty(204, "It is changed")],
+        errors: &[404, 409],
+        ..PUT
     },
-    Route {
+    Operation {
         path: "/v1/users/{user}/tokens",
-        handlers: || get(tokens::list).post(tokens::create),
-        operations: &[
-            Operation {
-                id: "listTokens",
-                summary: "List the API tokens of a user, oldest first",
-                answers: &[Answer::json::<Vec<tokens::TokenObject<'_>>>(200, "The tokens")],
-                errors: &[404],
-                ..GET
-            },
-            Operation {
-                id: "createToken",
-                summary: "Create an API token for a user",
-                body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
-                answers: &[Answer::json::<tokens::TokenObject<'_>>(201, "The token")],
-                errors: &[404, 409],
-                ..POST
-            },
-        ],
+        handler: || get(tokens::list),
+        id: "listTokens",
+        summary: "List the API tokens of a user, oldest first",
+        answers: &[Answer::json::<Vec<tokens::TokenObject<'_>>>(200, "The tokens")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/users/{user}/tokens",
+        handler: || post(tokens::create),
+        id: "createToken",
+        summary: "Create an API token for a user",
+        body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
+        answers: &[Answer::json::<tokens::TokenObject<'_>>(201, "The token")],
+        errors: &[404, 409],
+        ..POST
+    },
+    Operation {
         path: "/v1/users/{user}/tokens/{token}",
-        handlers: || delete(tokens::delete),
-        operations: &[Operation {
-            id: "deleteToken",
-            summary: "Delete an API token",
-            errors: &[404],
-            ..DELETE
-        }],
+        handler: || delete(tokens::delete),
+        id: "deleteToken",
+        summary: "Delete an API token",
+        errors: &[404],
+        ..DELETE
     },
-    Route {
+    Operation {
         path: "/v1/users/{user}/keys",
-        handlers: || get(access_keys::list).post(access_keys::create),
-        operations: &[
-            Operation {
-                id: "listAccessKeys",
-                summary: "List the access keys of a user, oldest first",
-                answers: &[Answer::json::<Vec<access_keys::KeyObject<'_>>>(200, "The keys")],
-                errors: &[404],
-                ..GET
-            },
-            Operation {
-                id: "createAccessKey",
-                summary: "Create an access key for a user",
-                body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
-                answers: &[Answer::json::<access_keys::KeyObject<'_>>(201, "The key")],
-                errors: &[404, 409],
-                ..POST
-            },
-        ],
+        handler: || get(access_keys::list),
+        id: "listAccessKeys",
+        summary: "List the access keys of a user, oldest first",
+        answers: &[Answer::json::<Vec<access_keys::KeyObject<'_>>>(200, "The keys")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/users/{user}/keys",
+        handler: || post(access_keys::create),
+        id: "createAccessKey",
+        summary: "Create an access key for a user",
+        body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
+        answers: &[Answer::json::<access_keys::KeyObject<'_>>(201, "The key")],
+        errors: &[404, 409],
+        ..POST
+    },
+    Operation {
         path: "/v1/users/{user}/keys/{key}",
-        handlers: || delete(access_keys::delete),
-        operations: &[Operation {
-            id: "deleteAccessKey",
-            summary: "Delete an access key",
-            errors: &[404],
-            ..DELETE
-        }],
+        handler: || delete(access_keys::delete),
+        id: "deleteAccessKey",
+        summary: "Delete an access key",
+        errors: &[404],
+        ..DELETE
     },
-    Route {
+    Operation {
         path: "/v1/backups",
-        handlers: || get(backups::list).post(backups::begin),
-        operations: &[
-            Operation {
-                id: "listBackups",
-                summary: "List the last backups since the broker has started",
-                answers: &[Answer::json::<backups::BackupList>(200, "The backups, the newest first")],
-                ..GET
-            },
-            Operation {
-                id: "beginBackup",
-                summary: "Begin a backup of the data directory",
-                body: Body::Json(|requests| requests.subschema_for::<backups::NewBackup>()),
-                answers: &[Answer::json::<backups::BackupObject>(202, "It has begun").leads_to(&[Link {
-                    operation: "describeBackup",
-                    parameters: &[("backup", "$response.body#/id")],
-                }])],
-                errors: &[409],
-                ..POST
-            },
-        ],
+        handler: || get(backups::list),
+        id: "listBackups",
+        summary: "List the last backups since the broker has started",
+        answers: &[Answer::json::<backups::BackupList>(200, "The backups, the newest first")],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/backups",
+        handler: || post(backups::begin),
+        id: "beginBackup",
+        summary: "Begin a backup of the data directory",
+        body: Body::Json(|requests| requests.subschema_for::<backups::NewBackup>()),
+        answers: &[Answer::json::<backups::BackupObject>(202, "It has begun").leads_to(&[Link {
+            operation: "describeBackup",
+            parameters: &[("backup", "$response.body#/id")],
+        }])],
+        errors: &[409],
+        ..POST
+    },
+    Operation {
         path: "/v1/backups/{backup}",
-        handlers: || get(backups::describe).delete(backups::cancel),
-        operations: &[
-            Operation {
-                id: "describeBackup",
-                summary: "Say how far a backup is",
-                answers: &[Answer::json::<backups::BackupObject>(200, "The backup")],
-                errors: &[404],
-                ..GET
-            },
-            Operation {
-                id: "cancelBackup",
-                summary: "Cancel a backup that runs, and remove its files",
-                answers: &[Answer::json::<backups::BackupObject>(
-                    200,
-                    "The backup; one that had ended is unchanged",
-                )],
-                errors: &[404],
-                ..DELETE
-            },
-        ],
+        handler: || get(backups::describe),
+        id: "describeBackup",
+        summary: "Say how far a backup is",
+        answers: &[Answer::json::<backups::BackupObject>(200, "The backup")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/backups/{backup}",
+        handler: || delete(backups::cancel),
+        id: "cancelBackup",
+        summary: "Cancel a backup that runs, and remove its files",
+        answers: &[Answer::json::<backups::BackupObject>(200, "The backup; one that had ended is unchanged")],
+        errors: &[404],
+        ..DELETE
+    },
+    Operation {
         path: "/v1/restores",
-        handlers: || post(restores::begin),
-        operations: &[Operation {
-            id: "beginRestore",
-            summary: "Begin to restore one topic of a backup",
-            body: Body::Json(|requests| requests.subschema_for::<restores::NewRestore>()),
-            answers: &[Answer::json::<restores::RestoreObject>(202, "It has begun").leads_to(&[Link {
-                operation: "describeRestore",
-                parameters: &[("restore", "$response.body#/id")],
-            }])],
-            errors: &[409],
-            ..POST
-        }],
+        handler: || post(restores::begin),
+        id: "beginRestore",
+        summary: "Begin to restore one topic of a backup",
+        body: Body::Json(|requests| requests.subschema_for::<restores::NewRestore>()),
+        answers: &[Answer::json::<restores::RestoreObject>(202, "It has begun").leads_to(&[Link {
+            operation: "describeRestore",
+            parameters: &[("restore", "$response.body#/id")],
+        }])],
+        errors: &[409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/restores/{restore}",
-        handlers: || get(restores::describe),
-        operations: &[Operation {
-            id: "describeRestore",
-            summary: "Say whether a restore has ended, and how",
-            answers: &[Answer::json::<restores::RestoreObject>(200, "The restore")],
-            errors: &[404],
-            ..GET
-        }],
+        handler: || get(restores::describe),
+        id: "describeRestore",
+        summary: "Say whether a restore has ended, and how",
+        answers: &[Answer::json::<restores::RestoreObject>(200, "The restore")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/directories",
-        handlers: || get(directories::list),
-        operations: &[Operation {
-            id: "listDirectories",
-            summary: "List the data directories without a topic",
-            answers: &[Answer::json::<directories::Directories>(200, "The directories")],
-            ..GET
-        }],
+        handler: || get(directories::list),
+        id: "listDirectories",
+        summary: "List the data directories without a topic",
+        answers: &[Answer::json::<directories::Directories>(200, "The directories")],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/directories/{directory}/adopt",
-        handlers: || post(directories::adopt),
-        operations: &[Operation {
-            id: "adoptDirectory",
-            summary: "Make a topic of a directory without one",
-            body: Body::OptionalJson(|requests| requests.subschema_for::<GivenSettings>()),
-            answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(directories::adopt),
+        id: "adoptDirectory",
+        summary: "Make a topic of a directory without one",
+        body: Body::OptionalJson(|requests| requests.subschema_for::<GivenSettings>()),
+        answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/activity",
-        handlers: || get(activity::list),
-        operations: &[Operation {
-            id: "listActivity",
-            summary: "List what each topic did in the last hour",
-            query: &[Parameter::new(
-                "since",
-                LONG,
-                "Return only samples after this time, in Unix milliseconds",
-            )],
-            answers: &[Answer::json::<activity::Activity<'_>>(200, "The topics, by name")],
-            ..GET
-        }],
+        handler: || get(activity::list),
+        id: "listActivity",
+        summary: "List what each topic did in the last hour",
+        query: &[Parameter::new("since", LONG, "Return only samples after this time, in Unix milliseconds")],
+        answers: &[Answer::json::<activity::Activity<'_>>(200, "The topics, by name")],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/cluster/members",
-        handlers: || get(cluster::members),
-        operations: &[Operation {
-            id: "listMembers",
-            summary: "List the living nodes, and dead ones with local partitions",
-            query: &[Parameter::new("detail", Kind::Flag, "Also ask each node how it is")],
-            answers: &[Answer::json::<cluster::Members<'_>>(200, "The nodes")],
-            ..GET
-        }],
+        handler: || get(cluster::members),
+        id: "listMembers",
+        summary: "List the living nodes, and dead ones with local partitions",
+        query: &[Parameter::new("detail", Kind::Flag, "Also ask each node how it is")],
+        answers: &[Answer::json::<cluster::Members<'_>>(200, "The nodes")],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/cluster/members/{member}/decommission",
-        handlers: || post(cluster::drain).delete(cluster::cancel_drain),
-        operations: &[
-            Operation {
-                id: "drainMember",
-                summary: "Make a node give its shards and local partitions away",
-                query: &[Parameter::new("dry_run", Kind::Flag, "Only say whether that is possible")],
-                answers: &[
-                    Answer::empty(204, "It has begun"),
-                    Answer::json::<cluster::Trial>(200, "What a drain would do"),
-                ],
-                errors: &[404, 409],
-                ..POST
-            },
-            Operation {
-                id: "cancelDrain",
-                summary: "Let a node take shards again",
-                errors: &[404],
-                ..DELETE
-            },
+        handler: || post(cluster::drain),
+        id: "drainMember",
+        summary: "Make a node give its shards and local partitions away",
+        query: &[Parameter::new("dry_run", Kind::Flag, "Only say whether that is possible")],
+        answers: &[
+            Answer::empty(204, "It has begun"),
+            Answer::json::<cluster::Trial>(200, "What a drain would do"),
         ],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
+        path: "/v1/cluster/members/{member}/decommission",
+        handler: || delete(cluster::cancel_drain),
+        id: "cancelDrain",
+        summary: "Let a node take shards again",
+        errors: &[404],
+        ..DELETE
+    },
+    Operation {
         path: "/v1/cluster/members/{member}/forget",
-        handlers: || post(local_partitions::forget),
-        operations: &[Operation {
-            id: "forgetMember",
-            summary: "Forget a node that is gone, or the disk that it has lost",
-            query: &[Parameter::new(
-                "accept_loss",
-                Kind::Flag,
-                "Give up the messages of its local partitions",
-            )],
-            answers: &[Answer::json::<local_partitions::Forgotten>(200, "It is forgotten")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(local_partitions::forget),
+        id: "forgetMember",
+        summary: "Forget a node that is gone, or the disk that it has lost",
+        query: &[Parameter::new("accept_loss", Kind::Flag, "Give up the messages of its local partitions")],
+        answers: &[Answer::json::<local_partitions::Forgotten>(200, "It is forgotten")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/cluster/shards",
-        handlers: || get(cluster::shards),
-        operations: &[Operation {
-            id: "listShards",
-            summary: "List the shards of the cluster, with their owners",
-            answers: &[Answer::json::<cluster::Shards<'_>>(200, "The shards")],
-            errors: &[404],
-            ..GET
-        }],
+        handler: || get(cluster::shards),
+        id: "listShards",
+        summary: "List the shards of the cluster, with their owners",
+        answers: &[Answer::json::<cluster::Shards<'_>>(200, "The shards")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/cluster/moves",
-        handlers: || post(cluster::begin_move).get(cluster::moves),
-        operations: &[
-            Operation {
-                id: "beginMove",
-                summary: "Hand the shard of a partition over to a node, or move the partition to another shard or node",
-                body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
-                answers: &[Answer::json::<cluster::Move>(202, "It has begun")],
-                errors: &[404, 409],
-                ..POST
-            },
-            Operation {
-                id: "listMoves",
-                summary: "List the moves of partitions that are not finished",
-                answers: &[Answer::json::<cluster::Moves>(200, "The moves")],
-                errors: &[404],
-                ..GET
-            },
-        ],
+        handler: || post(cluster::begin_move),
+        id: "beginMove",
+        summary: "Hand the shard of a partition over to a node, or move the partition to another shard or node",
+        body: Body::Json(|requests| requests.subschema_for::<cluster::NewMove>()),
+        answers: &[Answer::json::<cluster::Move>(202, "It has begun")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
+        path: "/v1/cluster/moves",
+        handler: || get(cluster::moves),
+        id: "listMoves",
+        summary: "List the moves of partitions that are not finished",
+        answers: &[Answer::json::<cluster::Moves>(200, "The moves")],
+        errors: &[404],
+        ..GET
+    },
+    Operation {
         path: "/v1/cluster/moves/{topic}/{partition}/abort",
-        handlers: || post(cluster::abort_move),
-        operations: &[Operation {
-            id: "abortMove",
-            summary: "Cancel the move of a partition",
-            query: &[Parameter::new(
-                "target",
-                Kind::Text,
-                "Cancel it only if it goes to a shard of this node",
-            )],
-            answers: &[Answer::json::<cluster::Aborted>(202, "It is cancelled")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(cluster::abort_move),
+        id: "abortMove",
+        summary: "Cancel the move of a partition",
+        query: &[Parameter::new("target", Kind::Text, "Cancel it only if it goes to a shard of this node")],
+        answers: &[Answer::json::<cluster::Aborted>(202, "It is cancelled")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/cluster/spread",
-        handlers: || post(cluster::spread),
-        operations: &[Operation {
-            id: "spreadPartitions",
-            summary: "Move partitions until they are spread evenly over the shards",
-            body: Body::Json(|requests| requests.subschema_for::<cluster::NewSpread>()),
-            answers: &[Answer::json::<cluster::Moves>(202, "The moves that are not finished")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(cluster::spread),
+        id: "spreadPartitions",
+        summary: "Move partitions until they are spread evenly over the shards",
+        body: Body::Json(|requests| requests.subschema_for::<cluster::NewSpread>()),
+        answers: &[Answer::json::<cluster::Moves>(202, "The moves that are not finished")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: OPENAPI,
-        handlers: || get(super::document),
-        operations: &[Operation {
-            id: "openapi",
-            summary: "This document",
-            answers: &[Answer::json::<serde_json::Map<String, serde_json::Value>>(
-                200,
-                "An OpenAPI document",
-            )],
-            open: true,
-            ..GET
-        }],
+        handler: || get(super::document),
+        id: "openapi",
+        summary: "This document",
+        answers: &[Answer::json::<serde_json::Map<String, serde_json::Value>>(200, "An OpenAPI document")],
+        open: true,
+        ..GET
     },
-    Route {
+    Operation {
         path: "/healthz",
-        handlers: || get(health::alive),
-        operations: &[Operation {
-            id: "alive",
-            summary: "Whether the server is up and not stopping",
-            answers: &[Answer::json::<health::Alive>(200, "It is")],
-            errors: &[503],
-            open: true,
-            ..GET
-        }],
+        handler: || get(health::alive),
+        id: "alive",
+        summary: "Whether the server is up and not stopping",
+        answers: &[Answer::json::<health::Alive>(200, "It is")],
+        errors: &[503],
+        open: true,
+        ..GET
     },
-    Route {
+    Operation {
         path: "/readyz",
-        handlers: || get(health::ready),
-        operations: &[Operation {
-            id: "ready",
-            summary: "Whether every partition was opened, and the server is neither drained nor stopping",
-            answers: &[Answer::json::<health::Ready>(200, "It is")],
-            errors: &[503],
-            open: true,
-            ..GET
-        }],
+        handler: || get(health::ready),
+        id: "ready",
+        summary: "Whether every partition was opened, and the server is neither drained nor stopping",
+        answers: &[Answer::json::<health::Ready>(200, "It is")],
+        errors: &[503],
+        open: true,
+        ..GET
     },
-    Route {
+    Operation {
         path: METRICS,
-        handlers: || get(health::metrics),
-        operations: &[Operation {
-            id: "metrics",
-            summary: "Prometheus text",
-            answers: &[Answer::new(200, "The metrics", Content::Text)],
-            ..GET
-        }],
+        handler: || get(health::metrics),
+        id: "metrics",
+        summary: "Prometheus text",
+        answers: &[Answer::new(200, "The metrics", Content::Text)],
+        ..GET
     },
 ];

@@ -4,20 +4,22 @@ use axum::{
     extract::State,
     http::header,
     response::{IntoResponse, Response},
+    routing::MethodRouter,
 };
 use schemars::{Schema, SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use super::{
-    Route,
     answers::{self, Answer},
     parameters::{self, Parameter},
-    routes, table,
+    served, table,
 };
 use crate::{App, error::ErrorObject};
 
 /// Describes one method of a route.
 pub(crate) struct Operation {
+    pub(crate) path: &'static str,
+    pub(crate) handler: fn() -> MethodRouter<App>,
     /// In lower case, as in the document.
     pub(super) method: &'static str,
     pub(super) id: &'static str,
@@ -53,7 +55,7 @@ pub(super) enum Body {
 }
 
 pub(crate) async fn document(State(app): State<App>) -> Response {
-    let document = app.0.openapi.get_or_init(|| of(routes(&app)).to_string().into());
+    let document = app.0.openapi.get_or_init(|| of(served(&app)).to_string().into());
     ([(header::CONTENT_TYPE, "application/json")], document.clone()).into_response()
 }
 
@@ -62,7 +64,7 @@ pub fn openapi() -> Value {
     of(table::all())
 }
 
-fn of(routes: impl Iterator<Item = &'static Route>) -> Value {
+fn of(operations: impl Iterator<Item = &'static Operation>) -> Value {
     let settings = || SchemaSettings::draft2020_12().with(|settings| settings.meta_schema = None);
     let mut requests =
         settings().with(|settings| settings.inline_subschemas = true).for_deserialize().into_generator();
@@ -72,16 +74,14 @@ fn of(routes: impl Iterator<Item = &'static Route>) -> Value {
         .into_generator();
     let error = answers.subschema_for::<ErrorObject>();
     let mut paths = Map::new();
-    for route in routes {
-        let mut item = Map::new();
-        let parameters = parameters::of_path(route.path);
-        if !parameters.is_empty() {
-            item.insert("parameters".to_owned(), parameters.into());
-        }
-        for operation in route.operations {
+    for operation in operations {
+        let item = paths.entry(operation.path).or_insert_with(|| {
+            let parameters = parameters::of_path(operation.path);
+            if parameters.is_empty() { json!({}) } else { json!({"parameters": parameters}) }
+        });
+        if let Value::Object(item) = item {
             item.insert(operation.method.to_owned(), operation.describe(&mut requests, &mut answers, &error));
         }
-        paths.insert(route.path.to_owned(), item.into());
     }
     json!({
         "openapi": "3.1.0",

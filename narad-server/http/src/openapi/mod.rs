@@ -19,5 +19,5 @@ use self::{
 };
 pub(crate) use self::{
     description::{Operation, document},
-    table::{Route, operation, routes},
+    table::{operation, served},
 };

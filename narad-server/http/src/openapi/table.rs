@@ -2,7 +2,7 @@
 
 use axum::{
     http::Method,
-    routing::{MethodRouter, delete, get, post, put},
+    routing::{MethodRouter, delete, get, patch, post, put},
 };
 use narad_broker::MAX_PAYLOAD_BYTES;
 
@@ -18,30 +18,22 @@ use crate::{
     },
 };
 
-/// A route: a path and the methods that it supports.
-pub(crate) struct Route {
-    pub(crate) path: &'static str,
-    pub(crate) handlers: fn() -> MethodRouter<App>,
-    pub(crate) operations: &'static [Operation],
-}
-
-/// Returns the routes that `app` serves.
-pub(crate) fn routes(app: &App) -> impl Iterator<Item = &'static Route> {
+/// Returns the operations that `app` serves.
+pub(crate) fn served(app: &App) -> impl Iterator<Item = &'static Operation> {
     let elsewhere = app.0.settings.metrics_addr.is_some();
-    all().filter(move |route| !(elsewhere && route.path == METRICS))
+    all().filter(move |operation| !(elsewhere && operation.path == METRICS))
 }
 
-/// Returns all routes.
-pub(crate) fn all() -> impl Iterator<Item = &'static Route> {
-    ROUTES.iter().chain(super::upkeep::ROUTES).chain(super::administration::ROUTES)
+/// Returns all operations.
+pub(crate) fn all() -> impl Iterator<Item = &'static Operation> {
+    OPERATIONS.iter().chain(super::upkeep::OPERATIONS).chain(super::administration::OPERATIONS)
 }
 
 /// Returns the operation for `method` at `path`, which must be a path in this table.
 pub(crate) fn operation(path: &str, method: &Method) -> Option<&'static Operation> {
     // A GET handler also answers HEAD.
     let method = if method == Method::HEAD { &Method::GET } else { method };
-    let route = all().find(|route| route.path == path)?;
-    route.operations.iter().find(|operation| operation.method.eq_ignore_ascii_case(method.as_str()))
+    all().find(|operation| operation.path == path && operation.method.eq_ignore_ascii_case(method.as_str()))
 }
 
 const NUMBER: Kind = Kind::Number(0, u32::MAX as u64);
@@ -50,6 +42,8 @@ pub(super) const LONG: Kind = Kind::Number(0, u64::MAX >> 1);
 const PARTITION: Parameter = Parameter::new("partition", NUMBER, "The partition, counted from 0");
 const GROUP: Parameter = Parameter::new("group", Kind::Text, "The consumer group; the default one if absent");
 pub(super) const GET: Operation = Operation {
+    path: "",
+    handler: MethodRouter::new,
     method: "get",
     id: "",
     summary: "",
@@ -85,355 +79,323 @@ const OF_A_NEW_TOPIC: &[Link] = &[
     Link { operation: "findOffset", parameters: NEW_TOPIC },
     Link { operation: "deleteTopic", parameters: NEW_TOPIC },
 ];
-static ROUTES: &[Route] = &[
-    Route {
+static OPERATIONS: &[Operation] = &[
+    Operation {
         path: "/v1/topics",
-        handlers: || post(topics::create).get(topics::list),
-        operations: &[
-            Operation {
-                id: "createTopic",
-                summary: "Create a topic",
-                body: Body::Json(|requests| requests.subschema_for::<topics::CreateBody>()),
-                answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic").leads_to(OF_A_NEW_TOPIC)],
-                errors: &[404, 409],
-                ..POST
-            },
-            Operation {
-                id: "listTopics",
-                summary: "List the topics by name",
-                query: &[
-                    Parameter::new(
-                        "limit",
-                        Kind::Number(1, u32::MAX as u64),
-                        "The most topics on a page: 100 by default, at most 1000",
-                    ),
-                    Parameter::new("page_token", Kind::Text, "The `next_page_token` of the page before"),
-                ],
-                answers: &[Answer::json::<topics::TopicPage<'_>>(200, "A page")],
-                ..GET
-            },
-        ],
+        handler: || post(topics::create),
+        id: "createTopic",
+        summary: "Create a topic",
+        body: Body::Json(|requests| requests.subschema_for::<topics::CreateBody>()),
+        answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic").leads_to(OF_A_NEW_TOPIC)],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
+        path: "/v1/topics",
+        handler: || get(topics::list),
+        id: "listTopics",
+        summary: "List the topics by name",
+        query: &[
+            Parameter::new(
+                "limit",
+                Kind::Number(1, u32::MAX as u64),
+                "The most topics on a page: 100 by default, at most 1000",
+            ),
+            Parameter::new("page_token", Kind::Text, "The `next_page_token` of the page before"),
+        ],
+        answers: &[Answer::json::<topics::TopicPage<'_>>(200, "A page")],
+        ..GET
+    },
+    Operation {
         path: "/v1/topics/{topic}",
-        handlers: || get(topics::describe).patch(topics::update).delete(topics::delete),
-        operations: &[
-            Operation {
-                id: "describeTopic",
-                summary: "Describe a topic and its partitions",
-                query: &[PARTITION, GROUP],
-                answers: &[Answer::json::<topics::DescribedTopic<'_>>(200, "The topic")],
-                errors: &[404],
-                ..GET
-            },
-            Operation {
-                id: "changeTopic",
-                summary: "Change a topic's settings or its schema",
-                body: Body::Json(|requests| requests.subschema_for::<topics::UpdateBody>()),
-                answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
-                errors: &[404, 409],
-                ..PATCH
-            },
-            Operation {
-                id: "deleteTopic",
-                summary: "Delete a topic and every message in it",
-                errors: &[404],
-                ..DELETE
-            },
-        ],
+        handler: || get(topics::describe),
+        id: "describeTopic",
+        summary: "Describe a topic and its partitions",
+        query: &[PARTITION, GROUP],
+        answers: &[Answer::json::<topics::DescribedTopic<'_>>(200, "The topic")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/topics/{topic}",
+        handler: || patch(topics::update),
+        id: "changeTopic",
+        summary: "Change a topic's settings or its schema",
+        body: Body::Json(|requests| requests.subschema_for::<topics::UpdateBody>()),
+        answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
+        errors: &[404, 409],
+        ..PATCH
+    },
+    Operation {
+        path: "/v1/topics/{topic}",
+        handler: || delete(topics::delete),
+        id: "deleteTopic",
+        summary: "Delete a topic and every message in it",
+        errors: &[404],
+        ..DELETE
+    },
+    Operation {
         path: "/v1/topics/{topic}/accept-loss",
-        handlers: || post(topics::accept_loss),
-        operations: &[Operation {
-            id: "acceptLoss",
-            summary: "Give up the messages of partitions whose files are missing",
-            answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
-            errors: &[404],
-            ..POST
-        }],
+        handler: || post(topics::accept_loss),
+        id: "acceptLoss",
+        summary: "Give up the messages of partitions whose files are missing",
+        answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
+        errors: &[404],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/trim",
-        handlers: || post(trim::trim),
-        operations: &[Operation {
-            id: "trim",
-            strict: true,
-            summary: "Delete the messages of a partition below an offset",
-            body: Body::Json(|requests| requests.subschema_for::<trim::TrimBody>()),
-            answers: &[Answer::json::<trim::Trimmed>(200, "Where the partition begins now")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(trim::trim),
+        id: "trim",
+        strict: true,
+        summary: "Delete the messages of a partition below an offset",
+        body: Body::Json(|requests| requests.subschema_for::<trim::TrimBody>()),
+        answers: &[Answer::json::<trim::Trimmed>(200, "Where the partition begins now")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/schema",
-        handlers: || get(schemas::versions).delete(schemas::remove),
-        operations: &[
-            Operation {
-                id: "listSchemas",
-                summary: "List the versions of a topic's schema",
-                answers: &[Answer::json::<schemas::Versions<'_>>(200, "The versions")],
-                errors: &[404],
-                ..GET
-            },
-            Operation {
-                id: "removeSchema",
-                summary: "Remove a topic's schema with all its versions",
-                errors: &[404],
-                ..DELETE
-            },
-        ],
+        handler: || get(schemas::versions),
+        id: "listSchemas",
+        summary: "List the versions of a topic's schema",
+        answers: &[Answer::json::<schemas::Versions<'_>>(200, "The versions")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/topics/{topic}/schema",
+        handler: || delete(schemas::remove),
+        id: "removeSchema",
+        summary: "Remove a topic's schema with all its versions",
+        errors: &[404],
+        ..DELETE
+    },
+    Operation {
         path: "/v1/topics/{topic}/children",
-        handlers: || get(children::list).post(children::attach),
-        operations: &[
-            Operation {
-                id: "listChildren",
-                summary: "List a topic's children and how far behind they are",
-                answers: &[Answer::json::<children::ChildList<'_>>(200, "The children")],
-                errors: &[404],
-                ..GET
-            },
-            Operation {
-                id: "attachChild",
-                summary: "Attach a child: copy each message to it that is committed from now on",
-                body: Body::Json(|requests| requests.subschema_for::<children::AttachBody>()),
-                answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The parent").leads_to(&[Link {
-                    operation: "detachChild",
-                    parameters: &[("topic", "$request.path.topic"), ("child", "$request.body#/child")],
-                }])],
-                errors: &[404, 409],
-                ..POST
-            },
-        ],
+        handler: || get(children::list),
+        id: "listChildren",
+        summary: "List a topic's children and how far behind they are",
+        answers: &[Answer::json::<children::ChildList<'_>>(200, "The children")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
+        path: "/v1/topics/{topic}/children",
+        handler: || post(children::attach),
+        id: "attachChild",
+        summary: "Attach a child: copy each message to it that is committed from now on",
+        body: Body::Json(|requests| requests.subschema_for::<children::AttachBody>()),
+        answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The parent").leads_to(&[Link {
+            operation: "detachChild",
+            parameters: &[("topic", "$request.path.topic"), ("child", "$request.body#/child")],
+        }])],
+        errors: &[404, 409],
+        ..POST
+    },
+    Operation {
         path: "/v1/topics/{topic}/children/{child}",
-        handlers: || delete(children::detach),
-        operations: &[Operation {
-            id: "detachChild",
-            summary: "Detach a child: it keeps its messages and gets no new ones",
-            errors: &[404],
-            ..DELETE
-        }],
+        handler: || delete(children::detach),
+        id: "detachChild",
+        summary: "Detach a child: it keeps its messages and gets no new ones",
+        errors: &[404],
+        ..DELETE
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/groups",
-        handlers: || get(groups::list),
-        operations: &[Operation {
-            id: "listGroups",
-            summary: "List a topic's consumer groups",
-            answers: &[Answer::json::<groups::GroupList<'_>>(200, "The groups, by name")],
-            errors: &[404],
-            ..GET
-        }],
+        handler: || get(groups::list),
+        id: "listGroups",
+        summary: "List a topic's consumer groups",
+        answers: &[Answer::json::<groups::GroupList<'_>>(200, "The groups, by name")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/groups/{group}",
-        handlers: || put(groups::create).delete(groups::delete),
-        operations: &[
-            Operation {
-                id: "createGroup",
-                summary: "Create a consumer group: it gets every message, with leases and a position of its own",
-                body: Body::OptionalJson(|requests| requests.subschema_for::<groups::NewGroup>()),
-                answers: &[
-                    Answer::json::<groups::GroupObject<'_>>(200, "It was there, with the same start"),
-                    Answer::json::<groups::GroupObject<'_>>(201, "The group"),
-                ],
-                errors: &[404, 409, 410],
-                ..PUT
-            },
-            Operation {
-                id: "deleteGroup",
-                summary: "Delete a consumer group with its leases and its position",
-                errors: &[404, 409],
-                ..DELETE
-            },
+        handler: || put(groups::create),
+        id: "createGroup",
+        summary: "Create a consumer group: it gets every message, with leases and a position of its own",
+        body: Body::OptionalJson(|requests| requests.subschema_for::<groups::NewGroup>()),
+        answers: &[
+            Answer::json::<groups::GroupObject<'_>>(200, "It was there, with the same start"),
+            Answer::json::<groups::GroupObject<'_>>(201, "The group"),
         ],
+        errors: &[404, 409, 410],
+        ..PUT
     },
-    Route {
+    Operation {
+        path: "/v1/topics/{topic}/groups/{group}",
+        handler: || delete(groups::delete),
+        id: "deleteGroup",
+        summary: "Delete a consumer group with its leases and its position",
+        errors: &[404, 409],
+        ..DELETE
+    },
+    Operation {
         path: "/v1/topics/{topic}/compact",
-        handlers: || post(compaction::compact),
-        operations: &[Operation {
-            id: "compactTopic",
-            strict: true,
-            summary: "Compact all messages that were accepted before",
-            answers: &[Answer::json::<compaction::Done>(200, "It is done")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(compaction::compact),
+        id: "compactTopic",
+        strict: true,
+        summary: "Compact all messages that were accepted before",
+        answers: &[Answer::json::<compaction::Done>(200, "It is done")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/erase",
-        handlers: || post(compaction::erase),
-        operations: &[Operation {
-            id: "eraseKey",
-            strict: true,
-            summary: "Remove all messages of a key from a compacted topic",
-            body: Body::Json(|requests| requests.subschema_for::<compaction::EraseBody>()),
-            answers: &[Answer::json::<compaction::Erased>(200, "No read finds them any more")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(compaction::erase),
+        id: "eraseKey",
+        strict: true,
+        summary: "Remove all messages of a key from a compacted topic",
+        body: Body::Json(|requests| requests.subschema_for::<compaction::EraseBody>()),
+        answers: &[Answer::json::<compaction::Erased>(200, "No read finds them any more")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/redrive",
-        handlers: || post(redrive::redrive),
-        operations: &[Operation {
-            id: "redrive",
-            summary: "Move dead letters back to the topics they came from, or to another one",
-            body: Body::OptionalJson(|requests| requests.subschema_for::<redrive::RedriveBody>()),
-            answers: &[Answer::json::<redrive::Moved>(200, "How many were moved; repeat it until that is 0")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(redrive::redrive),
+        id: "redrive",
+        summary: "Move dead letters back to the topics they came from, or to another one",
+        body: Body::OptionalJson(|requests| requests.subschema_for::<redrive::RedriveBody>()),
+        answers: &[Answer::json::<redrive::Moved>(200, "How many were moved; repeat it until that is 0")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: PRODUCE,
-        handlers: || post(messages::produce),
-        operations: &[Operation {
-            id: "produce",
-            summary: "Produce one message: the body, byte for byte",
-            query: &[
-                Parameter::new("key", Kind::Text, "Picks the partition if `partition` is not given"),
-                Parameter::new(
-                    "tombstone",
-                    Kind::Flag,
-                    "`true` sends a null payload, which deletes `key` in a compacted topic; the body is empty",
-                ),
-                PARTITION,
-                Parameter::new(
-                    "expected_offset",
-                    LONG,
-                    "Store the message only if it gets this offset; needs `partition`",
-                ),
-                Parameter::new("deliver_after", Kind::Duration, "Consumers get the message after this time"),
-                Parameter::new(
-                    "deliver_at",
-                    LONG,
-                    "Consumers get the message at this time, in Unix milliseconds; not with `deliver_after`",
-                ),
-            ],
-            body: Body::Bytes(MAX_PAYLOAD_BYTES),
-            repeatable: true,
-            answers: &[APPENDED, Answer::json::<stored::StoredMessage>(202, "It is synced to disk")],
-            errors: &[404, 409, 422],
-            ..POST
-        }],
+        handler: || post(messages::produce),
+        id: "produce",
+        summary: "Produce one message: the body, byte for byte",
+        query: &[
+            Parameter::new("key", Kind::Text, "Picks the partition if `partition` is not given"),
+            Parameter::new(
+                "tombstone",
+                Kind::Flag,
+                "`true` sends a null payload, which deletes `key` in a compacted topic; the body is empty",
+            ),
+            PARTITION,
+            Parameter::new(
+                "expected_offset",
+                LONG,
+                "Store the message only if it gets this offset; needs `partition`",
+            ),
+            Parameter::new("deliver_after", Kind::Duration, "Consumers get the message after this time"),
+            Parameter::new(
+                "deliver_at",
+                LONG,
+                "Consumers get the message at this time, in Unix milliseconds; not with `deliver_after`",
+            ),
+        ],
+        body: Body::Bytes(MAX_PAYLOAD_BYTES),
+        repeatable: true,
+        answers: &[APPENDED, Answer::json::<stored::StoredMessage>(202, "It is synced to disk")],
+        errors: &[404, 409, 422],
+        ..POST
     },
-    Route {
+    Operation {
         path: PRODUCE_BATCH,
-        handlers: || post(batch::produce),
-        operations: &[Operation {
-            id: "produceBatch",
-            summary: "Produce up to a thousand messages, all or none, in order",
-            repeatable: true,
-            body: Body::Batch(|requests| requests.subschema_for::<batch::Batch<'_>>()),
-            answers: &[APPENDED, Answer::json::<stored::Accepted>(202, "They are synced to disk")],
-            errors: &[404, 409, 415, 422],
-            ..POST
-        }],
+        handler: || post(batch::produce),
+        id: "produceBatch",
+        summary: "Produce up to a thousand messages, all or none, in order",
+        repeatable: true,
+        body: Body::Batch(|requests| requests.subschema_for::<batch::Batch<'_>>()),
+        answers: &[APPENDED, Answer::json::<stored::Accepted>(202, "They are synced to disk")],
+        errors: &[404, 409, 415, 422],
+        ..POST
     },
-    Route {
+    Operation {
         path: CONSUME,
         // Without a handler for HEAD, axum would lease a message to answer one.
-        handlers: || get(messages::consume).head(error::get_alone).fallback(error::get_alone),
-        operations: &[Operation {
-            id: "consume",
-            summary: "Lease the next message, or up to `max` messages; with `offset`, read without a lease",
-            query: &[
-                Parameter::new("wait", Kind::Duration, "How long to wait for a message, such as `5s`"),
-                PARTITION,
-                Parameter::new(
-                    "max",
-                    Kind::Number(1, 1000),
-                    "Return a list of at most this many; without `offset` at most 100",
-                ),
-                Parameter::new("offset", LONG, "Replay: read from here on; needs `partition`"),
-                GROUP,
-                Parameter::new(
-                    "start",
-                    Kind::Text,
-                    "Where a new group begins: `latest` by default, `earliest`, or a time in Unix milliseconds or RFC 3339",
-                ),
-                Parameter::new(
-                    "visibility",
-                    Kind::Duration,
-                    "How long the leases last: `1s` to `12h`; as the topic says by default",
-                ),
-            ],
-            answers: &[
-                Answer {
-                    status: 200,
-                    says: "The message, or with `max` the messages. Only these can be binary, if `Accept` names that form",
-                    content: Content::Messages(message_json::delivered),
-                    headers: WAIT_CLAMPED,
-                    links: &[Link {
-                        operation: "ack",
-                        parameters: &[
-                            ("topic", "$request.path.topic"),
-                            ("receipt_handle", "$response.body#/receipt_handle"),
-                        ],
-                    }],
-                },
-                Answer { headers: WAIT_CLAMPED, ..Answer::empty(204, "There is none") },
-            ],
-            errors: &[404, 409, 410],
-            ..GET
-        }],
+        handler: || get(messages::consume).head(error::get_alone).fallback(error::get_alone),
+        id: "consume",
+        summary: "Lease the next message, or up to `max` messages; with `offset`, read without a lease",
+        query: &[
+            Parameter::new("wait", Kind::Duration, "How long to wait for a message, such as `5s`"),
+            PARTITION,
+            Parameter::new(
+                "max",
+                Kind::Number(1, 1000),
+                "Return a list of at most this many; without `offset` at most 100",
+            ),
+            Parameter::new("offset", LONG, "Replay: read from here on; needs `partition`"),
+            GROUP,
+            Parameter::new(
+                "start",
+                Kind::Text,
+                "Where a new group begins: `latest` by default, `earliest`, or a time in Unix milliseconds or RFC 3339",
+            ),
+            Parameter::new(
+                "visibility",
+                Kind::Duration,
+                "How long the leases last: `1s` to `12h`; as the topic says by default",
+            ),
+        ],
+        answers: &[
+            Answer {
+                status: 200,
+                says: "The message, or with `max` the messages. Only these can be binary, if `Accept` names that form",
+                content: Content::Messages(message_json::delivered),
+                headers: WAIT_CLAMPED,
+                links: &[Link {
+                    operation: "ack",
+                    parameters: &[
+                        ("topic", "$request.path.topic"),
+                        ("receipt_handle", "$response.body#/receipt_handle"),
+                    ],
+                }],
+            },
+            Answer { headers: WAIT_CLAMPED, ..Answer::empty(204, "There is none") },
+        ],
+        errors: &[404, 409, 410],
+        ..GET
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/offsets",
-        handlers: || get(replay::offset_at),
-        operations: &[Operation {
-            id: "findOffset",
-            summary: "Find the first message that was committed at or after a time",
-            query: &[PARTITION, Parameter::new("time", LONG, "The time, in Unix milliseconds")],
-            answers: &[Answer::json::<replay::FoundOffset>(200, "Where it is, or the end of the partition")],
-            errors: &[404],
-            ..GET
-        }],
+        handler: || get(replay::offset_at),
+        id: "findOffset",
+        summary: "Find the first message that was committed at or after a time",
+        query: &[PARTITION, Parameter::new("time", LONG, "The time, in Unix milliseconds")],
+        answers: &[Answer::json::<replay::FoundOffset>(200, "Where it is, or the end of the partition")],
+        errors: &[404],
+        ..GET
     },
-    Route {
+    Operation {
         path: ACK,
-        handlers: || post(settle::settle),
-        operations: &[Operation {
-            id: "ack",
-            summary: "Acknowledge, renew or give back a lease, or up to a hundred",
-            query: &[
-                Parameter::new(
-                    "receipt_handle",
-                    Kind::Text,
-                    "The lease; not together with a body that names leases",
-                ),
-                Parameter::new(
-                    "extend",
-                    Kind::OneOf(&["true", "1", "0", "false"]),
-                    "Renew (`true`, `1`) or give back (`0`); `false` acknowledges, which is the default",
-                ),
-                GROUP,
-                Parameter::new(
-                    "retry_after",
-                    Kind::Duration,
-                    "With `extend=0`: deliver the message again after this time, at most `12h`",
-                ),
-                Parameter::new(
-                    "untouched",
-                    Kind::Flag,
-                    "With `extend=0`: `true` says that no work on the message began, so this delivery does not count",
-                ),
-                Parameter::new("reject", Kind::Flag, "`true` moves the message to the dead-letter topic"),
-                Parameter::new("reason", Kind::Text, "With `reject`: why, in at most 1024 bytes"),
-            ],
-            body: Body::OptionalJson(|requests| requests.subschema_for::<settle::AckBody>()),
-            answers: &[
-                Answer::json::<settle::Results>(200, "The outcome for each lease"),
-                Answer::empty(204, "It is done"),
-            ],
-            errors: &[404, 409, 410],
-            ..POST
-        }],
+        handler: || post(settle::settle),
+        id: "ack",
+        summary: "Acknowledge, renew or give back a lease, or up to a hundred",
+        query: &[
+            Parameter::new(
+                "receipt_handle",
+                Kind::Text,
+                "The lease; not together with a body that names leases",
+            ),
+            Parameter::new(
+                "extend",
+                Kind::OneOf(&["true", "1", "0", "false"]),
+                "Renew (`true`, `1`) or give back (`0`); `false` acknowledges, which is the default",
+            ),
+            GROUP,
+            Parameter::new(
+                "retry_after",
+                Kind::Duration,
+                "With `extend=0`: deliver the message again after this time, at most `12h`",
+            ),
+            Parameter::new(
+                "untouched",
+                Kind::Flag,
+                "With `extend=0`: `true` says that no work on the message began, so this delivery does not count",
+            ),
+            Parameter::new("reject", Kind::Flag, "`true` moves the message to the dead-letter topic"),
+            Parameter::new("reason", Kind::Text, "With `reject`: why, in at most 1024 bytes"),
+        ],
+        body: Body::OptionalJson(|requests| requests.subschema_for::<settle::AckBody>()),
+        answers: &[
+            Answer::json::<settle::Results>(200, "The outcome for each lease"),
+            Answer::empty(204, "It is done"),
+        ],
+        errors: &[404, 409, 410],
+        ..POST
     },
 ];

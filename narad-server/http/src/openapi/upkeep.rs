@@ -3,55 +3,45 @@
 use axum::routing::post;
 
 use super::{
-    Answer, Body, Operation, Route,
+    Answer, Body, Operation,
     parameters::{Kind, Parameter},
     table::POST,
 };
 use crate::handlers::{apply, seek};
 
-pub(super) static ROUTES: &[Route] = &[
-    Route {
+pub(super) static OPERATIONS: &[Operation] = &[
+    Operation {
         path: "/v1/topics/{topic}/purge",
-        handlers: || post(seek::purge),
-        operations: &[Operation {
-            id: "purge",
-            strict: true,
-            summary: "Delete all messages of a topic",
-            body: Body::OptionalJson(|requests| requests.subschema_for::<seek::PurgeBody>()),
-            answers: &[Answer::json::<seek::Purged>(200, "How many messages it deletes")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(seek::purge),
+        id: "purge",
+        strict: true,
+        summary: "Delete all messages of a topic",
+        body: Body::OptionalJson(|requests| requests.subschema_for::<seek::PurgeBody>()),
+        answers: &[Answer::json::<seek::Purged>(200, "How many messages it deletes")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/topics/{topic}/seek",
-        handlers: || post(seek::seek),
-        operations: &[Operation {
-            id: "seek",
-            strict: true,
-            summary: "Move a consumer group to the start, the end, an offset or a time",
-            body: Body::Json(|requests| requests.subschema_for::<seek::SeekBody>()),
-            answers: &[Answer::json::<seek::SeekAnswer>(200, "What the group skips and repeats")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(seek::seek),
+        id: "seek",
+        strict: true,
+        summary: "Move a consumer group to the start, the end, an offset or a time",
+        body: Body::Json(|requests| requests.subschema_for::<seek::SeekBody>()),
+        answers: &[Answer::json::<seek::SeekAnswer>(200, "What the group skips and repeats")],
+        errors: &[404, 409],
+        ..POST
     },
-    Route {
+    Operation {
         path: "/v1/apply",
-        handlers: || post(apply::apply),
-        operations: &[Operation {
-            id: "apply",
-            strict: true,
-            summary: "Create and change the topics, groups and queues that a TOML file declares",
-            query: &[Parameter::new(
-                "dry_run",
-                Kind::Flag,
-                "True to change nothing, and only list the changes",
-            )],
-            body: Body::Toml,
-            answers: &[Answer::json::<narad_broker::internal::Applied>(200, "The changes")],
-            errors: &[404, 409],
-            ..POST
-        }],
+        handler: || post(apply::apply),
+        id: "apply",
+        strict: true,
+        summary: "Create and change the topics, groups and queues that a TOML file declares",
+        query: &[Parameter::new("dry_run", Kind::Flag, "True to change nothing, and only list the changes")],
+        body: Body::Toml,
+        answers: &[Answer::json::<narad_broker::internal::Applied>(200, "The changes")],
+        errors: &[404, 409],
+        ..POST
     },
 ];
