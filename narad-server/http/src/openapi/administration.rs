@@ -50,7 +50,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         id: "describeUser",
         summary: "Describe a user",
         answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -58,7 +57,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         handler: || delete(users::delete),
         id: "deleteUser",
         summary: "Delete a user",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -68,7 +66,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Replace the grants of a user",
         body: Body::Json(|requests| requests.subschema_for::<users::GrantsBody>()),
         answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
-        errors: &[404],
         ..PUT
     },
     Operation {
@@ -78,7 +75,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Change the limits of a user",
         body: Body::Json(|requests| requests.subschema_for::<GivenUserLimits>()),
         answers: &[Answer::json::<users::UserObject<'_>>(200, "The user")],
-        errors: &[404],
         ..PATCH
     },
     Operation {
@@ -88,7 +84,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Change a user's password",
         body: Body::Json(|requests| requests.subschema_for::<users::PasswordBody>()),
         answers: &[Answer::empty(204, "It is changed")],
-        errors: &[404, 409],
+        errors: &[409],
         ..PUT
     },
     Operation {
@@ -97,7 +93,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         id: "listTokens",
         summary: "List the API tokens of a user, oldest first",
         answers: &[Answer::json::<Vec<tokens::TokenObject<'_>>>(200, "The tokens")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -107,7 +102,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Create an API token for a user",
         body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
         answers: &[Answer::json::<tokens::TokenObject<'_>>(201, "The token")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -115,7 +110,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         handler: || delete(tokens::delete),
         id: "deleteToken",
         summary: "Delete an API token",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -124,7 +118,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         id: "listAccessKeys",
         summary: "List the access keys of a user, oldest first",
         answers: &[Answer::json::<Vec<access_keys::KeyObject<'_>>>(200, "The keys")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -134,7 +127,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Create an access key for a user",
         body: Body::OptionalJson(|requests| requests.subschema_for::<tokens::CreateBody>()),
         answers: &[Answer::json::<access_keys::KeyObject<'_>>(201, "The key")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -142,7 +135,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         handler: || delete(access_keys::delete),
         id: "deleteAccessKey",
         summary: "Delete an access key",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -172,7 +164,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         id: "describeBackup",
         summary: "Say how far a backup is",
         answers: &[Answer::json::<backups::BackupObject>(200, "The backup")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -181,7 +172,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         id: "cancelBackup",
         summary: "Cancel a backup that runs, and remove its files",
         answers: &[Answer::json::<backups::BackupObject>(200, "The backup; one that had ended is unchanged")],
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -203,7 +193,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         id: "describeRestore",
         summary: "Say whether a restore has ended, and how",
         answers: &[Answer::json::<restores::RestoreObject>(200, "The restore")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -221,7 +210,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Make a topic of a directory without one",
         body: Body::OptionalJson(|requests| requests.subschema_for::<GivenSettings>()),
         answers: &[Answer::json::<topics::TopicObject<'_>>(201, "The topic")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -252,7 +241,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
             Answer::empty(204, "It has begun"),
             Answer::json::<cluster::Trial>(200, "What a drain would do"),
         ],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -260,7 +249,6 @@ pub(super) static OPERATIONS: &[Operation] = &[
         handler: || delete(cluster::cancel_drain),
         id: "cancelDrain",
         summary: "Let a node take shards again",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -270,7 +258,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Forget a node that is gone, or the disk that it has lost",
         query: &[Parameter::new("accept_loss", Kind::Flag, "Give up the messages of its local partitions")],
         answers: &[Answer::json::<local_partitions::Forgotten>(200, "It is forgotten")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -308,7 +296,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Cancel the move of a partition",
         query: &[Parameter::new("target", Kind::Text, "Cancel it only if it goes to a shard of this node")],
         answers: &[Answer::json::<cluster::Aborted>(202, "It is cancelled")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {

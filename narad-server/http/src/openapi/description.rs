@@ -32,7 +32,8 @@ pub(crate) struct Operation {
     pub(super) body: Body,
     /// The answers that are not errors.
     pub(super) answers: &'static [Answer],
-    /// Error statuses in addition to those of [`answers::ANY`] and [`answers::WITH_CREDENTIALS`].
+    /// Error statuses in addition to those of [`answers::ANY`] and [`answers::WITH_CREDENTIALS`], and to the 404
+    /// of a path with a name in it.
     pub(super) errors: &'static [u16],
     /// True if it needs no credentials.
     pub(super) open: bool,
@@ -132,7 +133,8 @@ impl Operation {
             responses.insert(answer.status.to_string(), answer.describe(answers));
         }
         let with_credentials = if self.open { &[] } else { answers::WITH_CREDENTIALS };
-        for &status in self.errors.iter().chain(answers::ANY).chain(with_credentials) {
+        let not_found = self.path.contains('{').then_some(&404);
+        for &status in not_found.into_iter().chain(self.errors).chain(answers::ANY).chain(with_credentials) {
             responses.insert(status.to_string(), answers::error(status, error));
         }
         described.insert("responses".to_owned(), responses.into());

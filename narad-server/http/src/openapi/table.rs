@@ -113,7 +113,6 @@ static OPERATIONS: &[Operation] = &[
         summary: "Describe a topic and its partitions",
         query: &[PARTITION, GROUP],
         answers: &[Answer::json::<topics::DescribedTopic<'_>>(200, "The topic")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -123,7 +122,7 @@ static OPERATIONS: &[Operation] = &[
         summary: "Change a topic's settings or its schema",
         body: Body::Json(|requests| requests.subschema_for::<topics::UpdateBody>()),
         answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
-        errors: &[404, 409],
+        errors: &[409],
         ..PATCH
     },
     Operation {
@@ -131,7 +130,6 @@ static OPERATIONS: &[Operation] = &[
         handler: || delete(topics::delete),
         id: "deleteTopic",
         summary: "Delete a topic and every message in it",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -140,7 +138,6 @@ static OPERATIONS: &[Operation] = &[
         id: "acceptLoss",
         summary: "Give up the messages of partitions whose files are missing",
         answers: &[Answer::json::<topics::TopicObject<'_>>(200, "The topic")],
-        errors: &[404],
         ..POST
     },
     Operation {
@@ -151,7 +148,7 @@ static OPERATIONS: &[Operation] = &[
         summary: "Delete the messages of a partition below an offset",
         body: Body::Json(|requests| requests.subschema_for::<trim::TrimBody>()),
         answers: &[Answer::json::<trim::Trimmed>(200, "Where the partition begins now")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -160,7 +157,6 @@ static OPERATIONS: &[Operation] = &[
         id: "listSchemas",
         summary: "List the versions of a topic's schema",
         answers: &[Answer::json::<schemas::Versions<'_>>(200, "The versions")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -168,7 +164,6 @@ static OPERATIONS: &[Operation] = &[
         handler: || delete(schemas::remove),
         id: "removeSchema",
         summary: "Remove a topic's schema with all its versions",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -177,7 +172,6 @@ static OPERATIONS: &[Operation] = &[
         id: "listChildren",
         summary: "List a topic's children and how far behind they are",
         answers: &[Answer::json::<children::ChildList<'_>>(200, "The children")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -190,7 +184,7 @@ static OPERATIONS: &[Operation] = &[
             operation: "detachChild",
             parameters: &[("topic", "$request.path.topic"), ("child", "$request.body#/child")],
         }])],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -198,7 +192,6 @@ static OPERATIONS: &[Operation] = &[
         handler: || delete(children::detach),
         id: "detachChild",
         summary: "Detach a child: it keeps its messages and gets no new ones",
-        errors: &[404],
         ..DELETE
     },
     Operation {
@@ -207,7 +200,6 @@ static OPERATIONS: &[Operation] = &[
         id: "listGroups",
         summary: "List a topic's consumer groups",
         answers: &[Answer::json::<groups::GroupList<'_>>(200, "The groups, by name")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -220,7 +212,7 @@ static OPERATIONS: &[Operation] = &[
             Answer::json::<groups::GroupObject<'_>>(200, "It was there, with the same start"),
             Answer::json::<groups::GroupObject<'_>>(201, "The group"),
         ],
-        errors: &[404, 409, 410],
+        errors: &[409, 410],
         ..PUT
     },
     Operation {
@@ -228,7 +220,7 @@ static OPERATIONS: &[Operation] = &[
         handler: || delete(groups::delete),
         id: "deleteGroup",
         summary: "Delete a consumer group with its leases and its position",
-        errors: &[404, 409],
+        errors: &[409],
         ..DELETE
     },
     Operation {
@@ -238,7 +230,7 @@ static OPERATIONS: &[Operation] = &[
         strict: true,
         summary: "Compact all messages that were accepted before",
         answers: &[Answer::json::<compaction::Done>(200, "It is done")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -249,7 +241,7 @@ static OPERATIONS: &[Operation] = &[
         summary: "Remove all messages of a key from a compacted topic",
         body: Body::Json(|requests| requests.subschema_for::<compaction::EraseBody>()),
         answers: &[Answer::json::<compaction::Erased>(200, "No read finds them any more")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -259,7 +251,7 @@ static OPERATIONS: &[Operation] = &[
         summary: "Move dead letters back to the topics they came from, or to another one",
         body: Body::OptionalJson(|requests| requests.subschema_for::<redrive::RedriveBody>()),
         answers: &[Answer::json::<redrive::Moved>(200, "How many were moved; repeat it until that is 0")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -290,7 +282,7 @@ static OPERATIONS: &[Operation] = &[
         body: Body::Bytes(MAX_PAYLOAD_BYTES),
         repeatable: true,
         answers: &[APPENDED, Answer::json::<stored::StoredMessage>(202, "It is synced to disk")],
-        errors: &[404, 409, 422],
+        errors: &[409, 422],
         ..POST
     },
     Operation {
@@ -301,7 +293,7 @@ static OPERATIONS: &[Operation] = &[
         repeatable: true,
         body: Body::Batch(|requests| requests.subschema_for::<batch::Batch<'_>>()),
         answers: &[APPENDED, Answer::json::<stored::Accepted>(202, "They are synced to disk")],
-        errors: &[404, 409, 415, 422],
+        errors: &[409, 415, 422],
         ..POST
     },
     Operation {
@@ -347,7 +339,7 @@ static OPERATIONS: &[Operation] = &[
             },
             Answer { headers: WAIT_CLAMPED, ..Answer::empty(204, "There is none") },
         ],
-        errors: &[404, 409, 410],
+        errors: &[409, 410],
         ..GET
     },
     Operation {
@@ -357,7 +349,6 @@ static OPERATIONS: &[Operation] = &[
         summary: "Find the first message that was committed at or after a time",
         query: &[PARTITION, Parameter::new("time", LONG, "The time, in Unix milliseconds")],
         answers: &[Answer::json::<replay::FoundOffset>(200, "Where it is, or the end of the partition")],
-        errors: &[404],
         ..GET
     },
     Operation {
@@ -395,7 +386,7 @@ static OPERATIONS: &[Operation] = &[
             Answer::json::<settle::Results>(200, "The outcome for each lease"),
             Answer::empty(204, "It is done"),
         ],
-        errors: &[404, 409, 410],
+        errors: &[409, 410],
         ..POST
     },
 ];

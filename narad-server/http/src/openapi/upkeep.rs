@@ -18,7 +18,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Delete all messages of a topic",
         body: Body::OptionalJson(|requests| requests.subschema_for::<seek::PurgeBody>()),
         answers: &[Answer::json::<seek::Purged>(200, "How many messages it deletes")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
@@ -29,7 +29,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
         summary: "Move a consumer group to the start, the end, an offset or a time",
         body: Body::Json(|requests| requests.subschema_for::<seek::SeekBody>()),
         answers: &[Answer::json::<seek::SeekAnswer>(200, "What the group skips and repeats")],
-        errors: &[404, 409],
+        errors: &[409],
         ..POST
     },
     Operation {
