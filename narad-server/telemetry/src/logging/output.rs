@@ -29,7 +29,7 @@ const AUDIT_TARGET: &str = "narad_security::audit";
 const EXPORTER_TARGET: &str = "opentelemetry";
 
 /// Creates the layer that writes log lines, and the handle on the repeats it suppresses.
-pub(crate) fn layer<S>(settings: &Log) -> (Box<dyn Layer<S> + Send + Sync>, Arc<dyn Repeated>)
+pub(crate) fn layer<S>(settings: &Log) -> (Box<dyn Layer<S> + Send + Sync>, Arc<Steady>)
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
@@ -63,33 +63,26 @@ where
     (layer.with_filter(filter).boxed(), remembered)
 }
 
-/// Reports suppressed log messages that were not reported otherwise.
-pub(crate) trait Repeated: Send + Sync {
-    /// Writes a line for each message that was suppressed and has not recurred for a while.
-    fn say(&self);
-}
-
-impl Repeated for Steady {
-    fn say(&self) {
-        for left in self.take_ended(Instant::now()) {
-            let (times, place, what) = (left.times, left.target, left.message);
-            // Use the original level: below WARN, readers of the original messages might not see this one.
-            if left.is_error {
-                tracing::error!(target: SUMMARY_TARGET, path = %format!("{place}: {what}"), times, "said again, and left out of the log");
-            } else {
-                tracing::warn!(target: SUMMARY_TARGET, path = %format!("{place}: {what}"), times, "said again, and left out of the log");
-            }
+/// Writes a line for each message that was suppressed and has not recurred for a while.
+fn say(steady: &Steady) {
+    for left in steady.take_ended(Instant::now()) {
+        let (times, place, what) = (left.times, left.target, left.message);
+        // Use the original level: below WARN, readers of the original messages might not see this one.
+        if left.is_error {
+            tracing::error!(target: SUMMARY_TARGET, path = %format!("{place}: {what}"), times, "said again, and left out of the log");
+        } else {
+            tracing::warn!(target: SUMMARY_TARGET, path = %format!("{place}: {what}"), times, "said again, and left out of the log");
         }
     }
 }
 
 /// Reports suppressed messages for as long as the process runs.
-pub(crate) fn keep_saying(repeated: Arc<dyn Repeated>) {
+pub(crate) fn keep_saying(repeated: Arc<Steady>) {
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(PERIOD / 6);
         loop {
             ticks.tick().await;
-            repeated.say();
+            say(&repeated);
         }
     });
 }
