@@ -11,7 +11,7 @@ use axum::{
 use narad_http::{Tls, TlsStream};
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
+use tokio::{net::TcpListener, task::JoinSet};
 
 /// How long a TLS handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
@@ -33,7 +33,9 @@ impl Standby {
             let (routes, tls) = (routes(Arc::clone(&active)), tls.cloned());
             serving.spawn(async move {
                 let served = match tls {
-                    Some(tls) => axum::serve(Secured::new(listener, tls), routes).await,
+                    Some(tls) => {
+                        axum::serve(Secured { listener, tls, handshakes: JoinSet::new() }, routes).await
+                    }
                     None => axum::serve(listener, routes).await,
                 };
                 if let Err(error) = served {
@@ -50,33 +52,11 @@ impl Standby {
     }
 }
 
-/// A TLS listener.
+/// A TLS listener. It runs the handshakes concurrently.
 struct Secured {
-    addr: io::Result<SocketAddr>,
-    ready: mpsc::Receiver<(TlsStream, SocketAddr)>,
-    /// Accepts connections and runs their handshakes concurrently.
-    _accepting: JoinSet<()>,
-}
-
-impl Secured {
-    fn new(listener: TcpListener, tls: Arc<Tls>) -> Self {
-        let (sender, ready) = mpsc::channel(1);
-        let (addr, mut listener, mut accepting) = (listener.local_addr(), listener, JoinSet::new());
-        accepting.spawn(async move {
-            let mut handshakes = JoinSet::new();
-            loop {
-                let (stream, peer) = axum::serve::Listener::accept(&mut listener).await;
-                let (tls, sender) = (Arc::clone(&tls), sender.clone());
-                handshakes.spawn(async move {
-                    if let Ok(stream) = tls.accept(stream, HANDSHAKE).await {
-                        _ = sender.send((stream, peer)).await;
-                    }
-                });
-                while handshakes.try_join_next().is_some() {}
-            }
-        });
-        Self { addr, ready, _accepting: accepting }
-    }
+    listener: TcpListener,
+    tls: Arc<Tls>,
+    handshakes: JoinSet<io::Result<(TlsStream, SocketAddr)>>,
 }
 
 impl axum::serve::Listener for Secured {
@@ -84,14 +64,22 @@ impl axum::serve::Listener for Secured {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (TlsStream, SocketAddr) {
-        match self.ready.recv().await {
-            Some(ready) => ready,
-            None => std::future::pending().await,
+        loop {
+            tokio::select! {
+                (stream, peer) = axum::serve::Listener::accept(&mut self.listener) => {
+                    let tls = Arc::clone(&self.tls);
+                    self.handshakes.spawn(async move { Ok((tls.accept(stream, HANDSHAKE).await?, peer)) });
+                }
+                // The pattern also takes a failed handshake, because a mismatch would stop the wait for the others.
+                Some(ended) = self.handshakes.join_next() => if let Ok(Ok(secured)) = ended {
+                    return secured;
+                },
+            }
         }
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.addr.as_ref().copied().map_err(|error| error.kind().into())
+        self.listener.local_addr()
     }
 }
 
