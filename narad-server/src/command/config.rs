@@ -3,7 +3,6 @@
 //! It reads the file and the environment like `serve`, but opens no address, data directory or bucket.
 
 use clap::Subcommand;
-use narad_broker::check_plugins;
 use narad_cli::{CliError, Outcome, Output};
 use serde_json::json;
 
@@ -42,10 +41,8 @@ pub(super) fn run(command: ConfigCommand, builder: &Builder, out: &mut Output) -
 }
 
 fn read(args: ServeArgs, builder: &Builder) -> Result<Settings, ConfigErrors> {
-    let (flags, sections) = (args.more_flags(), builder.sections().all());
-    config::read_with(&args.into(), &flags, &sections, config::environment()?, |plugins| {
-        check_plugins(builder.registry(), plugins)
-    })
+    let flags = args.more_flags();
+    builder.settings(&args.into(), &flags)
 }
 
 fn check(args: ServeArgs, builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {

@@ -14,7 +14,7 @@ use std::{
 };
 
 use narad_broker::{
-    BrokerError, check_plugins,
+    BrokerError,
     internal::{
         backup::{BackupDir, Manifest, Restored, damaged_segments, restore},
         is_needed_for, separate_from_backup,
@@ -33,7 +33,7 @@ use tokio::task::block_in_place;
 
 use super::new_directory::fill_new_directory;
 use crate::{
-    config::{self, Overrides},
+    config::Overrides,
     serve::{Builder, backup_folder, is_copy_of_bucket},
 };
 
@@ -287,7 +287,9 @@ impl OneTopic<'_> {
                 format!("{NAME_TAKEN}. If a delete has left this directory, adopt it and delete it again");
             return Err(cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, reason)));
         }
-        let settings = settings(scratch, config, &builder)?;
+        let overrides = Overrides { config, data_dir: Some(scratch.to_owned()), ..Overrides::default() };
+        let read = builder.settings(&overrides, &[]).map_err(|errors| CliError::Other(errors.into()));
+        let settings = BrokerSettings::from(&read?.config);
         let (_, damaged) = block_in_place(|| {
             let (backup, manifest) = open(from)?;
             fill_new_directory(scratch, || {
@@ -327,17 +329,6 @@ impl OneTopic<'_> {
         .map_err(cannot_write(to))?;
         Ok((to.to_owned(), damaged))
     }
-}
-
-/// Returns the settings of the configuration file and the environment, for a broker on another data directory.
-fn settings(data_dir: &Path, config: Option<PathBuf>, builder: &Builder) -> Result<BrokerSettings, CliError> {
-    let overrides = Overrides { config, data_dir: Some(data_dir.to_owned()), ..Overrides::default() };
-    let read = config::environment().and_then(|environment| {
-        config::read_with(&overrides, &[], &builder.sections().all(), environment, |plugins| {
-            check_plugins(builder.registry(), plugins)
-        })
-    });
-    read.map(|settings| (&settings.config).into()).map_err(|errors| CliError::Other(errors.into()))
 }
 
 /// Recursively changes the owner of `path` to the owner of `dir`, if this process is allowed to. Otherwise a broker

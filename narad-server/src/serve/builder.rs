@@ -4,7 +4,7 @@ use std::fmt;
 
 use axum::Router;
 use narad_broker::{
-    Broker,
+    Broker, check_plugins,
     front_end::{FrontEnd, Section},
     hooks::{Authenticate, MessageCheck},
     internal::{set_authenticator, set_message_check},
@@ -20,7 +20,7 @@ use super::{
     sections::Sections,
 };
 use crate::{
-    config::{Config, Overrides},
+    config::{self, Config, ConfigErrors, Flag, Overrides, Settings},
     stock_plugins::default_plugins,
 };
 
@@ -190,6 +190,12 @@ impl Builder {
 
     pub(crate) fn sections(&self) -> &Sections {
         &self.sections
+    }
+
+    /// Reads the settings, with the environment of this process and this builder's front ends and plugins.
+    pub(crate) fn settings(&self, overrides: &Overrides, flags: &[Flag]) -> Result<Settings, ConfigErrors> {
+        let plugins = |storage: &config::Storage| check_plugins(self.registry(), storage);
+        config::read_with(overrides, flags, &self.sections.all(), config::environment()?, plugins)
     }
 
     /// Returns the registered plugins.

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_broker::{check_plugins, security::Access};
+use narad_broker::security::Access;
 use narad_core::units::secret::Secret;
 use tokio::time::{Instant, timeout};
 
@@ -17,7 +17,7 @@ use super::{
     Builder, ServeError, Server, apply::TopicsFile, bucket::is_replaced, limits, service_manager, signals,
 };
 use crate::{
-    config::{self, Flag, Overrides},
+    config::{Flag, Overrides},
     telemetry::{self, stderr},
 };
 
@@ -76,10 +76,7 @@ pub(crate) async fn run_built(
     builder: Builder,
 ) -> Result<(), ServeError> {
     let mut hangups = signals::Hangups::new().map_err(ServeError::Signals)?;
-    let settings =
-        config::read_with(&overrides, flags, &builder.sections().all(), config::environment()?, |storage| {
-            check_plugins(builder.registry(), storage)
-        })?;
+    let settings = builder.settings(&overrides, flags)?;
     let config = settings.config;
     let topics = topics_file.as_deref().map(TopicsFile::read).transpose()?;
     let mut telemetry = telemetry::start(&config);
