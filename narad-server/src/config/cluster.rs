@@ -33,18 +33,16 @@ pub struct Cluster {
 
 impl Default for Cluster {
     fn default() -> Self {
-        let (etcd, advertise, tls_cert_file, tls_key_file, tls_ca_file) = Default::default();
-        let (addr, name) = (Address::any_interface(7943), "narad".to_owned());
         Self {
-            etcd,
+            etcd: None,
             etcd_user: None,
-            advertise,
-            addr,
+            advertise: None,
+            addr: Address::any_interface(7943),
             shards: 6,
-            name,
-            tls_cert_file,
-            tls_key_file,
-            tls_ca_file,
+            name: "narad".to_owned(),
+            tls_cert_file: None,
+            tls_key_file: None,
+            tls_ca_file: None,
         }
     }
 }
