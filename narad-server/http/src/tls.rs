@@ -107,16 +107,8 @@ impl Tls {
         Self::with_client_ca(cert, key, ("http.tls_client_ca_file", http.tls_client_ca_file.as_deref()))
     }
 
-    /// Like [`load`](Self::load), for another front end. `cert` and `key` are the name and the value of its settings.
-    ///
-    /// # Errors
-    /// As [`load`](Self::load).
-    pub fn from_settings(cert: Setting<'_>, key: Setting<'_>) -> Result<Option<Arc<Self>>, TlsError> {
-        Self::with_client_ca(cert, key, ("", None))
-    }
-
-    /// Like [`from_settings`](Self::from_settings). If the third setting names a file, clients need a certificate from one of its
-    /// authorities.
+    /// Like [`load`](Self::load), for another front end. Each argument is the name and the value of a setting. If the
+    /// third names a file, clients need a certificate from one of its authorities.
     ///
     /// # Errors
     /// As [`load`](Self::load).
