@@ -83,7 +83,7 @@ fn unusable_bucket(settings: &Settings) -> Option<String> {
 }
 
 fn schema(builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
-    let schema = config::schema_with(builder.registry(), &builder.sections().all());
+    let schema = config::schema(builder.registry(), &builder.sections().all());
     if out.is_json() {
         out.object(&schema)?;
     } else {

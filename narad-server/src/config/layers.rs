@@ -16,10 +16,10 @@ use super::{
 const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// Problems with the configured plugins: for each, the key and the reason.
-pub type PluginProblems = Vec<(&'static str, String)>;
+type PluginProblems = Vec<(&'static str, String)>;
 
 /// Reads the settings, and the names of unused `NARAD_` variables, which are worth a warning. `environment` holds the
-/// process's variables. Does not check plugins; see [`read`].
+/// process's variables. Does not check plugins.
 ///
 /// # Errors
 /// All errors that were found, each with its key and the origin of the value.
@@ -27,26 +27,16 @@ pub fn load(
     overrides: &Overrides,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<(Config, Vec<String>), ConfigErrors> {
-    read(overrides, environment, |_| Vec::new()).map(|settings| (settings.config, settings.strangers))
-}
-
-/// Reads the settings and the origin of each. `plugins` checks whether the configured plugins can be built.
-///
-/// # Errors
-/// See [`load`].
-pub fn read(
-    overrides: &Overrides,
-    environment: impl IntoIterator<Item = (String, String)>,
-    plugins: impl FnOnce(&Storage) -> PluginProblems,
-) -> Result<Settings, ConfigErrors> {
-    read_with(overrides, &[], &stock_sections(), environment, plugins)
+    let settings = read(overrides, &[], &stock_sections(), environment, |_| Vec::new())?;
+    Ok((settings.config, settings.strangers))
 }
 
 /// A setting from the command line that [`Overrides`] has no field for: its key, its value and its flag.
 pub(crate) type Flag = (&'static str, String, &'static str);
 
-/// Like [`read`], with `more` flags, and with the sections of these front ends.
-pub(crate) fn read_with(
+/// Reads the settings and the origin of each, with `more` flags and the sections of these front ends. `plugins` checks
+/// whether the configured plugins can be built.
+pub(crate) fn read(
     overrides: &Overrides,
     more: &[Flag],
     front_ends: &[AnySection],

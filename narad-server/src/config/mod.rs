@@ -23,8 +23,8 @@ mod validate;
 pub use bucket::Bucket;
 pub use cluster::Cluster;
 pub use error::{ConfigError, ConfigErrors};
-pub(crate) use layers::{Flag, read_with};
-pub use layers::{PluginProblems, environment, load, read};
+pub(crate) use layers::{Flag, read};
+pub use layers::{environment, load};
 pub use narad_broker::{
     front_end::{Address, AddressError},
     settings::{Node, Security, Storage, TopicDefaults},
@@ -33,8 +33,7 @@ pub use narad_http::settings::Http;
 pub use narad_queue::fanout::settings::Fanout;
 pub use narad_telemetry::settings::{Log, LogFormat, OtlpProtocol, Telemetry};
 pub use overrides::Overrides;
-pub use schema::schema;
-pub(crate) use schema::schema_with;
+pub(crate) use schema::schema;
 pub(crate) use sections::{AnySection, stock_sections};
 pub use settings::{Setting, Settings};
 pub use source::Source;

@@ -3,7 +3,7 @@
 use narad_core::plugin::{PluginKind, Registry};
 use serde_json::{Map, Value, json};
 
-use super::{AnySection, keys, stock_sections};
+use super::{AnySection, keys};
 
 /// Plugin settings that the broker sets for each topic, so a file may omit them.
 const FILLED_IN: [(&str, &str); 1] = [("age", "retention_ms")];
@@ -16,13 +16,8 @@ const KINDS: [(PluginKind, &str); 4] = [
     (PluginKind::Wake, "wake"),
 ];
 
-/// Returns the schema of a configuration file, with every plugin of `registry`.
-pub fn schema(registry: &Registry) -> Value {
-    schema_with(registry, &stock_sections())
-}
-
-/// Like [`schema`], with the sections of these front ends.
-pub(crate) fn schema_with(registry: &Registry, front_ends: &[AnySection]) -> Value {
+/// Returns the schema of a configuration file, with every plugin of `registry` and the sections of these front ends.
+pub(crate) fn schema(registry: &Registry, front_ends: &[AnySection]) -> Value {
     let mut root = keys::tree_schema(front_ends);
     for (kind, key) in KINDS {
         let Some(setting) = root.pointer_mut(&format!("/properties/storage/properties/{key}")) else {

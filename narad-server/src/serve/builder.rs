@@ -195,7 +195,7 @@ impl Builder {
     /// Reads the settings, with the environment of this process and this builder's front ends and plugins.
     pub(crate) fn settings(&self, overrides: &Overrides, flags: &[Flag]) -> Result<Settings, ConfigErrors> {
         let plugins = |storage: &config::Storage| check_plugins(self.registry(), storage);
-        config::read_with(overrides, flags, &self.sections.all(), config::environment()?, plugins)
+        config::read(overrides, flags, &self.sections.all(), config::environment()?, plugins)
     }
 
     /// Returns the registered plugins.
