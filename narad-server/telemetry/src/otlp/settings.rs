@@ -11,32 +11,6 @@ use crate::settings::{OtlpProtocol, Telemetry, unusable_collector};
 /// The port that OTLP reserves for gRPC. On every other one, its default protocol is HTTP.
 const GRPC_PORT: u16 = 4317;
 
-/// A kind of telemetry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Signal {
-    Traces,
-    Metrics,
-    Logs,
-}
-
-impl Signal {
-    const fn variable(self) -> &'static str {
-        match self {
-            Self::Traces => "TRACES",
-            Self::Metrics => "METRICS",
-            Self::Logs => "LOGS",
-        }
-    }
-
-    const fn path(self) -> &'static str {
-        match self {
-            Self::Traces => "v1/traces",
-            Self::Metrics => "v1/metrics",
-            Self::Logs => "v1/logs",
-        }
-    }
-}
-
 /// The destination of one signal.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Target {
@@ -98,9 +72,9 @@ pub(crate) fn targets(
         return Targets { traces: None, metrics: None, logs: None, interval: Duration::from_secs(60) };
     }
     let targets = Targets {
-        traces: reading.target(Signal::Traces, true),
-        metrics: reading.target(Signal::Metrics, true),
-        logs: reading.target(Signal::Logs, false),
+        traces: reading.target("TRACES", true),
+        metrics: reading.target("METRICS", true),
+        logs: reading.target("LOGS", false),
         interval: reading.millis("OTEL_METRIC_EXPORT_INTERVAL", 60_000).max(Duration::from_millis(100)),
     };
     if targets.metrics.is_some() {
@@ -117,12 +91,13 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    fn target(&mut self, signal: Signal, by_default: bool) -> Option<Target> {
-        let exporter = format!("OTEL_{}_EXPORTER", signal.variable());
+    /// Reads the destination of `signal`, which is named as in the variables.
+    fn target(&mut self, signal: &str, by_default: bool) -> Option<Target> {
+        let exporter = format!("OTEL_{signal}_EXPORTER");
         if !(self.variable)(&exporter).map_or(by_default, |list| self.names_otlp(&exporter, &list)) {
             return None;
         }
-        let own = (self.variable)(&format!("OTEL_EXPORTER_OTLP_{}_ENDPOINT", signal.variable()));
+        let own = (self.variable)(&format!("OTEL_EXPORTER_OTLP_{signal}_ENDPOINT"));
         let base =
             self.settings.otlp_endpoint.clone().or_else(|| (self.variable)("OTEL_EXPORTER_OTLP_ENDPOINT"));
         let (endpoint, is_own) = match (own, base) {
@@ -134,7 +109,9 @@ impl Reading<'_> {
             return self.refuse("the OTLP endpoint", reason.to_owned());
         }
         let endpoint = match protocol {
-            OtlpProtocol::Http if !is_own => format!("{}/{}", endpoint.trim_end_matches('/'), signal.path()),
+            OtlpProtocol::Http if !is_own => {
+                format!("{}/v1/{}", endpoint.trim_end_matches('/'), signal.to_lowercase())
+            }
             _ => endpoint,
         };
         let headers = self.one_of(signal, "HEADERS").map(|(_, text)| headers(&text)).unwrap_or_default();
@@ -170,7 +147,7 @@ impl Reading<'_> {
         }
     }
 
-    fn gzip(&mut self, signal: Signal) -> bool {
+    fn gzip(&mut self, signal: &str) -> bool {
         let Some((name, text)) = self.one_of(signal, "COMPRESSION") else { return false };
         let is_gzip = text.eq_ignore_ascii_case("gzip");
         if !is_gzip && !text.eq_ignore_ascii_case("none") {
@@ -179,7 +156,7 @@ impl Reading<'_> {
         is_gzip
     }
 
-    fn protocol(&mut self, signal: Signal, endpoint: &str) -> Option<OtlpProtocol> {
+    fn protocol(&mut self, signal: &str, endpoint: &str) -> Option<OtlpProtocol> {
         if let Some(protocol) = self.settings.otlp_protocol {
             return Some(protocol);
         }
@@ -198,25 +175,18 @@ impl Reading<'_> {
     }
 
     /// Returns the signal's own variable, or else the one for all signals, with its name.
-    fn one_of(&self, signal: Signal, what: &str) -> Option<(String, String)> {
-        let names = [
-            format!("OTEL_EXPORTER_OTLP_{}_{what}", signal.variable()),
-            format!("OTEL_EXPORTER_OTLP_{what}"),
-        ];
+    fn one_of(&self, signal: &str, what: &str) -> Option<(String, String)> {
+        let names = [format!("OTEL_EXPORTER_OTLP_{signal}_{what}"), format!("OTEL_EXPORTER_OTLP_{what}")];
         names.into_iter().find_map(|name| (self.variable)(&name).map(|text| (name, text)))
     }
 
     fn millis(&mut self, name: &str, default: u64) -> Duration {
-        let millis = match (self.variable)(name).map(|text| text.parse::<u64>()) {
-            Some(Ok(millis)) if millis > 0 => millis,
-            None => default,
-            Some(_) => {
-                let reason = format!("not a number of milliseconds above 0; {default} is used");
-                self.unusable.push(Unusable { name: name.to_owned(), reason });
-                default
-            }
+        let given = match (self.variable)(name).map(|text| text.parse::<u64>()) {
+            Some(Ok(millis)) if millis > 0 => Some(millis),
+            Some(_) => self.refuse(name, format!("not a number of milliseconds above 0; {default} is used")),
+            None => None,
         };
-        Duration::from_millis(millis)
+        Duration::from_millis(given.unwrap_or(default))
     }
 
     fn refuse<T>(&mut self, name: &str, reason: String) -> Option<T> {
