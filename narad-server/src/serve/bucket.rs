@@ -24,7 +24,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{ServeError, front_ends::Bound, service_manager, standby::Standby};
+use super::{ServeError, front_ends::Bound, service_manager};
 use crate::config::Config;
 
 /// Why the bucket cannot be used.
@@ -159,7 +159,7 @@ impl Bucket {
         let Some(url) = &config.bucket.url else { return Ok(None) };
         let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
         let local = Local { disk: Arc::clone(own), dir: config.storage.data_dir.clone() };
-        let standby = Standby::new(bound.listen_early()?, bound.tls().as_ref());
+        let standby = bound.stand_by()?;
         tracing::info!(url, "opening the bucket");
         patiently(|| async {
             check_new_bucket(&*store, &prefix).await?;

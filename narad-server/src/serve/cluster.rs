@@ -18,7 +18,6 @@ use super::{
     front_ends::Bound,
     server::{is_copy_of_bucket, length_of},
     service_manager,
-    standby::Standby,
 };
 use crate::config::Config;
 
@@ -66,7 +65,7 @@ impl Node {
         }
         let (coordinator, network) = (Arc::new(etcd), Arc::new(network));
         let (store, prefix) = narad_bucket::open(url).map_err(BucketError::Url)?;
-        let _standby = Standby::new(bound.listen_early()?, bound.tls().as_ref());
+        let _standby = bound.stand_by()?;
         patiently(|| async { Ok(check_new_bucket(&*store, &prefix).await?) }).await?;
 
         let mut options = Options::default();

@@ -123,15 +123,9 @@ impl Bound {
         self.api_addr
     }
 
-    /// Returns the certificate of the API, if it has one.
+    /// Answers on the addresses of the API and the metrics before the broker is open, until the result is dropped.
     #[cfg(feature = "bucket")]
-    pub(super) fn tls(&self) -> Option<std::sync::Arc<narad_http::Tls>> {
-        self.tls.clone()
-    }
-
-    /// Starts to listen on the addresses of the API and the metrics before the broker is open, and returns the listeners.
-    #[cfg(feature = "bucket")]
-    pub(super) fn listen_early(&mut self) -> Result<Vec<tokio::net::TcpListener>, ServeError> {
+    pub(super) fn stand_by(&mut self) -> Result<super::standby::Standby, ServeError> {
         let mut listeners = Vec::new();
         for (front_end, mut socket) in std::mem::take(&mut self.front_ends) {
             if ["http", "metrics"].contains(&&*front_end.name) {
@@ -142,7 +136,7 @@ impl Bound {
             }
             self.front_ends.push((front_end, socket));
         }
-        Ok(listeners)
+        Ok(super::standby::Standby::new(listeners, self.tls.as_ref()))
     }
 
     /// Starts to listen on every address, and advertises those beside HTTP. Clients reach a node at `host`.
