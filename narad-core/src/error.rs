@@ -247,6 +247,32 @@ impl Error {
     }
 }
 
+/// Why a text is not a valid duration, size or incarnation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ParseError {
+    /// There is no number with a unit of time, or text is left over.
+    #[error("a duration needs a unit (ns, us, ms, s, m, h, d) after each number, as in 500ms, 1.5s or 1m30s")]
+    NotADuration,
+    /// The duration is below zero.
+    #[error("a duration cannot be negative here")]
+    Negative,
+    /// The duration exceeds about 584 years, or has more decimals than its unit takes.
+    #[error("the duration is too long, or has too many decimals")]
+    TooLong,
+    /// The size has no number, an unknown unit, or a point in a number of bytes.
+    #[error(
+        "not a size; write whole bytes without separators, such as 500000, or a number with a unit, such as 64KiB or 1.5MiB"
+    )]
+    NotASize,
+    /// The number of bytes exceeds the maximum.
+    #[error("the size is too large")]
+    TooLarge,
+    /// The text is not 16 hexadecimal digits.
+    #[error("not 16 hexadecimal digits")]
+    NotAnIncarnation,
+}
+
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

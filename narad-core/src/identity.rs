@@ -2,6 +2,8 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
+use crate::error::ParseError;
+
 /// The number of a partition within its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
@@ -42,19 +44,14 @@ impl fmt::Debug for Incarnation {
     }
 }
 
-/// The text is not 16 hexadecimal digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not 16 hexadecimal digits")]
-pub struct IncarnationError;
-
 impl FromStr for Incarnation {
-    type Err = IncarnationError;
+    type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.len() != 16 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(IncarnationError);
+            return Err(ParseError::NotAnIncarnation);
         }
-        u64::from_str_radix(text, 16).map(Self).map_err(|_| IncarnationError)
+        u64::from_str_radix(text, 16).map(Self).map_err(|_| ParseError::NotAnIncarnation)
     }
 }
 

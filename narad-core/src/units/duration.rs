@@ -7,37 +7,25 @@ use std::{fmt, panic::catch_unwind, str::FromStr, time::Duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use crate::error::ParseError;
+
 /// The longest duration, about 584 years. It can be added to any point in time.
 const LONGEST: Duration = Duration::from_nanos(u64::MAX);
-
-/// Why a text is not a valid duration.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum DurationError {
-    /// There is no number with a unit, or text is left over.
-    #[error("a duration needs a unit (ns, us, ms, s, m, h, d) after each number, as in 500ms, 1.5s or 1m30s")]
-    Malformed,
-    /// The duration is below zero.
-    #[error("a duration cannot be negative here")]
-    Negative,
-    /// The duration exceeds about 584 years, or has more decimals than its unit takes.
-    #[error("the duration is too long, or has too many decimals")]
-    TooLong,
-}
 
 /// Parses a duration: one or more numbers with units, added up.
 ///
 /// # Errors
 /// A negative duration has its own error, so that a caller may treat it as zero.
-pub fn parse(text: &str) -> Result<Duration, DurationError> {
+pub fn parse(text: &str) -> Result<Duration, ParseError> {
     // humantime 2.4 panics if the parts add up to exactly 2^64 seconds.
     let parsed = catch_unwind(|| humantime::parse_duration(text.strip_prefix('-').unwrap_or(text)));
-    match parsed.map_err(|_| DurationError::TooLong)? {
+    match parsed.map_err(|_| ParseError::TooLong)? {
         // `M` would be months, where most people mean minutes.
-        Ok(_) if text.contains('M') => Err(DurationError::Malformed),
-        Ok(duration) if text.starts_with('-') && !duration.is_zero() => Err(DurationError::Negative),
+        Ok(_) if text.contains('M') => Err(ParseError::NotADuration),
+        Ok(duration) if text.starts_with('-') && !duration.is_zero() => Err(ParseError::Negative),
         Ok(duration) if duration <= LONGEST => Ok(duration),
-        Ok(_) | Err(humantime::DurationError::NumberOverflow) => Err(DurationError::TooLong),
-        Err(_) => Err(DurationError::Malformed),
+        Ok(_) | Err(humantime::DurationError::NumberOverflow) => Err(ParseError::TooLong),
+        Err(_) => Err(ParseError::NotADuration),
     }
 }
 
@@ -72,7 +60,7 @@ impl WithUnits {
 }
 
 impl FromStr for WithUnits {
-    type Err = DurationError;
+    type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         parse(text).map(Self)
@@ -166,22 +154,22 @@ mod tests {
     #[test]
     fn what_is_no_duration_is_told_apart() {
         for (text, error) in [
-            ("", DurationError::Malformed),
-            ("5", DurationError::Malformed),
-            ("1m30", DurationError::Malformed),
-            ("1.5", DurationError::Malformed),
-            ("-5", DurationError::Malformed),
-            ("s", DurationError::Malformed),
-            (".s", DurationError::Malformed),
-            ("1.2.3s", DurationError::Malformed),
-            ("18446744073709551615s1000ms", DurationError::TooLong),
-            ("10M", DurationError::Malformed),
-            ("10x", DurationError::Malformed),
-            ("NaNs", DurationError::Malformed),
-            ("-1s", DurationError::Negative),
-            ("-9999999999h", DurationError::Negative),
-            ("99999999999999999999s", DurationError::TooLong),
-            ("9999999999h", DurationError::TooLong),
+            ("", ParseError::NotADuration),
+            ("5", ParseError::NotADuration),
+            ("1m30", ParseError::NotADuration),
+            ("1.5", ParseError::NotADuration),
+            ("-5", ParseError::NotADuration),
+            ("s", ParseError::NotADuration),
+            (".s", ParseError::NotADuration),
+            ("1.2.3s", ParseError::NotADuration),
+            ("18446744073709551615s1000ms", ParseError::TooLong),
+            ("10M", ParseError::NotADuration),
+            ("10x", ParseError::NotADuration),
+            ("NaNs", ParseError::NotADuration),
+            ("-1s", ParseError::Negative),
+            ("-9999999999h", ParseError::Negative),
+            ("99999999999999999999s", ParseError::TooLong),
+            ("9999999999h", ParseError::TooLong),
         ] {
             assert_eq!(parse(text), Err(error), "{text}");
         }

@@ -8,18 +8,7 @@ use bytesize::ByteSize;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// Why a text is not a valid size.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum SizeError {
-    /// No number, an unknown unit, or a point in a number of bytes.
-    #[error(
-        "not a size; write whole bytes without separators, such as 500000, or a number with a unit, such as 64KiB or 1.5MiB"
-    )]
-    Malformed,
-    /// The number of bytes exceeds the maximum.
-    #[error("the size is too large")]
-    TooLarge,
-}
+use crate::error::ParseError;
 
 /// Parses a size in bytes: a plain number, or one with `B`, `KiB`, `MiB`, `GiB`, `TiB`, or the powers of ten `kB`,
 /// `MB`, `GB`, `TB`. With a larger unit, fractions of a byte are dropped.
@@ -27,19 +16,19 @@ pub enum SizeError {
 /// # Errors
 /// `500.000` is malformed, because its point may separate thousands. So is `0.5`, which lacks its unit. A size that is
 /// too large has its own error.
-pub fn parse(text: &str) -> Result<u64, SizeError> {
+pub fn parse(text: &str) -> Result<u64, ParseError> {
     // Documents put a no-break space before a unit.
-    let ByteSize(bytes) = text.replace(char::is_whitespace, " ").parse().map_err(|_| SizeError::Malformed)?;
+    let ByteSize(bytes) = text.replace(char::is_whitespace, " ").parse().map_err(|_| ParseError::NotASize)?;
     let has_point_in_bytes =
         text.contains('.') && !text.contains(|c: char| c.is_alphabetic() && !"bB".contains(c));
     // 0 often means "no limit", so nothing else may be rounded to it.
     let is_rounded_away = bytes == 0 && text.contains(|c| ('1'..='9').contains(&c));
     if has_point_in_bytes || is_rounded_away {
-        return Err(SizeError::Malformed);
+        return Err(ParseError::NotASize);
     }
     // The parser gives the largest number for all that are larger.
     if bytes == u64::MAX && !text.starts_with(&bytes.to_string()) {
-        Err(SizeError::TooLarge)
+        Err(ParseError::TooLarge)
     } else {
         Ok(bytes)
     }
@@ -50,7 +39,7 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
 pub struct WithUnits(pub u64);
 
 impl FromStr for WithUnits {
-    type Err = SizeError;
+    type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         parse(text).map(Self)
@@ -130,10 +119,10 @@ mod tests {
             assert_eq!(parse(text), Ok(bytes), "{text}");
         }
         for text in ["", "KiB", "1.2.3", "-1", "5x", "1 2", "1e3", "٣"] {
-            assert_eq!(parse(text), Err(SizeError::Malformed), "{text}");
+            assert_eq!(parse(text), Err(ParseError::NotASize), "{text}");
         }
         for text in ["99999999999999999999", "99999999TiB"] {
-            assert_eq!(parse(text), Err(SizeError::TooLarge), "{text}");
+            assert_eq!(parse(text), Err(ParseError::TooLarge), "{text}");
         }
     }
 
@@ -162,7 +151,7 @@ mod tests {
     #[test]
     fn a_point_never_makes_a_size_smaller_than_it_looks() {
         for text in ["500.000", "500.000B", "500.000 B", "1.500", "0.5", "1.5", "500,000", "0.0001KiB"] {
-            assert_eq!(parse(text), Err(SizeError::Malformed), "{text}");
+            assert_eq!(parse(text), Err(ParseError::NotASize), "{text}");
         }
     }
 }

@@ -13,7 +13,10 @@ use narad_broker::{
     BrokerError, Consumer, DeliverTime, GroupStart, LONGEST_LEASE, Message, Offset, Producer, SHORTEST_LEASE,
     Session,
 };
-use narad_core::units::duration::{self, DurationError, WithUnits};
+use narad_core::{
+    error::ParseError,
+    units::duration::{self, WithUnits},
+};
 use narad_queue::leases::{Consume, Delivery, Settle};
 use smallvec::SmallVec;
 
@@ -176,7 +179,7 @@ fn give_back_if_it_breaks(
 /// Returns how long to wait. Also returns the limit if it shortened the wait.
 pub(super) fn wait(query: &Query, limit: Duration) -> Result<(Duration, Option<Duration>), ApiError> {
     let asked = match query.text("wait")?.map(duration::parse) {
-        None | Some(Err(DurationError::Negative)) => Duration::ZERO,
+        None | Some(Err(ParseError::Negative)) => Duration::ZERO,
         Some(Ok(asked)) => asked,
         Some(Err(error)) => return Err(ApiError::bad_request(format!("wait: {error}"))),
     };
