@@ -27,14 +27,6 @@ pub(super) struct Compactor {
 }
 
 impl Store {
-    /// Replaces the compaction policy of a topic, and ends a pass that runs with another one. Logs that are opened
-    /// later use their [`TopicSpec`]. Never blocks on file I/O.
-    pub fn set_compaction(&self, topic: &str, policy: Option<Arc<dyn CompactionPolicy>>) {
-        if let Some(topic) = self.inner.topics.get(topic) {
-            topic.set_compaction(&policy);
-        }
-    }
-
     /// Like [`Log::compact_all`](crate::log::Log::compact_all), and also keeps the tombstones that consumers or
     /// followers have not read. Opens the log if necessary. Blocking.
     ///

@@ -25,7 +25,7 @@ use crate::{
     format::{CodecNumber, Offset},
     identity::{Incarnation, PartitionId},
     log::{Journal, Log},
-    plugin::{Codec, CodecSet, PluginPlace, RetentionPolicy},
+    plugin::PluginPlace,
     runtime::{Runtime, Scan},
 };
 
@@ -222,28 +222,17 @@ impl Store {
         self.inner.ailments(patience)
     }
 
-    /// Opens the incarnation's logs with `spec` from now on, even for a caller that passes an older one. This lasts until
-    /// the next call for the topic, or until `spec` is dropped. Call it before you change the open logs.
-    /// If the last call was for another incarnation, that one counts as deleted.
+    /// Changes the settings of a topic. Never blocks on file I/O.
+    ///
+    /// The incarnation's open logs get the retention, compaction, codec and segment size of `spec` at once. Older frames
+    /// stay readable if their codec is in `spec.readable`. A log keeps its codec if two have the same number. A
+    /// compaction that runs with another policy ends.
+    ///
+    /// Other logs are opened with `spec`, even for a caller that passes an older one. This lasts until the next call for
+    /// the topic, or until `spec` is dropped. If the last call was for another incarnation, that one counts as deleted.
     pub fn prefer(&self, spec: &Arc<TopicSpec>) {
         if let Ok(topic) = self.inner.topics.get_or_create(&spec.name) {
             topic.prefer(spec);
-        }
-    }
-
-    /// Replaces the retention of a topic's open logs at once. Logs that are opened later use their [`TopicSpec`]. Never
-    /// blocks on file I/O.
-    pub fn set_retention(&self, topic: &str, policy: Arc<dyn RetentionPolicy>) {
-        if let Some(topic) = self.inner.topics.get(topic) {
-            topic.set_retention(&policy);
-        }
-    }
-
-    /// Replaces the size at which the segments of a topic's open logs are full. Logs that are opened later use their
-    /// [`TopicSpec`]. Never blocks on file I/O.
-    pub fn set_segment_bytes(&self, topic: &str, bytes: u64) {
-        if let Some(topic) = self.inner.topics.get(topic) {
-            topic.set_segment_bytes(bytes);
         }
     }
 
@@ -251,19 +240,6 @@ impl Store {
     /// its consumers. Call it before [`start`](Self::start). Without it, topics have no followers.
     pub fn set_followers(&self, followers: Arc<dyn Followers>) {
         self.inner.followers.set(followers);
-    }
-
-    /// Replaces the codec of a topic's open logs, for frames begun from now on. Older frames stay readable if their
-    /// codec is in `readable`. Logs that are opened later use their [`TopicSpec`]. Never blocks on file I/O.
-    ///
-    /// # Errors
-    /// `InvalidArgument` when two codecs have the same number; nothing changes then.
-    pub fn set_codec(&self, topic: &str, codec: &Arc<dyn Codec>, mut readable: CodecSet) -> Result<()> {
-        readable.insert(codec.clone())?;
-        if let Some(topic) = self.inner.topics.get(topic) {
-            topic.set_codec(codec, &readable);
-        }
-        Ok(())
     }
 
     /// Returns the numbers of the codecs that the topic's frames on disk were written with, or `None` while that is not

@@ -58,7 +58,7 @@ impl Inner {
         if let Some(open) = self.open_log(spec, partition)? {
             return Ok(open.log.clone());
         }
-        let (spec, mark) = topic.begin_open(spec);
+        let spec = topic.newest(spec);
         topic.unopened.lock().insert(partition);
         let prepared = guarded.prepare(self, spec.incarnation);
         // A delete can come between a failed claim and this check.
@@ -77,7 +77,7 @@ impl Inner {
         }
         let open = OpenLog::new(log.clone(), spec.incarnation, partition, spec.retention.clone(), self.now());
         topic.unopened.lock().remove(&partition);
-        topic.install(open, &spec, mark);
+        topic.install(open, &spec);
         Ok(log)
     }
 

@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::backoff::Backoff;
+use super::{TopicSpec, backoff::Backoff};
 use crate::{
     format::Offset,
     identity::{Incarnation, PartitionId},
@@ -133,9 +133,23 @@ impl OpenLog {
         Duration::from_millis(millis(now).saturating_sub(self.used_ms.load(Ordering::Relaxed)))
     }
 
-    pub(super) fn set_retention(&self, policy: Arc<dyn RetentionPolicy>) {
-        *self.retention.lock() = policy.clone();
-        self.log.set_retention(policy);
+    /// Gives the log the policies, the codec and the segment size of `spec`. Never blocks on file I/O.
+    pub(super) fn apply(&self, spec: &TopicSpec) {
+        self.log.set_segment_bytes(spec.segment_bytes);
+        let before = std::mem::replace(&mut *self.retention.lock(), spec.retention.clone());
+        if !Arc::ptr_eq(&before, &spec.retention) {
+            self.log.set_retention(spec.retention.clone());
+        }
+        // No log of a store may truncate, so none refuses.
+        _ = self.log.set_compaction(spec.compaction.clone());
+        if !Arc::ptr_eq(&self.log.codec(), &spec.codec) {
+            // No sample may reach back while the codec changes.
+            self.codec_since.store(u64::MAX, Ordering::SeqCst);
+            if let Err(error) = self.log.set_codec(spec.codec.clone(), spec.readable.clone()) {
+                tracing::error!(log = %self.log.identity(), %error, "could not change the codec of an open log");
+            }
+            self.codec_since.store(self.log.next_offset().get(), Ordering::SeqCst);
+        }
     }
 }
 

@@ -4,10 +4,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -27,7 +24,7 @@ use crate::{
     format::Offset,
     identity::{Incarnation, PartitionId},
     log::KnownCodecs,
-    plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy},
+    plugin::CompactionPolicy,
 };
 
 #[derive(Debug)]
@@ -60,9 +57,6 @@ struct Settings {
     spec: Option<TopicSpec>,
     /// See [`Store::prefer`](super::Store::prefer).
     preferred: Option<(Incarnation, Weak<TopicSpec>)>,
-    retention: Changes<Arc<dyn RetentionPolicy>>,
-    compaction: Changes<Option<Arc<dyn CompactionPolicy>>>,
-    codec: Changes<(Arc<dyn Codec>, CodecSet)>,
 }
 
 impl Settings {
@@ -74,39 +68,6 @@ impl Settings {
     fn preferred(&self, incarnation: Incarnation) -> Option<Arc<TopicSpec>> {
         self.preferred.as_ref().filter(|(id, _)| *id == incarnation)?.1.upgrade()
     }
-}
-
-/// A setting's latest value, and how often it has changed.
-#[derive(Debug)]
-struct Changes<T> {
-    count: u64,
-    to: Option<T>,
-}
-
-impl<T> Default for Changes<T> {
-    fn default() -> Self {
-        Self { count: 0, to: None }
-    }
-}
-
-impl<T: Clone> Changes<T> {
-    fn set(&mut self, to: T) {
-        self.count += 1;
-        self.to = Some(to);
-    }
-
-    /// Returns the last value if the setting has changed since change number `count`.
-    fn since(&self, count: u64) -> Option<T> {
-        self.to.clone().filter(|_| self.count != count)
-    }
-}
-
-/// The change counts of the settings at one moment; see [`Topic::install`].
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Mark {
-    retention: u64,
-    compaction: u64,
-    codec: u64,
 }
 
 impl Topic {
@@ -218,7 +179,16 @@ impl Topic {
     }
 
     pub(super) fn prefer(&self, spec: &Arc<TopicSpec>) {
-        let before = self.settings.lock().preferred.replace((spec.incarnation, Arc::downgrade(spec)));
+        let mut settings = self.settings.lock();
+        let before = settings.preferred.replace((spec.incarnation, Arc::downgrade(spec)));
+        if let Some(known) = settings.spec.as_mut().filter(|known| known.incarnation == spec.incarnation) {
+            // `install` compares the number of partitions, to tell the open logs when it has grown.
+            *known = TopicSpec { partitions: known.partitions, ..TopicSpec::clone(spec) };
+        }
+        drop(settings);
+        for open in self.open_logs().iter().filter(|open| open.incarnation == spec.incarnation) {
+            open.apply(spec);
+        }
         // Its delete may not have reached this store. A late open would then set the new directory aside.
         if let Some((deleted, _)) = before.filter(|(id, _)| *id != spec.incarnation) {
             self.consumers.retire(deleted);
@@ -226,15 +196,9 @@ impl Topic {
         }
     }
 
-    /// Returns the spec to open a log with, and the current change counts for [`install`](Self::install).
-    pub(super) fn begin_open(&self, given: &TopicSpec) -> (TopicSpec, Mark) {
-        let settings = self.settings.lock();
-        let mark = Mark {
-            retention: settings.retention.count,
-            compaction: settings.compaction.count,
-            codec: settings.codec.count,
-        };
-        (settings.newest(given), mark)
+    /// Returns the spec to open a log with: the preferred one, or else `given`.
+    pub(super) fn newest(&self, given: &TopicSpec) -> TopicSpec {
+        self.settings.lock().newest(given)
     }
 
     /// Returns the settings for opening a log of this topic, if they are known.
@@ -250,16 +214,6 @@ impl Topic {
         settings.preferred(spec.incarnation).as_deref().unwrap_or(spec).compaction.clone()
     }
 
-    pub(super) fn set_compaction(&self, policy: &Option<Arc<dyn CompactionPolicy>>) {
-        let mut settings = self.settings.lock();
-        settings.compaction.set(policy.clone());
-        if let Some(spec) = &mut settings.spec {
-            spec.compaction = policy.clone();
-        }
-        // No log of a store may truncate, so none refuses.
-        self.open_logs().iter().for_each(|open| _ = open.log.set_compaction(policy.clone()));
-    }
-
     /// Stores the settings of a topic whose logs are not open yet.
     pub(super) fn learn(&self, spec: &TopicSpec) {
         if !self.directory.is_retired(spec.incarnation) {
@@ -267,10 +221,9 @@ impl Topic {
         }
     }
 
-    /// Adds a log that was opened with `spec` to the map. A policy or codec that was set after `mark` was taken is
-    /// applied to it. So if a change and an open overlap, the log gets the new setting, and neither waits for the
-    /// other.
-    pub(super) fn install(&self, mut open: OpenLog, spec: &TopicSpec, mark: Mark) {
+    /// Adds a log that was opened with `spec` to the map. A spec that was preferred meanwhile is applied to it. So if a
+    /// change and an open overlap, the log gets the new settings, and neither waits for the other.
+    pub(super) fn install(&self, mut open: OpenLog, spec: &TopicSpec) {
         let partition = open.partition;
         if let Some(cold) = self.cold.lock().get(&partition) {
             open.inherit_frontier(cold.frontier);
@@ -278,19 +231,7 @@ impl Topic {
         // Held until the log is in the map. So no caller finds it with old settings, and a later change finds it.
         let mut settings = self.settings.lock();
         let mut spec = settings.newest(spec);
-        if let Some(policy) = settings.retention.since(mark.retention) {
-            open.set_retention(policy.clone());
-            spec.retention = policy;
-        }
-        if let Some(policy) = settings.compaction.since(mark.compaction) {
-            spec.compaction = policy;
-        }
-        _ = open.log.set_compaction(spec.compaction.clone());
-        if let Some((codec, readable)) = settings.codec.since(mark.codec) {
-            set_codec(&open, &codec, &readable);
-            (spec.codec, spec.readable) = (codec, readable);
-        }
-        open.log.set_segment_bytes(spec.segment_bytes);
+        open.apply(&spec);
         // Partitions are only ever added, so a spec with fewer partitions is out of date.
         let before = settings.spec.as_ref().filter(|before| before.incarnation == spec.incarnation);
         let before = before.map(|before| before.partitions);
@@ -306,48 +247,6 @@ impl Topic {
         // Its directory may have been away.
         self.consumed.lock().take_if(|consumed| !*consumed);
     }
-
-    pub(super) fn set_retention(&self, policy: &Arc<dyn RetentionPolicy>) {
-        {
-            let mut settings = self.settings.lock();
-            settings.retention.set(policy.clone());
-            if let Some(spec) = &mut settings.spec {
-                spec.retention = policy.clone();
-            }
-        }
-        for open in self.open_logs() {
-            open.set_retention(policy.clone());
-        }
-    }
-
-    /// Replaces the size at which the segments of the open logs are full.
-    pub(super) fn set_segment_bytes(&self, bytes: u64) {
-        self.open_logs().iter().for_each(|open| open.log.set_segment_bytes(bytes));
-    }
-
-    /// Replaces the codec of the open logs. `codec` must be in `readable`.
-    pub(super) fn set_codec(&self, codec: &Arc<dyn Codec>, readable: &CodecSet) {
-        {
-            let mut settings = self.settings.lock();
-            settings.codec.set((codec.clone(), readable.clone()));
-            if let Some(spec) = &mut settings.spec {
-                (spec.codec, spec.readable) = (codec.clone(), readable.clone());
-            }
-        }
-        for open in self.open_logs() {
-            set_codec(&open, codec, readable);
-        }
-    }
-}
-
-fn set_codec(open: &OpenLog, codec: &Arc<dyn Codec>, readable: &CodecSet) {
-    // No sample may reach back while the codec changes.
-    open.codec_since.store(u64::MAX, Ordering::SeqCst);
-    if let Err(error) = open.log.set_codec(codec.clone(), readable.clone()) {
-        // The caller has already combined the two without a conflict.
-        tracing::error!(log = %open.log.identity(), %error, "could not change the codec of an open log");
-    }
-    open.codec_since.store(open.log.next_offset().get(), Ordering::SeqCst);
 }
 
 impl Tenant for Topic {

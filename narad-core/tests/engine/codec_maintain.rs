@@ -197,7 +197,7 @@ fn older_records_stay_out_of_the_sample_if_they_are_encrypted_or_unreadable() {
         if is_readable {
             spec.readable.insert(Arc::new(Secretive)).unwrap();
         }
-        store.set_codec("orders", &spec.codec, spec.readable.clone()).unwrap();
+        store.prefer(&Arc::new(spec.clone()));
         if reopens {
             store.close().unwrap();
             store = bench.open();

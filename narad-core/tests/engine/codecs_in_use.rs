@@ -7,7 +7,7 @@ use narad_core::{
     format::{Batch, CodecNumber},
     internal::{FrameHeader, HEADER_LEN, testkit::CallKind},
     log::Log,
-    plugin::{Codec, CodecSet, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView},
+    plugin::{Codec, FrameContext, PluginError, RetentionDecision, RetentionPolicy, RetentionView},
     store::{Store, StoreOptions, TopicSpec},
 };
 
@@ -70,8 +70,7 @@ fn fill_segment(log: &Log) {
 }
 
 fn change_codec(store: &Store, number: u32) {
-    let codec: Arc<dyn Codec> = Arc::new(Numbered(number));
-    store.set_codec("orders", &codec, CodecSet::new()).unwrap();
+    store.prefer(&Arc::new(orders(number)));
 }
 
 fn in_use(store: &Store) -> Option<Vec<u32>> {

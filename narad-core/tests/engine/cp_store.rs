@@ -125,7 +125,9 @@ fn cp_47_a_topic_that_has_lost_its_policy_is_not_compacted() {
     let log = store.log(&spec, FIRST).unwrap();
     commit_each(&log, "a=1 a=2");
 
-    store.set_compaction("state", None);
+    let mut changed = spec.clone();
+    changed.compaction = None;
+    store.prefer(&Arc::new(changed));
 
     assert!(store.compact(&spec, FIRST).is_err() && log.compact_all().is_err());
     wait(&rig, &store, 7 * DAY);

@@ -72,7 +72,7 @@ fn later_frames_are_written_with_it_and_earlier_ones_are_read_as_before() {
     let store = bench.open();
     let log = store.log(&spec(5), p(0)).unwrap();
     commit(&log, b"first");
-    store.set_codec("orders", &masked(6), both()).unwrap();
+    store.prefer(&Arc::new(spec(6)));
     commit(&log, b"second");
     assert_eq!(written(&bench), [5, 6]);
     for (offset, payload) in [(0, "first"), (1, "second")] {
@@ -94,16 +94,16 @@ fn a_change_without_the_old_codec_leaves_its_frames_unreadable_and_says_which_it
     let store = bench.open();
     let log = store.log(&spec(5), p(0)).unwrap();
     commit(&log, b"first");
-    store.set_codec("orders", &masked(6), CodecSet::new()).unwrap();
+    let mut alone = spec(6);
+    alone.readable = CodecSet::new();
+    store.prefer(&Arc::new(alone.clone()));
     bench.runtime();
     store.close().unwrap();
     let store = bench.open();
-    let mut alone = spec(6);
-    alone.readable = CodecSet::new();
     let log = store.log(&alone, p(0)).unwrap();
     let refused = log.read(at(0)).unwrap_err();
     assert!(matches!(&refused, Error::UnknownCodec { number, .. } if number.get() == 5), "{refused}");
-    store.set_codec("orders", &masked(6), both()).unwrap();
+    store.prefer(&Arc::new(spec(6)));
     assert_eq!(log.read(at(0)).unwrap().payload, "first", "readable as soon as the codec is there");
 }
 
@@ -128,8 +128,11 @@ fn two_codecs_of_one_number_are_refused_and_nothing_is_changed() {
     let bench = Bench::new(1);
     let store = bench.open();
     let log = store.log(&spec(5), p(0)).unwrap();
-    let impostor: Arc<dyn Codec> = Arc::new(Impostor);
-    assert!(matches!(store.set_codec("orders", &impostor, both()), Err(Error::InvalidArgument { .. })));
+    let mut changed = spec(5);
+    changed.codec = Arc::new(Impostor);
+    let refused = log.set_codec(changed.codec.clone(), both());
+    assert!(matches!(refused, Err(Error::InvalidArgument { .. })));
+    store.prefer(&Arc::new(changed));
     commit(&log, b"first");
     assert_eq!(written(&bench), [5]);
 }
@@ -146,10 +149,11 @@ fn an_open_with_settings_from_before_the_change_ends_with_the_new_codec() {
         narad_core::internal::testkit::Fault::hold(narad_core::internal::testkit::CallKind::List, &gate)
             .named("p00000");
     bench.disk.inject(fault);
+    let newer = Arc::new(spec(6));
     let log = std::thread::scope(|scope| {
         let opening = scope.spawn(|| store.log(&spec(5), p(0)).unwrap());
         gate.wait_for(1);
-        store.set_codec("orders", &masked(6), both()).unwrap();
+        store.prefer(&newer);
         gate.open();
         opening.join().unwrap()
     });

@@ -16,7 +16,7 @@ use narad_core::{
     store::{Store, StoreOptions, TopicSpec},
 };
 
-use crate::store_support::{Bench, TakeSettled, at, p, position, topic};
+use crate::store_support::{Bench, TakeSettled, at, p, position, set_retention, topic};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const PARTITION: &str = "/data/topics/orders/p00000";
@@ -168,7 +168,7 @@ fn rt_07_an_open_that_fails_is_tried_again() {
 fn rt_07_a_policy_hears_of_the_consumers_of_a_closed_log() {
     let bench = Bench::new(1);
     let (store, spec, _) = closed(&bench);
-    store.set_retention("orders", Arc::new(TakeSettled));
+    set_retention(&store, &spec, Arc::new(TakeSettled));
     minutes(&bench, &store, 10);
     assert_eq!(store.counts().cold_swept, 0);
     store.record_position(&spec, p(0), position(0, &[]));
@@ -264,7 +264,7 @@ fn rt_07_a_log_that_is_opened_again_still_knows_what_is_settled() {
     assert!(log.is_closed());
 
     let log = store.log(&spec, p(0)).unwrap();
-    store.set_retention("orders", Arc::new(TakeSettled));
+    set_retention(&store, &spec, Arc::new(TakeSettled));
 
     minutes(&bench, &store, 3);
     assert_eq!(log.oldest_offset(), at(2));
@@ -280,7 +280,7 @@ fn rt_07_a_running_walk_deletes_nothing_under_a_retention_that_was_replaced() {
     std::thread::scope(|scope| {
         scope.spawn(|| minutes(&bench, &store, 60));
         gate.wait_for(1);
-        store.set_retention("orders", topic("orders", 1).retention);
+        set_retention(&store, &spec, topic("orders", 1).retention);
         gate.open();
     });
 

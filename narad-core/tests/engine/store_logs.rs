@@ -21,7 +21,7 @@ use narad_core::{
     store::{Store, StoreOptions},
 };
 
-use crate::store_support::{Bench, at, p, position, topic};
+use crate::store_support::{Bench, at, p, position, set_retention, topic};
 
 fn commit(log: &Log, payload: &str) -> Offset {
     log.commit(Batch::of(b"key", payload.as_bytes())).unwrap().start
@@ -76,7 +76,7 @@ fn st_01_a_partition_that_is_slow_to_open_stalls_no_other() {
         bench.ticks(&store, 2);
         assert!(bench.disk.contents("/data/topics/quick/p00002/consumer.ahead").is_some());
         assert!(bench.disk.contents("/data/topics/slow/p00002/consumer.ahead").is_some());
-        store.set_retention("slow", topic("slow", 1).retention);
+        store.prefer(&std::sync::Arc::new(topic("slow", 1)));
         assert!(opened.try_recv().is_err(), "the slow partition's callers still wait");
         gate.open();
     });
@@ -394,7 +394,7 @@ fn a_sweep_frees_a_deleted_topic_whose_incarnation_stays_refused() {
     commit(&store.log(&old, p(0)).unwrap(), "old");
     store.record_position(&old, p(0), position(0, &[]));
     let policy = topic("orders", 1).retention;
-    store.set_retention("orders", policy.clone());
+    set_retention(&store, &old, policy.clone());
     store.delete_topic("orders", old.incarnation).unwrap();
 
     bench.ticks(&store, 1300);

@@ -14,7 +14,7 @@ use narad_core::{
     store::StoreOptions,
 };
 
-use crate::store_support::{Bench, TakeAll, TakeSettled, at, p, position, topic};
+use crate::store_support::{Bench, TakeAll, TakeSettled, at, p, position, set_retention, topic};
 
 #[derive(Debug)]
 struct Panics;
@@ -83,8 +83,8 @@ fn rt_06_a_change_of_retention_reaches_open_logs_in_place() {
     commit(&log);
     minute(&bench, &store);
     assert_eq!(log.oldest_offset(), at(0));
-    store.set_retention("orders", Arc::new(TakeAll));
-    store.set_retention("unknown", Arc::new(TakeAll));
+    set_retention(&store, &spec, Arc::new(TakeAll));
+    set_retention(&store, &topic("unknown", 2), Arc::new(TakeAll));
     minute(&bench, &store);
     assert_eq!(log.oldest_offset(), at(1));
     assert!(!log.is_closed());

@@ -21,7 +21,7 @@ use narad_core::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use crate::store_support::{Bench, DATA, TakeAll, p, position, topic};
+use crate::store_support::{Bench, DATA, TakeAll, p, position, set_retention, topic};
 
 const ROUNDS: u64 = 300;
 
@@ -140,7 +140,7 @@ fn a_snapshot_has_what_was_committed_before() {
                     settled[index] = settled[index].max(Some(rng.random_range(0..committed[index])));
                     store.record_position(&spec, p(partition), position(settled[index], &[]));
                 }
-                2 if rng.random_ratio(1, 5) => store.set_retention("orders", Arc::new(TakeAll)),
+                2 if rng.random_ratio(1, 5) => set_retention(&store, &spec, Arc::new(TakeAll)),
                 _ => {
                     let payload = format!("{partition}/{}", committed[index]);
                     let log = store.log(&spec, p(partition)).unwrap();
@@ -204,7 +204,7 @@ fn a_sealed_segment_never_changes_again() {
 
     commit();
     log.close().unwrap();
-    store.set_retention("orders", Arc::new(TakeAll));
+    set_retention(&store, &spec, Arc::new(TakeAll));
     bench.ticks(&store, 700);
     store.delete_topic("orders", spec.incarnation).unwrap();
     bench.ticks(&store, 20);
@@ -224,7 +224,7 @@ fn a_large_segment_that_retention_deletes_is_still_in_the_snapshot() {
 
     let snapshot = store.snapshot().unwrap();
     let expected = files_of(&bench.disk.fork());
-    store.set_retention("orders", Arc::new(TakeAll));
+    set_retention(&store, &spec, Arc::new(TakeAll));
     bench.ticks(&store, 700);
     assert!(files_of(&bench.disk).len() < expected.len(), "a segment is deleted");
     let held = bench.disk.used_bytes();

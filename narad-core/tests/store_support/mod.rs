@@ -125,3 +125,10 @@ impl RetentionPolicy for TakeSettled {
         RetentionDecision::expire(expire, "test")
     }
 }
+
+/// Gives the open logs of a topic another retention. Logs that are opened later use their caller's spec.
+pub(crate) fn set_retention(store: &Store, spec: &TopicSpec, policy: Arc<dyn RetentionPolicy>) {
+    let mut spec = spec.clone();
+    spec.retention = policy;
+    store.prefer(&Arc::new(spec));
+}

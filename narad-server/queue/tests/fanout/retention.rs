@@ -81,11 +81,13 @@ async fn what_consumers_have_settled_waits_for_a_child_that_refuses_and_for_one_
     let bed = Bed::open(&disk, &clock);
     bed.store.set_followers(bed.fanout.followers());
     bed.link(&[link(CHILDREN[0], 1, Duration::ZERO), link(CHILDREN[1], 2, 10 * MINUTE)]).await;
-    bed.store.set_retention(PARENT, Arc::new(Settled));
+    let mut spec = Arc::unwrap_or_clone(bed.spec(PARENT));
+    spec.retention = Arc::new(Settled);
+    let spec = Arc::new(spec);
+    bed.store.prefer(&spec);
     let long = "a message that fills a segment".repeat(20);
     bed.codecs[0].refuses.store(true, std::sync::atomic::Ordering::SeqCst);
     bed.produce(0, &[long.as_str(); 4]);
-    bed.store.set_retention(PARENT, Arc::new(Settled));
     let position = ConsumerPosition { frontier: Offset::new(3), acked: Vec::new() };
     bed.store.record_position(&bed.spec(PARENT), PARTITION, position);
     let sweep = || {

@@ -237,9 +237,6 @@ impl Catalog {
         if let Ok(spec) = entry.spec() {
             // A running request can still open logs with the version that it has looked up.
             self.store.prefer(spec);
-            if let Some(before) = &before {
-                self.change_open_logs(spec, before);
-            }
         }
         self.names.insert(entry.topic.id, Arc::clone(&entry.topic.name));
         place.insert(Arc::clone(&entry));
@@ -269,7 +266,6 @@ impl Catalog {
         *place = Arc::new(Hosted::new(topic, self.role, version, Ok(spec), history, Some(before)));
         if let Ok(spec) = place.spec() {
             self.store.prefer(spec);
-            self.change_open_logs(spec, before);
         }
         true
     }
@@ -320,21 +316,6 @@ impl Catalog {
             Ok(spec)
         })
         .await
-    }
-
-    /// Gives the open logs new policies and a new codec if they have changed. Never waits for a file.
-    fn change_open_logs(&self, spec: &TopicSpec, before: &Hosted) {
-        let old = before.spec().ok();
-        self.store.set_segment_bytes(&spec.name, spec.segment_bytes);
-        if old.is_none_or(|old| !Arc::ptr_eq(&old.retention, &spec.retention)) {
-            self.store.set_retention(&spec.name, Arc::clone(&spec.retention));
-        }
-        self.store.set_compaction(&spec.name, spec.compaction.clone());
-        if old.is_none_or(|old| !Arc::ptr_eq(&old.codec, &spec.codec))
-            && let Err(error) = self.store.set_codec(&spec.name, &spec.codec, spec.readable.clone())
-        {
-            tracing::error!(topic = %spec.name, %error, "the codec of open logs could not be changed");
-        }
     }
 
     /// Makes the store check the topic's directory and open logs again. Runs in the background, so that a produce does
