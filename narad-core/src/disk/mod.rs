@@ -21,7 +21,7 @@ mod traits;
 
 pub(crate) use self::internal::*;
 #[cfg(feature = "engine")]
-pub(crate) use descriptors::{DescriptorHolder, RetryingDisk};
+pub(crate) use descriptors::DescriptorHolder;
 #[cfg(feature = "engine")]
 pub(crate) use lock::{check_unlocked, lock_dir};
 pub use os::OsDisk;

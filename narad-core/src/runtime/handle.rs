@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     clock::Clock,
-    disk::{DescriptorHolder, Disk, ReadThrottle, Reclaimer, RetryingDisk, Snapshot, SnapshotDisk},
+    disk::{DescriptorHolder, Disk, ReadThrottle, Reclaimer, Snapshot, SnapshotDisk},
     format::Offset,
     identity::LogIdentity,
     metrics::Metrics,
@@ -34,9 +34,7 @@ pub struct Runtime(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     disk: Arc<dyn Disk>,
-    /// `disk` with its concrete type, which can ask holders to close descriptors.
-    descriptors: Arc<RetryingDisk>,
-    /// The wrapped disk with its concrete type, which can take snapshots.
+    /// `disk` with its concrete type, which can take snapshots and ask holders to close descriptors.
     snapshots: Arc<SnapshotDisk>,
     read_throttle: Arc<ReadThrottle>,
     reclaimer: Reclaimer,
@@ -89,13 +87,11 @@ impl Runtime {
     fn on_disk(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, common: Arc<Common>) -> Self {
         let threaded = common.pool.is_some();
         let snapshots = Arc::new(SnapshotDisk::new(disk, Arc::clone(&clock)));
-        let descriptors = Arc::new(RetryingDisk::new(Arc::<SnapshotDisk>::clone(&snapshots)));
         let read_throttle = Arc::<ReadThrottle>::default();
         let reclaimer = Reclaimer::new(threaded, Arc::clone(&read_throttle));
-        descriptors.add_holder(Arc::downgrade(&reclaimer.holder()));
+        snapshots.holders.add(Arc::downgrade(&reclaimer.holder()));
         Self(Arc::new(Inner {
-            disk: Arc::<RetryingDisk>::clone(&descriptors),
-            descriptors,
+            disk: Arc::<SnapshotDisk>::clone(&snapshots),
             snapshots,
             read_throttle,
             reclaimer,
@@ -140,7 +136,7 @@ impl Runtime {
     /// Closes file descriptors that logs do not need now. An open that finds no descriptor does the same. Call it when
     /// another part of the process runs out, for example for a socket. Blocks until the files are closed.
     pub fn spare_descriptors(&self) {
-        self.0.descriptors.close_unneeded();
+        self.0.snapshots.holders.close_unneeded();
     }
 
     /// Returns the statistics of the frame cache.
@@ -234,7 +230,7 @@ impl Runtime {
 
     /// Registers `holder`, which is asked to close descriptors when an open finds none.
     pub(crate) fn add_descriptor_holder(&self, holder: Weak<dyn DescriptorHolder>) {
-        self.0.descriptors.add_holder(holder);
+        self.0.snapshots.holders.add(holder);
     }
 
     /// Returns the throttle that makes long reads give way to commits.

@@ -1,5 +1,5 @@
 //! A `Disk` wrapper that supports point-in-time snapshots of a directory. Since it sees every file, it also counts the
-//! fsyncs, and notes when the disk is full.
+//! fsyncs, notes when the disk is full, and retries a call that finds no file descriptor.
 
 use std::{
     io,
@@ -20,8 +20,8 @@ use super::{
 use crate::{
     clock::Clock,
     disk::{
-        DirEntry, Disk, File, Metadata, OpenMode, ReadThrottle, Replica, fullness::Fullness,
-        read_throttle::Beside,
+        DirEntry, Disk, File, Metadata, OpenMode, ReadThrottle, Replica, descriptors::Holders,
+        fullness::Fullness, read_throttle::Beside,
     },
     error::is_disk_full,
     sync::RwLock,
@@ -38,6 +38,8 @@ pub(crate) struct SnapshotDisk {
     latest: Arc<CurrentSnapshot>,
     fsyncs: Arc<AtomicU64>,
     fullness: Arc<Fullness>,
+    /// Never asked while the snapshot is locked, because closing a file can change the disk.
+    pub(crate) holders: Holders,
 }
 
 /// The most recent snapshot. Every disk change holds the read lock, so holding the write lock excludes all changes.
@@ -83,6 +85,7 @@ impl SnapshotDisk {
             latest: Arc::default(),
             fsyncs: Arc::default(),
             fullness: Arc::new(Fullness::new(clock)),
+            holders: Holders::default(),
         }
     }
 
@@ -147,18 +150,18 @@ impl SnapshotDisk {
 
 impl Disk for SnapshotDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
-        let file = match mode {
-            OpenMode::Read => self.disk.open(path, mode)?,
-            OpenMode::CreateNew => self.add(path, || self.disk.open(path, mode))?,
+        let file = self.holders.retry(|| match mode {
+            OpenMode::Read => self.disk.open(path, mode),
+            OpenMode::CreateNew => self.add(path, || self.disk.open(path, mode)),
             OpenMode::ReadWrite => {
                 let latest = self.latest.0.read();
                 let file = self.disk.open(path, mode)?;
                 if let Some(taken) = active(&latest) {
                     taken.note_opened(path, &*file);
                 }
-                file
+                Ok(file)
             }
-        };
+        })?;
         Ok(self.watched(path, file))
     }
 
@@ -167,7 +170,7 @@ impl Disk for SnapshotDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.disk.list(path)
+        self.holders.retry(|| self.disk.list(path))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
@@ -202,11 +205,13 @@ impl Disk for SnapshotDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.fsyncs.fetch_add(1, Ordering::Relaxed);
-        self.fullness.watch(path, self.disk.sync_dir(path))
+        // Only opening the directory can fail for lack of a descriptor, so nothing was synced before the retry.
+        self.fullness.watch(path, self.holders.retry(|| self.disk.sync_dir(path)))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        self.add(path, || self.disk.lock(path)).map(|file| self.watched(path, file))
+        let file = self.holders.retry(|| self.add(path, || self.disk.lock(path)))?;
+        Ok(self.watched(path, file))
     }
 
     fn available_bytes(&self, path: &Path) -> io::Result<u64> {
