@@ -35,40 +35,51 @@ const PATIENCE: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct SnapshotDisk {
     disk: Arc<dyn Disk>,
-    latest: Arc<CurrentSnapshot>,
-    fsyncs: Arc<AtomicU64>,
-    fullness: Arc<Fullness>,
+    watch: Arc<Watch>,
     /// Never asked while the snapshot is locked, because closing a file can change the disk.
     pub(crate) holders: Holders,
 }
 
-/// The most recent snapshot. Every disk change holds the read lock, so holding the write lock excludes all changes.
-#[derive(Debug, Default)]
-pub(super) struct CurrentSnapshot(RwLock<Option<Arc<SnapshotState>>>);
+/// What the disk shares with its open files.
+#[derive(Debug)]
+pub(super) struct Watch {
+    /// The most recent snapshot. Every disk change holds the read lock, so holding the write lock excludes all changes.
+    latest: RwLock<Option<Arc<SnapshotState>>>,
+    fsyncs: AtomicU64,
+    fullness: Fullness,
+}
 
-impl CurrentSnapshot {
-    /// Runs `work`, which modifies the disk. If a snapshot is active, `keep` first saves the data that it needs.
+impl Watch {
+    /// Runs `work`, which modifies `path`. If a snapshot is active, `keep` first saves the data that it needs.
     pub(super) fn change<T>(
         &self,
+        path: &Path,
         keep: impl FnOnce(&SnapshotState),
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
-        let latest = self.0.read();
-        let Some(taken) = active(&latest) else { return work() };
+        let latest = self.latest.read();
+        let Some(taken) = active(&latest) else { return self.fullness.watch(path, work()) };
         keep(taken);
-        match work() {
+        let done = match work() {
             // The snapshot may be holding deleted files open, which keeps their space in use.
             Err(error) if is_disk_full(&error) => {
                 taken.give_up("the disk is full");
                 work()
             }
             done => done,
-        }
+        };
+        self.fullness.watch(path, done)
+    }
+
+    /// Counts and runs an fsync of `path`.
+    pub(super) fn sync(&self, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.fsyncs.fetch_add(1, Ordering::Relaxed);
+        self.fullness.watch(path, sync())
     }
 
     /// Returns true if the snapshot needs the content of an unlinked file.
     pub(super) fn needs(&self, file: &dyn File) -> bool {
-        let latest = self.0.read();
+        let latest = self.latest.read();
         active(&latest).is_some_and(|taken| taken.needs(file))
     }
 }
@@ -80,23 +91,19 @@ fn active(latest: &Option<Arc<SnapshotState>>) -> Option<&SnapshotState> {
 
 impl SnapshotDisk {
     pub(crate) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
-        Self {
-            disk,
-            latest: Arc::default(),
-            fsyncs: Arc::default(),
-            fullness: Arc::new(Fullness::new(clock)),
-            holders: Holders::default(),
-        }
+        let watch =
+            Watch { latest: RwLock::new(None), fsyncs: AtomicU64::new(0), fullness: Fullness::new(clock) };
+        Self { disk, watch: Arc::new(watch), holders: Holders::default() }
     }
 
     /// See [`Fullness::since_refusal`].
     pub(crate) fn since_full(&self, dir: &Path) -> Option<Duration> {
-        self.fullness.since_refusal(dir)
+        self.watch.fullness.since_refusal(dir)
     }
 
     /// Returns how many fsyncs of files and directories have begun.
     pub(crate) fn fsyncs(&self) -> u64 {
-        self.fsyncs.load(Ordering::Relaxed)
+        self.watch.fsyncs.load(Ordering::Relaxed)
     }
 
     /// Takes a snapshot of `dir`, except the paths (relative to `dir`) for which `skips` returns true. All disk changes
@@ -116,7 +123,7 @@ impl SnapshotDisk {
         // taken. Errors are ignored, because files can still vanish.
         _ = walk(&*self.disk, dir, skips);
         let begun = clock.monotonic();
-        let Some(mut latest) = self.latest.0.try_write_for(PATIENCE) else {
+        let Some(mut latest) = self.watch.latest.try_write_for(PATIENCE) else {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "a change of the disk does not end"));
         };
         if latest.as_ref().is_some_and(|taken| taken.is_active()) {
@@ -133,18 +140,12 @@ impl SnapshotDisk {
     }
 
     fn watched(&self, path: &Path, file: Box<dyn File>) -> Box<dyn File> {
-        Box::new(WatchedFile::new(
-            file,
-            path.into(),
-            Arc::clone(&self.latest),
-            Arc::clone(&self.fsyncs),
-            Arc::clone(&self.fullness),
-        ))
+        Box::new(WatchedFile { file, path: path.into(), watch: Arc::clone(&self.watch) })
     }
 
     /// Runs a disk change that destroys no existing data.
     fn add<T>(&self, path: &Path, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        self.fullness.watch(path, self.latest.change(|_| {}, work))
+        self.watch.change(path, |_| {}, work)
     }
 }
 
@@ -154,7 +155,7 @@ impl Disk for SnapshotDisk {
             OpenMode::Read => self.disk.open(path, mode),
             OpenMode::CreateNew => self.add(path, || self.disk.open(path, mode)),
             OpenMode::ReadWrite => {
-                let latest = self.latest.0.read();
+                let latest = self.watch.latest.read();
                 let file = self.disk.open(path, mode)?;
                 if let Some(taken) = active(&latest) {
                     taken.note_opened(path, &*file);
@@ -178,8 +179,8 @@ impl Disk for SnapshotDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let latest = self.latest.0.read();
-        let rename = || self.fullness.watch(to, self.disk.rename(from, to));
+        let latest = self.watch.latest.read();
+        let rename = || self.watch.fullness.watch(to, self.disk.rename(from, to));
         match active(&latest) {
             Some(taken) => taken.rename(from, to, rename),
             None => rename(),
@@ -191,7 +192,7 @@ impl Disk for SnapshotDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        let latest = self.latest.0.read();
+        let latest = self.watch.latest.read();
         let remove = || self.disk.remove_file(path);
         match active(&latest) {
             Some(taken) => taken.remove(path, remove),
@@ -204,9 +205,8 @@ impl Disk for SnapshotDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.fsyncs.fetch_add(1, Ordering::Relaxed);
         // Only opening the directory can fail for lack of a descriptor, so nothing was synced before the retry.
-        self.fullness.watch(path, self.holders.retry(|| self.disk.sync_dir(path)))
+        self.watch.sync(path, || self.holders.retry(|| self.disk.sync_dir(path)))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn File>> {
