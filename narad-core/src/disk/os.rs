@@ -35,7 +35,7 @@ impl Disk for OsDisk {
             // Only the file's owner may set this. It replaces `O_NONBLOCK`, which only the open needed.
             _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
         }
-        Ok(Box::new(file))
+        Ok(Box::new(OsFile { file, is_locked: false }))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -87,7 +87,7 @@ impl Disk for OsDisk {
         options.read(true).write(true).create(true).truncate(false);
         let file = open_regular(&mut options, path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(Locked(file))),
+            Ok(()) => Ok(Box::new(OsFile { file, is_locked: true })),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(error)) => Err(error),
         }
@@ -128,21 +128,37 @@ fn id_of(metadata: &fs::Metadata) -> FileId {
     FileId { device: metadata.dev(), number: metadata.ino() }
 }
 
-impl File for fs::File {
+#[derive(Debug)]
+struct OsFile {
+    file: fs::File,
+    is_locked: bool,
+}
+
+impl Drop for OsFile {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that any thread starts shares the lock until it runs its program.
+        if self.is_locked {
+            // If this fails, the lock ends with the last descriptor.
+            _ = self.file.unlock();
+        }
+    }
+}
+
+impl File for OsFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        FileExt::read_at(self, buf, offset)
+        self.file.read_at(buf, offset)
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        FileExt::write_at(self, buf, offset)
+        self.file.write_at(buf, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        fs::File::sync_data(self)
+        self.file.sync_data()
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        fs::File::set_len(self, len)
+        self.file.set_len(len)
     }
 
     #[cfg(not(target_os = "linux"))]
@@ -159,65 +175,19 @@ impl File for fs::File {
             Access::Uncached => Advice::DontNeed,
         };
         // If the file system ignores the advice, it still reads correctly.
-        _ = fadvise(self, 0, None, advice);
+        _ = fadvise(&self.file, 0, None, advice);
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.metadata().map(|metadata| metadata.len())
+        self.file.metadata().map(|metadata| metadata.len())
     }
 
     fn id(&self) -> io::Result<Option<FileId>> {
-        self.metadata().map(|metadata| Some(id_of(&metadata)))
+        self.file.metadata().map(|metadata| Some(id_of(&metadata)))
     }
 
     fn is_unlinked(&self) -> io::Result<bool> {
-        self.metadata().map(|metadata| metadata.nlink() == 0)
-    }
-}
-
-/// A file that is unlocked when it is dropped. Closing it is not enough: a child process that any thread starts shares
-/// the lock until it runs its program.
-#[derive(Debug)]
-struct Locked(fs::File);
-
-impl Drop for Locked {
-    fn drop(&mut self) {
-        // If this fails, the lock ends with the last descriptor.
-        _ = self.0.unlock();
-    }
-}
-
-impl File for Locked {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        File::read_at(&self.0, buf, offset)
-    }
-
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        File::write_at(&self.0, buf, offset)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn advise(&self, access: Access) {
-        self.0.advise(access);
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-
-    fn id(&self) -> io::Result<Option<FileId>> {
-        self.0.id()
-    }
-
-    fn is_unlinked(&self) -> io::Result<bool> {
-        self.0.is_unlinked()
+        self.file.metadata().map(|metadata| metadata.nlink() == 0)
     }
 }
 
