@@ -175,6 +175,8 @@ mod tests {
         /// Receives those lengths when the file is closed.
         closed: std::sync::mpsc::Sender<Vec<u64>>,
         is_named: bool,
+        /// While this is true, a step does not end.
+        hangs: Arc<AtomicBool>,
     }
 
     impl Drop for Nameless {
@@ -197,6 +199,9 @@ mod tests {
         }
 
         fn set_len(&self, len: u64) -> io::Result<()> {
+            while self.hangs.load(Relaxed) {
+                thread::yield_now();
+            }
             self.lens.lock().push(len);
             Ok(())
         }
@@ -210,9 +215,9 @@ mod tests {
         }
     }
 
-    fn nameless(closed: &std::sync::mpsc::Sender<Vec<u64>>) -> Doomed {
+    fn nameless(closed: &std::sync::mpsc::Sender<Vec<u64>>) -> Box<Nameless> {
         let closed = closed.clone();
-        Doomed(Some(Box::new(Nameless { lens: Mutex::default(), closed, is_named: false })))
+        Box::new(Nameless { lens: Mutex::default(), closed, is_named: false, hangs: Arc::default() })
     }
 
     const SOON: Duration = Duration::from_secs(60);
@@ -222,10 +227,10 @@ mod tests {
         let (closed, files) = std::sync::mpsc::channel();
         let read_throttle = Arc::new(ReadThrottle::default());
         let reclaimer = Reclaimer::new(true, Arc::clone(&read_throttle));
-        reclaimer.reclaim(nameless(&closed));
+        reclaimer.reclaim(Doomed(Some(nameless(&closed))));
         assert_eq!(files.recv_timeout(SOON).unwrap(), [6 << 20, 2 << 20, 0]);
         let commit = read_throttle.commit();
-        reclaimer.reclaim(nameless(&closed));
+        reclaimer.reclaim(Doomed(Some(nameless(&closed))));
         assert_eq!(
             files.recv_timeout(SOON).unwrap(),
             (0..10).rev().map(|mib| mib << 20).collect::<Vec<u64>>()
@@ -237,45 +242,10 @@ mod tests {
     fn a_file_that_still_has_a_name_is_only_closed() {
         let (closed, files) = std::sync::mpsc::channel();
         let reclaimer = Reclaimer::new(true, Arc::default());
-        reclaimer.reclaim(Doomed(Some(Box::new(Nameless {
-            lens: Mutex::default(),
-            closed,
-            is_named: true,
-        }))));
+        let mut named = nameless(&closed);
+        named.is_named = true;
+        reclaimer.reclaim(Doomed(Some(named)));
         assert_eq!(files.recv_timeout(SOON).unwrap(), [0; 0]);
-    }
-
-    /// A file whose first step does not end until the test allows it.
-    #[derive(Debug)]
-    struct Slow(Nameless, Arc<AtomicBool>);
-
-    impl File for Slow {
-        fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-            self.0.read_at(buf, offset)
-        }
-
-        fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-            self.0.write_at(buf, offset)
-        }
-
-        fn sync_data(&self) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn set_len(&self, len: u64) -> io::Result<()> {
-            while self.1.load(Relaxed) {
-                thread::yield_now();
-            }
-            self.0.set_len(len)
-        }
-
-        fn len(&self) -> io::Result<u64> {
-            self.0.len()
-        }
-
-        fn is_unlinked(&self) -> io::Result<bool> {
-            Ok(true)
-        }
     }
 
     #[test]
@@ -284,18 +254,19 @@ mod tests {
         let reclaimer = Reclaimer::new(true, Arc::default());
         let holder = reclaimer.holder();
         assert!(!holder.close_unneeded(), "nothing to give");
-        let hangs = Arc::new(AtomicBool::new(true));
         let (first, ended) = std::sync::mpsc::channel();
-        let slow = Nameless { lens: Mutex::default(), closed: first, is_named: false };
-        reclaimer.reclaim(Doomed(Some(Box::new(Slow(slow, Arc::clone(&hangs))))));
+        let slow = nameless(&first);
+        let hangs = Arc::clone(&slow.hangs);
+        hangs.store(true, Relaxed);
+        reclaimer.reclaim(Doomed(Some(slow)));
         while !reclaimer.shared.state.lock().waiting.is_empty() {
             thread::yield_now();
         }
         for _ in 0..MAX_WAITING {
-            reclaimer.reclaim(nameless(&closed));
+            reclaimer.reclaim(Doomed(Some(nameless(&closed))));
         }
         assert!(files.try_recv().is_err(), "all of them wait");
-        reclaimer.reclaim(nameless(&closed));
+        reclaimer.reclaim(Doomed(Some(nameless(&closed))));
         assert_eq!(files.try_recv().unwrap(), [0; 0], "one too many goes at once");
         assert!(holder.close_unneeded());
         assert_eq!(files.try_iter().count(), MAX_WAITING);
