@@ -69,18 +69,18 @@ struct Job {
 
 const JOBS: [Job; 5] = [
     Job { name: "narad-positions", step: write_positions, heeds_positions: true, beat: None },
-    Job { name: "narad-reaper", step: reap, heeds_positions: false, beat: Some(|store| store.reaper.beat()) },
+    Job { name: "narad-reaper", step: reap, heeds_positions: false, beat: Some(|store| &store.reaper.beat) },
     Job {
         name: "narad-cold-walk",
         step: walk,
         heeds_positions: false,
-        beat: Some(|store| store.cold_walk.beat()),
+        beat: Some(|store| &store.cold_walk.beat),
     },
     Job {
         name: "narad-maintain",
         step: maintain,
         heeds_positions: false,
-        beat: Some(|store| store.maintenance.beat()),
+        beat: Some(|store| &store.maintenance.beat),
     },
     Job { name: "narad-watch", step: watch, heeds_positions: false, beat: None },
 ];

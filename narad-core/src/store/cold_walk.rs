@@ -25,16 +25,12 @@ const LEFT_ALONE: Duration = Duration::from_secs(30 * 60);
 #[derive(Debug)]
 pub(super) struct ColdWalk {
     next: Mutex<Duration>,
-    beat: Beat,
+    pub(super) beat: Beat,
 }
 
 impl ColdWalk {
     pub(super) fn new(first: Duration) -> Self {
         Self { next: Mutex::new(first), beat: Beat::default() }
-    }
-
-    pub(super) fn beat(&self) -> &Beat {
-        &self.beat
     }
 
     /// Runs a walk if one is due. Returns when the next is due, or `None` if closed partitions are never visited.

@@ -61,7 +61,7 @@ impl Compactor {
                 continue;
             };
             for partition in spec.partitions_here().take_while(|_| store.check_open().is_ok()) {
-                store.maintenance.beat().at_work(store.now());
+                store.maintenance.beat.at_work(store.now());
                 let log = identity((&spec, partition));
                 let steps = failed.get(&log).copied().unwrap_or(0);
                 let is_due = steps.is_power_of_two() || steps.is_multiple_of(RAREST);
@@ -71,7 +71,7 @@ impl Compactor {
                 self.failing.lock().insert(log, steps.wrapping_add(1));
             }
         }
-        store.maintenance.beat().rests();
+        store.maintenance.beat.rests();
         *self.next.lock()
     }
 }
@@ -144,7 +144,7 @@ fn compact(
         // A pass counts as use, so that the log is not closed as idle.
         open.touch(store.now());
         if reach == Reach::AsDecided {
-            store.maintenance.beat().at_work(store.now());
+            store.maintenance.beat.at_work(store.now());
         }
         store.check_open()?;
         check_same_policy(policy, topic.compaction())

@@ -27,16 +27,12 @@ const SAMPLE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Maintenance {
     next: Mutex<Duration>,
-    beat: Beat,
+    pub(super) beat: Beat,
 }
 
 impl Maintenance {
     pub(super) fn new(first: Duration) -> Self {
         Self { next: Mutex::new(first), beat: Beat::default() }
-    }
-
-    pub(super) fn beat(&self) -> &Beat {
-        &self.beat
     }
 
     /// Calls every codec in use if that is due. Returns when the next call is due.

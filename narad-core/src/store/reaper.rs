@@ -27,7 +27,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Reaper {
     plan: Mutex<Plan>,
-    beat: Beat,
+    pub(super) beat: Beat,
 }
 
 #[derive(Debug)]
@@ -52,10 +52,6 @@ impl Reaper {
     pub(super) fn new(first_sweep: Duration) -> Self {
         let plan = Plan { next_sweep: first_sweep, urgent: BTreeSet::new(), poisonings: 0, all_well: true };
         Self { plan: Mutex::new(plan), beat: Beat::default() }
-    }
-
-    pub(super) fn beat(&self) -> &Beat {
-        &self.beat
     }
 
     /// Runs one step by the clock. Returns when the next is due. Holds no lock while it works, because it may hang.
