@@ -176,39 +176,24 @@ fn each_way_to_break_the_codecs_contract_is_found() {
     }
 }
 
-/// Stores frames as they are, except frames of 8-byte integers: it changes the second of every three records.
-#[derive(Debug)]
-struct ChangesNumbers;
+type Encode = fn(&[u8], &mut Vec<u8>) -> Result<(), PluginError>;
 
-impl Codec for ChangesNumbers {
+/// A codec that encodes with a function, and decodes without a change.
+#[derive(Debug)]
+struct Encodes(Encode);
+
+impl Codec for Encodes {
     fn number(&self) -> CodecNumber {
         CodecNumber::new(5001).unwrap()
     }
     fn name(&self) -> &str {
-        "changes-numbers"
+        "encodes"
     }
     fn encode(&self, _: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
-        if !records(raw).all(|record| record.is_ok_and(|record| record.payload.len() == 8)) {
-            out.extend_from_slice(raw);
-            return Ok(());
-        }
-        for (index, record) in records(raw).enumerate() {
-            let record = record?;
-            let mut number = record.payload.to_vec();
-            number[7] ^= u8::from(index % 3 == 1);
-            let mut copy = Batch::of(record.key, &number);
-            copy.stamp(record.committed_at_ms);
-            out.extend_from_slice(copy.as_bytes());
-        }
-        Ok(())
+        (self.0)(raw, out)
     }
-    fn decode(
-        &self,
-        context: &FrameContext<'_>,
-        stored: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<(), PluginError> {
-        if stored.len() != context.uncompressed_len as usize {
+    fn decode(&self, frame: &FrameContext<'_>, stored: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+        if stored.len() != frame.uncompressed_len as usize {
             return Err("another length than the header states".into());
         }
         out.extend_from_slice(stored);
@@ -216,57 +201,55 @@ impl Codec for ChangesNumbers {
     }
 }
 
+/// Stores frames as they are, except frames of 8-byte integers: it changes the second of every three records.
+fn change_numbers(raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+    if !records(raw).all(|record| record.is_ok_and(|record| record.payload.len() == 8)) {
+        out.extend_from_slice(raw);
+        return Ok(());
+    }
+    for (index, record) in records(raw).enumerate() {
+        let record = record?;
+        let mut number = record.payload.to_vec();
+        number[7] ^= u8::from(index % 3 == 1);
+        let mut copy = Batch::of(record.key, &number);
+        copy.stamp(record.committed_at_ms);
+        out.extend_from_slice(copy.as_bytes());
+    }
+    Ok(())
+}
+
 #[test]
 fn a_codec_that_changes_one_record_of_three_is_found() {
-    assert_eq!(broken_point(|| conformance::codec(|| Arc::new(ChangesNumbers))), "3");
+    assert_eq!(broken_point(|| conformance::codec(|| Arc::new(Encodes(change_numbers)))), "3");
 
     let numbers =
         |numbers: &[u64]| numbers.iter().map(|number| (b"", number.to_be_bytes())).collect::<Batch>();
-    let keeps = |batch: Batch| conformance::codec_keeps(|| Arc::new(ChangesNumbers), [batch]);
+    let keeps = |batch: Batch| conformance::codec_keeps(|| Arc::new(Encodes(change_numbers)), [batch]);
     assert_eq!(broken_point(|| keeps(numbers(&[1000, 2000, 3000]))), "3");
     keeps(numbers(&[1000]));
     keeps(Batch::of(b"", b"a text"));
 }
 
 /// Rebuilds each record from its key and payload.
-#[derive(Debug)]
-struct DropsHeaders;
-
-impl Codec for DropsHeaders {
-    fn number(&self) -> CodecNumber {
-        CodecNumber::new(5002).unwrap()
+fn drop_headers(raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
+    let start = out.len();
+    for record in records(raw) {
+        let Ok(record) = record else {
+            out.truncate(start);
+            out.extend_from_slice(raw);
+            return Ok(());
+        };
+        let mut copy = Batch::of(record.key, record.payload);
+        copy.stamp(record.committed_at_ms);
+        out.extend_from_slice(copy.as_bytes());
     }
-    fn name(&self) -> &str {
-        "drops-headers"
-    }
-    fn encode(&self, _: &FrameContext<'_>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), PluginError> {
-        let start = out.len();
-        for record in records(raw) {
-            let Ok(record) = record else {
-                out.truncate(start);
-                out.extend_from_slice(raw);
-                return Ok(());
-            };
-            let mut copy = Batch::of(record.key, record.payload);
-            copy.stamp(record.committed_at_ms);
-            out.extend_from_slice(copy.as_bytes());
-        }
-        Ok(())
-    }
-    fn decode(
-        &self,
-        context: &FrameContext<'_>,
-        stored: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<(), PluginError> {
-        ChangesNumbers.decode(context, stored, out)
-    }
+    Ok(())
 }
 
 #[test]
 fn ms_02_a_codec_that_drops_headers_is_found() {
-    assert_eq!(broken_point(|| conformance::codec(|| Arc::new(DropsHeaders))), "3");
-    conformance::codec_keeps(|| Arc::new(DropsHeaders), [Batch::of(b"key", b"payload")]);
+    assert_eq!(broken_point(|| conformance::codec(|| Arc::new(Encodes(drop_headers)))), "3");
+    conformance::codec_keeps(|| Arc::new(Encodes(drop_headers)), [Batch::of(b"key", b"payload")]);
 }
 
 #[test]
@@ -280,23 +263,8 @@ fn a_codec_that_needs_its_configuration_to_decode_is_told_from_one_that_does_not
 
 #[test]
 fn a_codec_that_refuses_to_encode_is_told_what_it_refused() {
-    #[derive(Debug)]
-    struct Refuses;
-    impl Codec for Refuses {
-        fn number(&self) -> CodecNumber {
-            CodecNumber::new(5000).unwrap()
-        }
-        fn name(&self) -> &str {
-            "refuses"
-        }
-        fn encode(&self, _: &FrameContext<'_>, _: &[u8], _: &mut Vec<u8>) -> Result<(), PluginError> {
-            Err("too small".into())
-        }
-        fn decode(&self, _: &FrameContext<'_>, _: &[u8], _: &mut Vec<u8>) -> Result<(), PluginError> {
-            Ok(())
-        }
-    }
-    let panic = catch_unwind(|| conformance::codec(|| Arc::new(Refuses))).expect_err("it is found");
+    let refuse: Encode = |_, _| Err("too small".into());
+    let panic = catch_unwind(|| conformance::codec(|| Arc::new(Encodes(refuse)))).expect_err("it is found");
     let message = panic.downcast_ref::<String>().expect("a message");
     assert_eq!(message, "encode of 1 bytes of zeros failed: too small");
 }
