@@ -13,7 +13,6 @@ use super::{
     marks::Part,
     run::{Run, decode_run, frame_at},
     seek::StoredIndex,
-    verify,
 };
 use crate::{
     disk::{Disk, File, FileExt, OpenMode},
@@ -479,11 +478,6 @@ impl Segment {
         let frame = DecodedFrame::decode(bytes.into(), context.codecs, context.log).ok();
         Ok(frame.and_then(|frame| frame.entries().next()?.1.committed_at_ms()))
     }
-}
-
-/// Returns true if the frame with this header can be read back from the file.
-pub(crate) fn is_written(file: &dyn File, pos: u64, header: &FrameHeader) -> io::Result<bool> {
-    verify::is_written(file, pos, header)
 }
 
 /// Returns true if the next frame's offsets overlap those of the frames before it.
