@@ -53,6 +53,11 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Stated {
     }
 }
 
+/// Returns true if the log in `dir` is open with a journal, or was not closed.
+pub(crate) fn is_journaled(disk: &dyn Disk, dir: &Path) -> bool {
+    read(disk, dir) == Stated::Journaled
+}
+
 impl Stated {
     /// Returns the boundary in the file, or zero if there is none.
     pub(crate) fn committed(&self) -> Offset {

@@ -5,15 +5,15 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    Inner, Store, StoreOptions, TopicSpec, files,
+    Inner, Store, StoreOptions, TopicDirectory, TopicSpec, files,
     incarnation::{self, Owner},
-    layout::{self, Layout},
+    layout::{self, Layout, TopicPaths},
 };
 use crate::{
     Error, Result,
     disk::{Disk, FileKind, OpenMode, if_there},
-    identity::{LogIdentity, PartitionId},
-    log::{Journal, Log, LogOptions},
+    identity::{Incarnation, LogIdentity, PartitionId},
+    log::{Journal, Log, LogOptions, is_journaled},
     runtime::Runtime,
 };
 
@@ -139,6 +139,26 @@ impl Inner {
             other.discard(&options.identity)?;
         }
         Ok(Some(own.clone()))
+    }
+
+    /// Refuses a directory with a log that was not closed, unless a journal of this store has entries of its topic.
+    pub(super) fn check_is_whole(
+        &self,
+        paths: &TopicPaths,
+        directory: &TopicDirectory,
+        id: Incarnation,
+    ) -> Result<()> {
+        if self.journals.iter().flat_map(Journal::waiting).any(|(log, _)| log.incarnation == Some(id)) {
+            return Ok(());
+        }
+        let disk = &**self.runtime.disk();
+        let mut partitions = (0..directory.partitions).map(|number| paths.partition(PartitionId(number)));
+        let Some(open) = partitions.find(|partition| is_journaled(disk, partition.dir())) else {
+            return Ok(());
+        };
+        let reason = "it was not closed, so a journal may have its newest messages: stop its broker in order and copy it \
+            again, or delete each file `hwm` of the topic to go on without them";
+        Err(files::unusable(open.dir(), reason))
     }
 
     /// Drops the entries that a crash has brought back after their topic's delete. A caller with metadata does that itself.

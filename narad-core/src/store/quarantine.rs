@@ -91,7 +91,8 @@ impl Store {
     /// moved back. Call it before the topic's metadata are created. After a crash in between, call it again.
     ///
     /// # Errors
-    /// `Unusable` when it belongs to another incarnation than `incarnation`, or when the topic already has a directory.
+    /// `Unusable` when it belongs to another incarnation than `incarnation`, when the topic already has a directory, or
+    /// when the journal of another store may have its newest messages.
     pub fn adopt(&self, directory: &TopicDirectory, incarnation: Incarnation) -> Result<()> {
         // A delete drops its entries only from memory, and this may bring its incarnation back.
         self.inner.journals.iter().try_for_each(Journal::checkpoint)?;
@@ -213,6 +214,7 @@ impl Inner {
             Owner::NoDirectory => return Err(files::unusable(from.dir(), "there is no such directory")),
             Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {}
         }
+        self.check_is_whole(&from, directory, id)?;
         let home = self.layout.topic(&directory.topic)?;
         if from.dir() != home.dir() {
             if files::kind(disk, home.dir())?.is_some() {

@@ -104,6 +104,26 @@ fn jn_36_a_store_whose_journal_is_missing_opens_only_with_an_empty_directory_in_
 }
 
 #[test]
+fn jn_36_a_directory_that_was_not_closed_is_adopted_only_with_its_journal_or_without_its_marker() {
+    let adopt = |store: &Store| store.adopt(&store.directories().unwrap()[0], Incarnation::new(1));
+    let rig = crashed();
+    let own = open(&rig.after(Survival::Nothing), true).unwrap();
+    adopt(&own).unwrap();
+    assert_eq!(texts(&log(&own, 1).unwrap()), ["kept"]);
+
+    let rig = crashed();
+    rename(&rig, "/d/journal", "/elsewhere");
+    let rig = rig.after(Survival::Nothing);
+    rig.disk.plant_dir("/d/journal");
+    let other = open(&rig, true).unwrap();
+
+    let refusal = adopt(&other).unwrap_err().to_string();
+    assert!(refusal.contains(PARTITION) && refusal.contains("`hwm`"), "{refusal}");
+    rig.disk.remove_file(&Path::new(PARTITION).join("hwm")).unwrap();
+    adopt(&other).unwrap();
+}
+
+#[test]
 fn jn_35_a_delete_does_not_touch_the_journal_and_its_entries_reach_no_other_incarnation() {
     let rig = crashed();
     let store = open(&rig, true).unwrap();

@@ -95,7 +95,10 @@ impl Shard {
         }
         durability::place(self, &directory.entry, topic.settings.durability).await?;
         let (store, directory, id) = (self.store.clone(), directory.clone(), topic.id);
-        blocking(move || store.adopt(&directory, id)).await??;
+        blocking(move || store.adopt(&directory, id)).await?.map_err(|error| match error {
+            narad_core::Error::Unusable { reason, .. } => BrokerError::invalid("directory", reason),
+            error => error.into(),
+        })?;
         self.queues.restore(id);
         Ok(())
     }
