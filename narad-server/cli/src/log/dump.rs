@@ -35,7 +35,7 @@ use crate::{
         {\"from\",\"to\",\"error\":\"gap\"} with both ends included. Offsets that compaction has removed are \
         {\"from\",\"to\",\"removed\":true}, and trimmed ones are left out. The last line is \
         {\"next_offset\",\"high_watermark\",\"segments\",\"torn_tail_bytes\",\"damaged_tail_bytes\",\
-        \"prepared_bytes\"} as an open would recover them.\n\n\
+        \"prepared_bytes\"} as an open would recover them from these files.\n\n\
         The newest messages of a partition can be in data/journal only. A dump of that has a line for each entry: \
         {\"commit\",\"topic\",\"id\",\"partition\"} with \"reset\":true, or with \"first\", \"count\", \"encrypted\" and, \
         unless they are encrypted, \"records\". There, --from and --to choose commits."

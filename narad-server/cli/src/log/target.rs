@@ -104,6 +104,12 @@ fn logs_of_shard(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
         listed => listed,
     };
     let ingress = dir.join("ingress");
+    let has_fence = disk.metadata(&ingress.join("produce")).is_ok_and(|found| found.kind == FileKind::File);
+    if has_fence
+        && disk.metadata(&dir.join("journal")).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    {
+        return Err(io::Error::other("journal/ is missing, and had the newest messages"));
+    }
     let old = sorted(list(&ingress)?).into_iter().map(|entry| ingress.join(entry.name));
     let old = old
         .chain([dir.join("ingress-local")])

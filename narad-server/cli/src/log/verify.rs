@@ -43,6 +43,9 @@ pub struct VerifyArgs {
 #[derive(Debug, Default, Clone, PartialEq, Eq, Serialize)]
 struct Findings {
     partition: String,
+    /// True if each record is a commit, with any number of messages.
+    #[serde(skip)]
+    is_journal: bool,
     segments: usize,
     /// Readable records.
     records: u64,
@@ -127,7 +130,8 @@ impl Findings {
                 format!("DAMAGED, {} misplaced frames", self.misplaced_frames)
             }
             None if self.gaps > 0 || self.corrupt > 0 => {
-                format!("DAMAGED, {} messages lost", self.missing.saturating_add(self.corrupt))
+                let unit = if self.is_journal { "commits" } else { "messages" };
+                format!("DAMAGED, {} {unit} lost", self.missing.saturating_add(self.corrupt))
             }
             None if self.damaged_start => "DAMAGED, the file `start`: trim again".to_owned(),
             None if self.is_lacking => {
@@ -185,10 +189,10 @@ pub(super) fn run(
 }
 
 fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
-    let mut findings = Findings { partition: target.name.clone(), ..Findings::default() };
+    let is_journal = target::is_journal(&target.dir);
+    let mut findings = Findings { partition: target.name.clone(), is_journal, ..Findings::default() };
     bar.set_message(escaped(&target.name).into_owned());
     let start = bar.position();
-    let is_journal = target::is_journal(&target.dir);
     let walked = reader.walk(&target.dir, &mut |found| {
         match &found {
             Inspected::Record { record, .. } if is_journal && journal_entries(record).is_err() => {

@@ -141,6 +141,24 @@ fn verify_looks_into_every_shard() {
     }
 }
 
+#[test]
+fn verify_misses_a_journal_and_counts_its_damage_in_commits() {
+    let data = tempfile::tempdir().unwrap();
+    fs::create_dir(data.path().join("topics")).unwrap();
+    fs::create_dir(data.path().join("ingress")).unwrap();
+    fs::write(data.path().join("ingress/produce"), "").unwrap();
+
+    let output = narad(&["log", "verify"], data.path());
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8(output.stderr).unwrap().contains("journal/ is missing"));
+
+    let options = LogOptions::new("journal", Arc::new(narad_codecs::None));
+    let log = Log::open(&Runtime::default(), &data.path().join("journal"), options).unwrap();
+    log.commit(Batch::of(b"", b"no entry")).unwrap();
+    let table = String::from_utf8(narad(&["log", "verify"], data.path()).stdout).unwrap();
+    assert!(table.contains("DAMAGED, 1 commits lost"), "{table}");
+}
+
 /// Returns the lengths of the segments in a directory.
 fn lengths(dir: &Path) -> Vec<u64> {
     let segments = content(dir).into_iter().filter(|(path, _)| path.extension() == Some("log".as_ref()));
