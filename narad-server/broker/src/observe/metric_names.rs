@@ -72,9 +72,9 @@ metrics! {
     RECOVERY_GAPS = Counter "narad_storage_recovery_gaps_total", "Runs of messages lost to damage that opens of a partition's log have found in its newest segment.";
     CACHE_HITS = Counter "narad_storage_cache_hits_total", "Reads of frames that were in memory, decoded.";
     CACHE_MISSES = Counter "narad_storage_cache_misses_total", "Reads of frames that had to be read from their file and decoded.";
-    PARTITION_SIZE = Gauge "narad_partition_size_bytes", "Bytes of a partition's segments.";
+    PARTITION_SIZE = Gauge "narad_partition_size_bytes", "Bytes of a partition's segments, and of its messages that only the journal has.";
     SEGMENTS = Gauge "narad_segments", "Segments of a partition.";
-    TOPIC_BYTES = Gauge "narad_topic_bytes", "Bytes of the segments of all partitions of a topic.";
+    TOPIC_BYTES = Gauge "narad_topic_bytes", "Bytes of all partitions of a topic.";
 
     DATA_DIR_SIZE = Gauge "narad_data_dir_size_bytes", "Bytes of all files in the data directory, looked at once a minute at most.";
     DATA_DIR_AVAILABLE = Gauge "narad_data_dir_available_bytes", "Bytes that the file system of the data directory has left; absent while it gives no answer.";
