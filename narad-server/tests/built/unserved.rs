@@ -16,11 +16,15 @@ fn narad(broker: &Broker, arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// Starts a broker with the key. Its topic `secret` has a message that the group `billing` has not consumed.
-async fn with_a_secret(data: &Path) -> Broker {
+async fn with_the_key(data: &Path) -> Broker {
     let mut command = serve(data);
     command.env("NARAD_AEAD_KEYS", KEYS);
-    let broker = Broker::start_with(command).await;
+    Broker::start_with(command).await
+}
+
+/// Starts a broker with the key. Its topic `secret` has a message that the group `billing` has not consumed.
+async fn with_a_secret(data: &Path) -> Broker {
+    let broker = with_the_key(data).await;
     assert_eq!(narad(&broker, &["topic", "add", "secret", "--codec", "aead"]).0, 0);
     let client = broker.client("secret");
     assert_eq!(client.consume("?group=billing").await.status, 204);
@@ -56,7 +60,9 @@ async fn no_command_shows_the_topic_as_empty() {
 async fn no_copy_is_restored_that_could_not_read_its_messages() {
     let dir = tempfile::tempdir().unwrap();
     let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
-    let broker = with_a_secret(&data).await;
+    // After a stop in order, the message is in its partition, and a restore needs no key to put it there.
+    assert!(with_a_secret(&data).await.terminate().await.success());
+    let broker = with_the_key(&data).await;
     assert_eq!(narad(&broker, &["backup", backup.to_str().unwrap()]).0, 0);
 
     for keys in [None, Some(KEYS)] {
