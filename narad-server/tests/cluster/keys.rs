@@ -130,7 +130,11 @@ fn cl_16_a_topic_gets_no_more_partitions_while_its_key_file_is_wrong() {
 fn cl_19_a_partition_moves_after_its_dictionary_was_encrypted_again() {
     simulate(async {
         let mut cluster = calm();
-        cluster.adjust = |store| store.codec_maintenance = Duration::from_millis(50);
+        cluster.adjust = |store| {
+            store.codec_maintenance = Duration::from_millis(50);
+            // The codec sees small messages only when they are flushed, which each sweep does.
+            store.sweep_interval = Duration::from_millis(50);
+        };
         let keys = use_keys(&mut cluster, &["A", "B"]);
         let settings = |key: u32| {
             let keys = json!({"file": keys.path()});
