@@ -101,7 +101,8 @@ fn jn_45_a_seek_backwards_lasts_whenever_the_power_goes() {
         let store = used(&rig);
         let cut = rig.disk.inject(Fault::fail_all(Failure::Io).at(call).onwards());
         settle(&store, FIRST, 2);
-        let allowed: &[u64] = if store.sync_positions(&orders()).is_ok() { &[2] } else { &[2, 50] };
+        // A seek that fails between the two files leaves the higher frontier, which is that of `consumer.offset`.
+        let allowed: &[u64] = if store.sync_positions(&orders()).is_ok() { &[2] } else { &[2, 5, 50] };
 
         for survival in [Survival::Nothing, Survival::Random, Survival::Everything] {
             let (frontier, details) = state(&open(&rig.after(survival)), FIRST);
