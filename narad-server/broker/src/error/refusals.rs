@@ -25,7 +25,7 @@ impl BrokerError {
         Self::Message { index, source: Box::new(self) }
     }
 
-    /// Undoes [`at`](Self::at), for a caller that has sent no batch.
+    /// Drops the index of the message, for a caller that has sent no batch.
     #[must_use]
     pub fn without_index(self) -> Self {
         match self {
