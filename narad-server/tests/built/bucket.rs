@@ -83,8 +83,13 @@ async fn sh_01_every_202_outlives_its_machine() {
         } else {
             slowest = slowest.max(begun.elapsed());
         }
+        let enough = ledger.lock().accepted().count() + PRODUCERS;
         let tasks = load(&broker, &ledger, &round.to_string());
-        tokio::time::sleep(Duration::from_millis(300 + 137 * (round % 7))).await;
+        while ledger.lock().accepted().count() <= enough {
+            assert!(begun.elapsed() < Duration::from_secs(120), "the load is too small to show anything");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        tokio::time::sleep(Duration::from_millis(137 * (round % 7))).await;
         broker.kill();
         for task in tasks {
             task.await.unwrap();
@@ -94,7 +99,6 @@ async fn sh_01_every_202_outlives_its_machine() {
     let broker = start(&store, dir.path(), &store.url("lost")).await;
     let accepted = check(&broker, &ledger).await;
     println!("{rounds} machines lost: {accepted} accepted, 0 lost; the slowest start took {slowest:?}");
-    assert!(accepted > rounds as usize * PRODUCERS, "the load was too small to show anything");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
