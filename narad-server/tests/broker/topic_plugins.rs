@@ -28,7 +28,6 @@ use serde_json::{Value, json};
 use crate::http_support::{Narad, config};
 
 const NUMBER: CodecNumber = CodecNumber::new(5001).unwrap();
-static ASKED: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -70,14 +69,14 @@ impl Codec for Flip {
 
 /// Keeps everything, and counts how often it is asked before a write.
 #[derive(Debug)]
-struct Counting;
+struct Counting(Arc<AtomicUsize>);
 
 impl RetentionPolicy for Counting {
     fn name(&self) -> &str {
         "counting"
     }
     fn roll_age(&self) -> Option<Duration> {
-        ASKED.fetch_add(1, Ordering::Relaxed);
+        self.0.fetch_add(1, Ordering::Relaxed);
         None
     }
     fn decide(&self, _: &RetentionView<'_>) -> RetentionDecision {
@@ -100,11 +99,16 @@ impl WakeNotifier for Heard {
 }
 
 fn plugged() -> Registry {
+    counted_in(&Arc::default())
+}
+
+fn counted_in(asked: &Arc<AtomicUsize>) -> Registry {
+    let counting = Arc::new(Counting(Arc::clone(asked)));
     let mut registry = default_plugins().unwrap();
     registry
         .codec(origin!(), "flip", NUMBER, |config: FlipConfig, _| Ok(Arc::new(Flip(config.mask))))
         .unwrap();
-    registry.retention(origin!(), "counting", |_: NoKeys, _| Ok(Arc::new(Counting))).unwrap();
+    registry.retention(origin!(), "counting", move |_: NoKeys, _| Ok(counting.clone())).unwrap();
     registry
 }
 
@@ -128,8 +132,8 @@ async fn change(narad: &Narad, topic: &str, body: Value) -> crate::http_support:
     narad.send(Method::PATCH, &format!("/v1/topics/{topic}"), body.to_string()).await
 }
 
-async fn produce(narad: &Narad, topic: &str, payload: &'static str) {
-    narad.post(&format!("/v1/topics/{topic}/produce?partition=0"), payload).await.is(202);
+async fn produce(narad: &Narad, topic: &str, payload: &str) {
+    narad.post(&format!("/v1/topics/{topic}/produce?partition=0"), payload.to_owned()).await.is(202);
 }
 
 /// Returns the payloads of partition 0 once there are `count`, read without leases.
@@ -182,14 +186,15 @@ async fn a_topic_is_created_with_plugins_of_its_own_and_keeps_them_over_a_restar
     let topics = dir.path().join("topics");
     assert!(holds(&topics.join("plain"), "a message for the disk") && !holds(&topics.join("t"), "message"));
 
-    let narad = start(dir, plugged()).await;
+    let asked = Arc::default();
+    let narad = start(dir, counted_in(&asked)).await;
     assert_eq!(narad.get("/v1/topics/t").await.is(200).json()["codec"], spec);
-    let asked = ASKED.load(Ordering::Relaxed);
+    let before = asked.load(Ordering::Relaxed);
     produce(&narad, "t", "another").await;
     assert_eq!(stored(&narad, "t", 2).await, ["a message for the disk", "another"]);
     // The stop writes the message to its segment.
     narad.stop().await;
-    assert!(ASKED.load(Ordering::Relaxed) > asked, "the topic's policy is asked");
+    assert!(asked.load(Ordering::Relaxed) > before, "the topic's policy is asked");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -269,17 +274,19 @@ async fn a_codec_that_wrote_no_frame_can_be_taken_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn milliseconds_and_a_policy_take_each_others_place_and_reach_open_logs() {
-    let narad = fresh().await;
+    let asked = Arc::default();
+    let narad = start(tempfile::tempdir().unwrap(), counted_in(&asked)).await;
     narad.create("t").await;
     produce(&narad, "t", "first").await;
     stored(&narad, "t", 1).await;
     let retention = |answer: &Value| (answer["retention"].clone(), answer["retention_ms"].clone());
     let changed = change(&narad, "t", json!({ "retention": "counting" })).await.is(200).json();
     assert_eq!(retention(&changed), (json!("counting"), json!(0)));
-    let asked = ASKED.load(Ordering::Relaxed);
-    produce(&narad, "t", "second").await;
+    let before = asked.load(Ordering::Relaxed);
+    // Only so large a message goes straight to its segment.
+    produce(&narad, "t", &"x".repeat(64 << 10)).await;
     stored(&narad, "t", 2).await;
-    assert!(ASKED.load(Ordering::Relaxed) > asked, "the open log goes by it");
+    assert!(asked.load(Ordering::Relaxed) > before, "the open log goes by it");
     let changed = change(&narad, "t", json!({ "retention_ms": 7_200_000 })).await.is(200).json();
     assert_eq!(retention(&changed), (Value::Null, json!(7_200_000)));
     let age = json!({ "name": "age", "retention_ms": 3_600_000 });
