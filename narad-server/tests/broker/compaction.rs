@@ -244,7 +244,6 @@ async fn cp_49_no_read_finds_an_erased_key() {
         let batch = batch.map(|message| Message { partition, ..message }).into();
         bed.session.producer("t").unwrap().produce_batch(batch).await.unwrap();
     }
-    until(async || bed.end("t").await == 9).await;
     assert_eq!(bed.take("t", "reading").await.len(), 9);
     bed.set_policy(&topic, Some(json!("tombstones"))).await.unwrap();
     let full = serde_json::from_value(json!({"max_bytes": 1})).unwrap();

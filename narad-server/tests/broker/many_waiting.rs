@@ -3,16 +3,14 @@
 use narad_server::broker::{BrokerError, Exceeded, Message, Settle};
 use serde_json::json;
 
-use crate::simulated::{HOUR, NOTHING, Simulated, after, keyed, message, text, until};
+use crate::simulated::{HOUR, NOTHING, Simulated, after, keyed, message, text};
 
 impl Simulated {
-    /// Produces messages in batches, and waits until they are in their partition.
+    /// Produces messages in batches.
     pub(crate) async fn put_all(&self, topic: &str, messages: Vec<Message>) {
-        let end = self.end(topic).await + messages.len() as u64;
         for batch in messages.chunks(1000) {
             self.session.producer(topic).unwrap().produce_batch(batch.to_vec()).await.unwrap();
         }
-        until(async || self.end(topic).await == end).await;
     }
 
     /// Consumes and acks until nothing comes. Returns the payloads.

@@ -79,7 +79,6 @@ async fn each_way_in_asks_once_and_stores_the_added_headers() {
 
     assert!(errors.is_empty(), "{errors:?}");
     assert_eq!(*check.0.lock(), ["t:a", "t:plain"].repeat(4));
-    until(async || narad.end("t").await == 8).await;
     let headers: Vec<_> = narad.take("t", "").await.into_iter().map(|one| one.record.headers).collect();
     assert_eq!(headers, vec![[header("sender", "anybody"), Headers::default()]; 4].concat());
     narad.stop().await;

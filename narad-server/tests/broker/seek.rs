@@ -50,13 +50,8 @@ async fn start(settings: serde_json::Value) -> Simulated {
 }
 
 /// Sends the numbers from 0 to 4.
-async fn send(narad: &Simulated) {
-    narad.session.producer("t").unwrap().produce_batch(ALL.map(message).to_vec()).await.unwrap();
-}
-
 async fn fill(narad: &Simulated) {
-    send(narad).await;
-    until(async || narad.end("t").await == 5).await;
+    narad.session.producer("t").unwrap().produce_batch(ALL.map(message).to_vec()).await.unwrap();
 }
 
 async fn after_power_loss(narad: Simulated) -> Simulated {
@@ -116,7 +111,7 @@ async fn sk_02_a_seek_back_survives_a_power_loss_whatever_the_files_said_before(
 async fn sk_02_a_seek_to_the_end_skips_what_only_the_journal_has_also_after_a_power_loss() {
     for group in GROUPS {
         let narad = start(json!({})).await;
-        send(&narad).await;
+        fill(&narad).await;
 
         assert_eq!(seek(&narad, group, SeekTo::Latest).await.skipped, 5);
 
@@ -256,7 +251,7 @@ async fn sk_04_a_purge_deletes_for_all_readers_counts_no_loss_and_survives_a_pow
     narad.put("t", message("leased")).await;
     narad.put("t", after(HOUR, "delayed")).await;
     let leased = narad.take("t", "").await;
-    send(&narad).await;
+    fill(&narad).await;
 
     assert_eq!(purge(&narad, true).await, 7);
     assert_eq!(purge(&narad, false).await, 7);

@@ -244,7 +244,6 @@ async fn one_topic_comes_back_with_its_messages_groups_and_settings() {
         assert_eq!(client.produce("?partition=1", &format!("m{n}")).await.status, 202);
         assert_eq!(other.produce("", &format!("other{n}")).await.status, 202);
     }
-    client.settled().await;
     for query in ["?wait=5s", "?wait=5s&group=billing&start=earliest", "?wait=5s&group=billing"] {
         let message: Value = serde_json::from_str(&client.consume(query).await.body).unwrap();
         let group = if query.contains("billing") { "&group=billing" } else { "" };
@@ -359,7 +358,6 @@ async fn a_restored_topic_shows_all_its_messages_at_once() {
     for partition in 0..40 {
         assert_eq!(client.produce(&format!("?partition={partition}"), "x").await.status, 202);
     }
-    client.settled().await;
     said(&narad(&broker, &["backup", text(&backup)]).await, 0);
 
     let restore = ["restore", text(&backup), "--data-dir", text(&data), "--topic", "orders", "--as", "copy"];

@@ -34,7 +34,6 @@ async fn with_messages(store: &SimulatedS3, data_dir: &Path) -> Broker {
     for number in 0..50 {
         assert_eq!(client.produce("?partition=0", &payload(number)).await.status, 202);
     }
-    client.settled().await;
     broker
 }
 

@@ -128,7 +128,6 @@ async fn the_first_messages_of_many_partitions_share_writes_to_the_bucket() {
 
     let produce = async |partition| client.try_produce(&format!("?partition={partition}"), "first").await;
     assert_eq!(join_all((0..64).map(produce)).await, [Some(202); 64]);
-    client.settled().await;
 
     // A transaction of the metastore takes two.
     assert!(writes().await - before < 2 * 64, "{} writes", writes().await - before);

@@ -114,7 +114,6 @@ async fn a_full_disk_refuses_produces_and_heals_without_a_restart() {
     broker.create_topic("full").await;
     let (client, mut ledger) = (broker.client("full"), Ledger::default());
     produce_all(&client, &mut ledger, 0..20, 202).await;
-    client.settled().await;
     assert_eq!(client.metric(JOURNAL_FAILED).await, Some(0));
     assert_eq!(client.metric(REJECTED).await, None);
     assert!(client.metric(AVAILABLE).await.unwrap() > 10 << 20);
@@ -172,7 +171,6 @@ async fn po_03_a_log_poisoned_on_a_full_disk_reopens_itself_and_is_named_until_t
     broker.create_topic("full").await;
     let (client, mut ledger) = (broker.client("full"), Ledger::default());
     produce_all(&client, &mut ledger, 0..9, 202).await;
-    client.settled().await;
     assert_eq!(client.metric(POISONED).await, None);
 
     let ballast = disk.fill();
@@ -213,7 +211,6 @@ async fn po_03_a_poisoned_partition_is_named_until_it_has_reopened_itself() {
     broker.create_topic("full").await;
     let client = broker.client("full");
     assert_eq!(client.produce("?partition=0", "before").await.status, 202);
-    client.settled().await;
     let partition = dir.path().join("topics/full/p00000/00000000000000000000.log");
     let failing = Attached::to(&broker, &["fdatasync:error=EIO"], &[partition]);
     let refused = client.produce("?partition=0", &large("refused")).await;
@@ -280,7 +277,6 @@ async fn sigterm_on_a_full_disk_ends_with_status_0_and_loses_nothing() {
     broker.create_topic("full").await;
     let (client, mut ledger) = (broker.client("full"), Ledger::default());
     produce_all(&client, &mut ledger, 0..10, 202).await;
-    client.settled().await;
     disk.fill();
     // These positions were never on disk, and there is no room for them.
     let leased = client.consume("?wait=5s").await;

@@ -50,7 +50,6 @@ async fn written() -> (tempfile::TempDir, Broker, Client) {
     for partition in 0..3 {
         assert_eq!(client.produce(&format!("?partition={partition}"), "before").await.status, 202);
     }
-    client.settled().await;
     (dir, broker, client)
 }
 
@@ -130,7 +129,6 @@ async fn while_the_partitions_of_many_topics_hang_health_answers_and_messages_ar
             paths.push(dir.path().join(partition).join("00000000000000000000.log"));
         }
     }
-    client.settled().await;
     let attached = Attached::to(&broker, &["fdatasync:delay_enter=6s"], &paths);
     let mut hanging = Vec::new();
     for topic in &topics {

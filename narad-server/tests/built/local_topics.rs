@@ -30,7 +30,6 @@ async fn sh_08_topics_that_the_bucket_does_not_keep_never_wait_for_it() {
     for partition in 0..3 {
         assert_eq!(here.try_produce(&format!("?partition={partition}"), "first").await, Some(202));
     }
-    here.settled().await;
     let tasks = load(&broker, &Arc::default(), "1");
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.kill();
@@ -61,7 +60,6 @@ async fn sh_03_a_local_topic_stays_with_its_disk_until_the_bucket_has_it() {
     // On a busy machine, the load may not reach this partition in its time.
     assert_eq!(broker.client("orders").try_produce("?partition=0", "first").await, Some(202));
     ledger.lock().answered("first", true);
-    broker.client("orders").settled().await;
     let tasks = load(&broker, &ledger, "1");
     tokio::time::sleep(Duration::from_millis(700)).await;
     broker.kill();
@@ -116,7 +114,6 @@ async fn sh_03_files_that_return_while_the_broker_runs_move_to_the_bucket_too() 
     let broker = start(&store, dir.path(), &store.url("returns")).await;
     create(&broker, "orders", "local").await;
     produce(&broker, "first").await;
-    broker.client("orders").settled().await;
     assert!(broker.terminate().await.success());
     let partition = |dir: &Path| dir.join("topics/orders/p00001");
     std::fs::create_dir_all(partition(elsewhere.path()).parent().unwrap()).unwrap();

@@ -29,7 +29,6 @@ async fn a_serving_thread_writes_a_lone_message_unless_it_is_the_only_one() {
         broker.create_topic("t").await;
         let (client, payload) = (broker.client("t"), "x".repeat(PAYLOAD_BYTES));
         assert_eq!(client.produce("?partition=0", "opens the partition").await.status, 202);
-        client.settled().await;
         tokio::time::sleep(Duration::from_millis(200)).await;
         let before = written_by_tokio(&broker);
 

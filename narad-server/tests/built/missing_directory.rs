@@ -21,7 +21,6 @@ async fn sh_03_a_topic_that_lost_its_directory_waits_for_it_or_for_an_accepted_l
     for partition in 0..3 {
         assert_eq!(client.produce(&format!("?partition={partition}"), "old").await.status, 202);
     }
-    client.settled().await;
     broker.kill();
     fs::rename(&home, &elsewhere).unwrap();
 

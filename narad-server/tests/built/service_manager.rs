@@ -151,7 +151,6 @@ async fn the_watchdog_hears_of_a_broker_whose_disk_hangs() {
     for partition in 0..3 {
         assert_eq!(client.produce(&format!("?partition={partition}"), "quick").await.status, 202);
     }
-    client.settled().await;
     let journal = file_in(&dir.path().join("data"), JOURNAL);
     let attached = Attached::to(&broker, &["fdatasync:delay_enter=8s:when=1"], &[journal]);
     let producer = client.clone();

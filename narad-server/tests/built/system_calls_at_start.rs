@@ -108,7 +108,6 @@ async fn write(dir: &Path) {
     broker.create_topic("t").await;
     let client = broker.client("t");
     produce(&client, 0..BEFORE / 2).await;
-    client.settled().await;
     settle_one(&client).await;
     assert!(broker.terminate().await.success());
 

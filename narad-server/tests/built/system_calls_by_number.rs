@@ -139,7 +139,6 @@ async fn delete_under(fault: &[&str]) {
     for partition in 0..PARTITIONS {
         assert_eq!(client.produce(&format!("?partition={partition}"), "old").await.status, 202);
     }
-    client.settled().await;
     let attached = Attached::to(&broker, fault, &[]);
     let deleted = client.delete().await;
     assert!([204, 500, 503].contains(&deleted.status), "{fault:?}: {deleted:?}");

@@ -29,7 +29,6 @@ async fn with_a_secret(data: &Path) -> Broker {
     let client = broker.client("secret");
     assert_eq!(client.consume("?group=billing").await.status, 204);
     assert_eq!(client.produce("", "hello").await.status, 202);
-    client.settled().await;
     broker
 }
 

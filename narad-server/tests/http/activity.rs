@@ -15,8 +15,6 @@ async fn of(narad: &Narad, topic: &str) -> Value {
 async fn produce(narad: &Narad, topic: &str, messages: usize) {
     let batch = json!({"messages": vec![json!({"payload": 1, "partition": 0}); messages]});
     narad.post(&format!("/v1/topics/{topic}/produce/batch"), batch.to_string()).await.is(202);
-    let path = format!("/v1/topics/{topic}?partition=0");
-    narad.until(&path, |answer| answer.json()["partition_stats"][0]["high_watermark"] == messages).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -47,12 +47,6 @@ impl Narad {
 
     /// Waits until no child is behind.
     async fn copied(&self, parent: &str) {
-        let nothing = |series: &str, text: &str| {
-            let mut lines = text.lines().filter(|line| line.starts_with(series)).peekable();
-            lines.peek().is_some() && lines.all(|line| line.ends_with(" 0"))
-        };
-        self.until("/metrics", |answer| nothing("narad_ingress_dispatch_backlog_records", &answer.text))
-            .await;
         let path = format!("/v1/topics/{parent}/children");
         self.until(&path, |answer| {
             let children = answer.json()["children"].as_array().unwrap().clone();

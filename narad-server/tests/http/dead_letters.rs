@@ -197,9 +197,6 @@ async fn ms_34_messages_that_must_stay_do_not_hold_up_a_redrive() {
     let late = vec![json!({"payload": "late", "deliver_after_ms": 3_600_000}); LATE];
     narad.post("/v1/topics/from/produce/batch", json!({"messages": late}).to_string()).await.is(202);
     narad.put("from", "", "now").await.is(202);
-    let all_are_there =
-        |answer: &Answer| answer.json()["partition_stats"][0]["lag_messages"] == json!(LATE + 1);
-    narad.until("/v1/topics/from", all_are_there).await;
 
     let answer = narad.post("/v1/topics/from/redrive", json!({"to": "to"}).to_string()).await;
 
@@ -267,8 +264,6 @@ async fn a_message_that_always_fails_is_named_until_it_has_a_dead_letter_topic()
         narad.put("t", "partition=0", &n.to_string()).await.is(202);
     }
     let failing = narad.take_next("t", "").await;
-    // An accepted message may still be on its way to the partition.
-    narad.get("/v1/topics/t/consume?partition=0&offset=8&max=1&wait=10s").await.is(200);
     let mut acked = 0;
     while let Some(message) = narad.take("t", "").await {
         narad.settle("t", &message, "").await.is(204);

@@ -33,7 +33,6 @@ async fn a_batch_may_be_sent_as_zstd_or_gzip() {
         let accepted = send(&narad, BATCH, encoding, body).await.is(202).json();
         assert_eq!(accepted["accepted"], 1000, "{encoding}");
     }
-    narad.until("/v1/topics/t/consume?partition=0&offset=2999", |answer| answer.status == 200).await;
     for offset in [0, 999, 1000, 1999, 2999] {
         let message =
             narad.get(&format!("/v1/topics/t/consume?partition=0&offset={offset}")).await.is(200).json();

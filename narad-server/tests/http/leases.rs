@@ -154,9 +154,6 @@ async fn ms_50_ms_51_an_ordered_topic_gives_out_one_message_of_a_key() {
     {
         narad.put("t", &format!("partition=0&key={key}"), payload).await.is(202);
     }
-    narad
-        .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
-        .await;
     let take_all = async || {
         let mut taken = Vec::new();
         while let Some(message) = narad.take("t", "partition=0").await {

@@ -47,10 +47,6 @@ async fn a_client_that_closes_its_side_gets_its_answer() {
     let produce = "POST /v1/topics/t/produce HTTP/1.1\r\nhost: localhost\r\ncontent-length: 5\r\n\r\nhello";
     let answer = half_closed(&narad, produce).await;
     assert!(answer.starts_with("HTTP/1.1 202"), "{answer}");
-    // Wait until the message can be consumed.
-    narad
-        .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
-        .await;
     let answer = half_closed(&narad, &get("/v1/topics/t/consume")).await;
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"hello\""), "{answer}");
     for path in ["/v1/topics/t", "/healthz", "/v1/nowhere"] {
@@ -94,9 +90,6 @@ async fn a_reset_after_a_whole_answer_keeps_the_lease() {
     narad.create("t").await;
     for (connection, closes_first) in [("keep-alive", false), ("close", false), ("keep-alive", true)] {
         narad.post("/v1/topics/t/produce", "x").await.is(202);
-        narad
-            .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
-            .await;
         let request = format!(
             "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\nconnection: {connection}\r\n\r\n"
         );
@@ -124,9 +117,7 @@ async fn a_client_that_has_gone_before_its_answer_gives_the_message_back() {
         let given_out = "narad_messages_consumed_total";
         let consumed =
             |text: &str| text.lines().filter(|line| line.starts_with(given_out)).collect::<String>();
-        let metrics = narad
-            .until("/metrics", |metrics| metrics.text.contains("narad_ingress_dispatch_backlog_records 0\n"))
-            .await;
+        let metrics = narad.get("/metrics").await.is(200);
         let request = format!(
             "GET /v1/topics/t/consume?wait=10s HTTP/1.1\r\nhost: localhost\r\nconnection: {connection}\r\n\r\n"
         );

@@ -13,10 +13,8 @@ impl Narad {
     /// Creates the topic `t`, whose files hold its messages in clear, and sends these messages to partition 0, one by one.
     async fn with_messages(self, payloads: &[&str]) -> Self {
         self.post("/v1/topics", json!({"name": "t", "codec": "none"}).to_string()).await.is(201);
-        for (offset, payload) in payloads.iter().enumerate() {
+        for payload in payloads {
             self.post("/v1/topics/t/produce?partition=0&key=k", (*payload).to_owned()).await.is(202);
-            let end = format!("/v1/topics/t/consume?partition=0&offset={offset}");
-            self.until(&end, |answer| answer.status == 200).await;
         }
         self
     }
