@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 use narad_server::broker::{
-    BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Readiness, Record,
-    TableChange, Topic, TopicEdit,
+    BrokerError, ErrorKind, GroupStart, Message, NewTopic, Offset, PartitionId, ReadRun, Record, TableChange,
+    Topic, TopicEdit,
 };
 use serde_json::{Value, json};
 
@@ -58,16 +58,6 @@ impl Simulated {
             found.extend(self.consumer(topic, "").read_run(request).await.unwrap().records.iter().map(shown));
         }
         found
-    }
-
-    async fn lose_power(self) -> Self {
-        let (disk, clock) = self.cut_power();
-        Self::start_on(disk, clock).await
-    }
-
-    async fn degraded(&self) -> String {
-        let Readiness::Ready { degraded } = self.broker.readiness().await else { panic!("it is not ready") };
-        degraded.join("; ")
     }
 }
 

@@ -8,14 +8,14 @@ use narad_core::{
     testkit::SimDisk,
 };
 use narad_server::broker::{
-    BrokerError, ErrorKind, IdempotencyKey, Message, PartitionId, Readiness, default_plugins,
+    BrokerError, ErrorKind, IdempotencyKey, Message, default_plugins,
     internal::backup::{BackupDir, BackupState, Manifest, restore, separate_topic},
 };
 use serde_json::json;
 
 use crate::{
     http_support::config,
-    simulated::{CHECKPOINT, HOUR, JOURNAL, SECOND, Simulated, keyed, message, scrape, until},
+    simulated::{CHECKPOINT, HOUR, JOURNAL, SECOND, Simulated, keyed, message, scrape, to, until},
 };
 
 const BACKLOG: &str = "narad_ingress_dispatch_backlog_records";
@@ -24,20 +24,11 @@ const TAIL_BYTES: &str = "narad_journal_tail_bytes";
 const CHECKPOINT_AGE: &str = "narad_journal_checkpoint_age_seconds";
 const SECRET: &str = "the address of a customer";
 
-fn to(partition: u32, payload: &str) -> Message {
-    Message { partition: Some(PartitionId(partition)), ..message(payload) }
-}
-
 /// Starts a broker whose topic `t` has this many partitions.
 async fn start(partitions: u32) -> Simulated {
     let narad = Simulated::start().await;
     narad.create("t", json!({"partitions": partitions, "codec": "none", "retention": "forever"})).await;
     narad
-}
-
-async fn after_power_loss(narad: Simulated) -> Simulated {
-    let (disk, clock) = narad.cut_power();
-    Simulated::start_on(disk, clock).await
 }
 
 async fn try_put(narad: &Simulated, messages: Vec<Message>) -> Result<(), BrokerError> {
@@ -52,11 +43,6 @@ async fn ends(narad: &Simulated) -> Vec<u64> {
 async fn metric(narad: &Simulated, name: &str) -> f64 {
     let text = scrape(&narad.broker).await;
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).expect(name)
-}
-
-async fn degraded(narad: &Simulated) -> String {
-    let Readiness::Ready { degraded } = narad.broker.readiness().await else { panic!("it is not ready") };
-    degraded.join("\n")
 }
 
 /// Returns true if a file below `dir` contains `text`.
@@ -76,7 +62,7 @@ async fn jn_40_one_fsync_makes_the_messages_of_all_partitions_readable_and_durab
 
     assert_eq!(narad.disk.count_on(CallKind::SyncData, "*.log"), 1);
     assert_eq!(narad.replayed("t").await, ["=first", "=second"].repeat(8));
-    let narad = after_power_loss(after_power_loss(narad).await).await;
+    let narad = narad.lose_power().await.lose_power().await;
     assert_eq!(narad.replayed("t").await, ["=first", "=second"].repeat(8));
 }
 
@@ -96,7 +82,7 @@ async fn jn_40_a_power_loss_at_any_call_keeps_a_request_with_its_key_or_neither(
 
         let is_accepted = narad.while_time_passes(send(&narad)).await.is_ok();
         narad.disk.power_loss();
-        let narad = after_power_loss(narad).await;
+        let narad = narad.lose_power().await;
 
         let found = ends(&narad).await;
         assert!(found == [2, 2] || (found == [1, 1] && !is_accepted), "call {call}: {found:?}");
@@ -179,7 +165,7 @@ async fn jn_43_a_stuck_partition_refuses_a_whole_request_that_names_it_and_keeps
         narad.clock.advance(CHECKPOINT);
         narad.put("t", to(1 - home, "beside")).await;
     }
-    let narad = after_power_loss(narad).await;
+    let narad = narad.lose_power().await;
     let found = ends(&narad).await;
     assert_eq!((found[home as usize], found[1 - home as usize]), (1, 3));
     assert!(narad.replayed("t").await.contains(&"ann=accepted".to_owned()));
@@ -220,17 +206,17 @@ async fn jn_44_metrics_and_readiness_tell_a_stuck_partition_from_a_failing_journ
     narad.make_stuck("t", 0).await;
 
     assert_eq!((metric(&narad, BACKLOG).await, metric(&narad, FAILED).await), (2.0, 0.0));
-    assert!(degraded(&narad).await.contains("t/0: "));
+    assert!(narad.degraded().await.contains("t/0: "));
 
     narad.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named(JOURNAL).onwards());
     narad.while_time_passes(try_put(&narad, vec![to(1, "refused")])).await.unwrap_err();
 
     assert_eq!(metric(&narad, FAILED).await, 1.0);
-    assert!(degraded(&narad).await.contains("journal: "));
+    assert!(narad.degraded().await.contains("journal: "));
 
     narad.disk.clear_faults();
     narad.while_time_passes(until(async || try_put(&narad, vec![to(1, "d")]).await.is_ok())).await;
-    narad.while_time_passes(until(async || degraded(&narad).await.is_empty())).await;
+    narad.while_time_passes(until(async || narad.degraded().await.is_empty())).await;
     assert_eq!((metric(&narad, BACKLOG).await, metric(&narad, FAILED).await), (0.0, 0.0));
 }
 
@@ -271,7 +257,7 @@ async fn jn_22_the_journal_forgets_a_message_although_another_partition_is_stuck
         narad.clock.advance(CHECKPOINT);
 
         narad.while_time_passes(until(async || !has(&narad.disk, "/data/journal", SECRET))).await;
-        let narad = after_power_loss(narad).await;
+        let narad = narad.lose_power().await;
         assert_eq!(narad.replayed("t").await, ["=other".to_owned(), format!("={SECRET}")]);
     }
 }
@@ -291,5 +277,5 @@ async fn jn_22_more_messages_pass_through_a_small_volume_than_it_holds() {
         narad.session.delete_topic(&topic).await.unwrap();
     }
 
-    assert_eq!(degraded(&narad).await, "");
+    assert_eq!(narad.degraded().await, "");
 }

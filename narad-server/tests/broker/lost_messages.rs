@@ -7,14 +7,10 @@ use narad_core::{
     internal::testkit::{CallKind, Failure, Fault},
     testkit::SimDisk,
 };
-use narad_server::broker::{Consume, GivenSettings, GroupStart, Message, PartitionId, Settle};
+use narad_server::broker::{Consume, GivenSettings, GroupStart, Settle};
 use serde_json::json;
 
-use crate::simulated::{HOUR, Simulated, message, scrape, text, until};
-
-fn to(partition: u32, payload: &str) -> Message {
-    Message { partition: Some(PartitionId(partition)), ..message(payload) }
-}
+use crate::simulated::{HOUR, Simulated, message, scrape, text, to, until};
 
 /// Drains every partition. One consume does not wait for a partition that is still opening, if another has messages.
 async fn drain_all(narad: &Simulated) -> Vec<String> {

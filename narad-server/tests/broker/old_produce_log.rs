@@ -9,27 +9,19 @@ use std::{
 use futures_util::{StreamExt, stream};
 use narad_core::{
     disk::Disk,
-    format::{Batch, RecordParts},
-    identity::{Incarnation, PartitionId},
+    format::Batch,
+    identity::Incarnation,
     internal::testkit::{CallKind, Failure, Fault},
     log::{Log, LogOptions},
-    runtime::{Runtime, RuntimeOptions},
     testkit::{ManualClock, SimDisk, Survival},
 };
-use narad_server::broker::{Broker, Message, Topic, default_plugins};
+use narad_server::broker::{Broker, Topic, default_plugins};
 use serde_json::json;
 
-use crate::simulated::{PATIENCE, SECOND, Simulated, message, text, until};
+use crate::simulated::{PATIENCE, SECOND, Simulated, message, runtime, text, to, until};
 
 const PRODUCE_LOG: &str = "/data/ingress/produce";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-
-fn runtime(disk: &SimDisk, clock: &ManualClock) -> Runtime {
-    let mut options = RuntimeOptions::default();
-    options.disk = Arc::new(disk.process());
-    options.clock = Arc::new(clock.clone());
-    Runtime::new(options)
-}
 
 /// A record of a produce log, or of its parked messages.
 #[derive(Clone)]
@@ -96,9 +88,7 @@ impl Old {
     fn write_log(&self, dir: &str, records: &[Logged]) {
         let log = self.open_log(dir).unwrap();
         for record in records {
-            let mut batch = Batch::new();
-            batch.push_parts(RecordParts::new(&record.key, &record.payload));
-            log.commit(batch).unwrap();
+            log.commit(Batch::of(&record.key, &record.payload)).unwrap();
         }
         log.close().unwrap();
     }
@@ -282,7 +272,7 @@ async fn jn_49_an_unusable_checkpoint_loses_no_message() {
 async fn jn_49_a_message_that_went_to_another_partition_does_not_come_again() {
     let narad = Simulated::start().await;
     let orders = narad.create("orders", json!({ "partitions": 2 })).await;
-    narad.put("orders", Message { partition: Some(PartitionId(1)), ..message("rerouted") }).await;
+    narad.put("orders", to(1, "rerouted")).await;
     let old = Old::of(narad, &[logged(&orders, "rerouted"), logged(&orders, "waits")], 0).await;
     old.plant("committed-1", note(&orders, 1, 0, 0));
 

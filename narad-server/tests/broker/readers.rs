@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use narad_broker::internal::{Declarations, apply_at_start};
 use narad_server::broker::{
-    Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Readiness, Seek, SeekTo,
+    Consume, ErrorKind, GroupStart, Message, Offset, PartitionId, Position, Seek, SeekTo,
     internal::backup::BackupState,
 };
 use serde_json::json;
@@ -106,8 +106,8 @@ async fn consumed_keeps_everything_while_the_offsets_cannot_be_read() {
     }
 
     assert_eq!(oldest(&narad, "t").await, [0]);
-    let Readiness::Ready { degraded } = narad.broker.readiness().await else { unreachable!() };
-    assert!(degraded.iter().any(|trouble| trouble.contains("coordinators/tables")), "{degraded:?}");
+    let degraded = narad.degraded().await;
+    assert!(degraded.contains("coordinators/tables"), "{degraded}");
     narad.stop().await;
 }
 

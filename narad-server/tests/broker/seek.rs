@@ -6,7 +6,6 @@ use narad_broker::{Seek, SeekTo, Sought};
 use narad_core::{
     clock::Clock,
     internal::testkit::{CallKind, Failure, Fault},
-    testkit::Survival,
 };
 use narad_server::broker::{BrokerError, GroupStart, Message, PartitionId, Settle};
 use serde_json::json;
@@ -54,11 +53,6 @@ async fn fill(narad: &Simulated) {
     narad.session.producer("t").unwrap().produce_batch(ALL.map(message).to_vec()).await.unwrap();
 }
 
-async fn after_power_loss(narad: Simulated) -> Simulated {
-    narad.disk.power_loss_keeping(Survival::Nothing);
-    Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn sk_01_a_seek_counts_first_ends_leases_and_delivers_as_if_for_the_first_time() {
     for group in GROUPS {
@@ -102,7 +96,7 @@ async fn sk_02_a_seek_back_survives_a_power_loss_whatever_the_files_said_before(
 
         seek(&narad, group, at(offset)).await;
 
-        let narad = after_power_loss(narad).await;
+        let narad = narad.lose_power().await;
         assert_eq!(narad.drain("t", group).await, ALL[offset as usize..], "{group:?} at {offset}");
     }
 }
@@ -115,7 +109,7 @@ async fn sk_02_a_seek_to_the_end_skips_what_only_the_journal_has_also_after_a_po
 
         assert_eq!(seek(&narad, group, SeekTo::Latest).await.skipped, 5);
 
-        let narad = after_power_loss(narad).await;
+        let narad = narad.lose_power().await;
         narad.put("t", message("new")).await;
         assert_eq!(narad.drain("t", group).await, ["new"]);
     }
@@ -132,7 +126,7 @@ async fn sk_02_a_seek_that_cannot_be_synced_fails_and_can_be_repeated() {
     narad.disk.remove_fault(full);
     seek(&narad, "g", at(4)).await;
 
-    assert_eq!(after_power_loss(narad).await.drain("t", "g").await, ["4"]);
+    assert_eq!(narad.lose_power().await.drain("t", "g").await, ["4"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -258,7 +252,7 @@ async fn sk_04_a_purge_deletes_for_all_readers_counts_no_loss_and_survives_a_pow
 
     let late = narad.consumer("t", "").settle(leased[0].receipt, Settle::Ack).await;
     assert!(matches!(late, Err(BrokerError::LeaseGone)));
-    let narad = after_power_loss(narad).await;
+    let narad = narad.lose_power().await;
     narad.put("t", message("new")).await;
     narad.clock.advance(2 * HOUR);
     for group in ["", "g", "late"] {

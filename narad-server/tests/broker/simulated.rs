@@ -14,8 +14,8 @@ use narad_core::{
     testkit::{ManualClock, SimDisk, Survival},
 };
 use narad_server::broker::{
-    Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionReport,
-    Readiness, Session, Settle, Topic, default_plugins, settings::BrokerSettings,
+    Broker, Consume, DeliverTime, Delivery, GroupStart, IdempotencyKey, Message, NewTopic, PartitionId,
+    PartitionReport, Readiness, Session, Settle, Topic, default_plugins, settings::BrokerSettings,
 };
 use serde_json::Value;
 
@@ -61,15 +61,13 @@ impl Simulated {
         interval: Duration,
         change: impl FnOnce(&mut BrokerSettings),
     ) -> Self {
-        let mut options = RuntimeOptions::default();
-        (options.disk, options.clock) = (Arc::new(disk.process()), Arc::new(clock.clone()));
         let mut settings = BrokerSettings::from(&crate::http_support::config(Path::new("/data")));
         change(&mut settings);
         let broker = Opening::default()
             .adjust(|options| {
                 (options.sweep_interval, options.cold_walk) = (interval, Some(interval));
             })
-            .open(Runtime::new(options), default_plugins().unwrap(), settings);
+            .open(runtime(&disk, &clock), default_plugins().unwrap(), settings);
         let broker = broker.await.unwrap();
         until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
         Self { disk, clock, session: crate::session(&broker), broker }
@@ -92,6 +90,18 @@ impl Simulated {
         // This only ends its threads: it can no longer reach the disk.
         tokio::spawn(async move { self.broker.close(Duration::ZERO).await });
         (self.disk, self.clock)
+    }
+
+    /// Cuts the power, and starts again.
+    pub(crate) async fn lose_power(self) -> Self {
+        let (disk, clock) = self.cut_power();
+        Self::start_on(disk, clock).await
+    }
+
+    /// Returns the troubles that readiness names, one on each line.
+    pub(crate) async fn degraded(&self) -> String {
+        let Readiness::Ready { degraded } = self.broker.readiness().await else { panic!("it is not ready") };
+        degraded.join("\n")
     }
 
     /// Runs `work` while the clock goes ten times as fast as real time.
@@ -188,6 +198,14 @@ impl Simulated {
     }
 }
 
+/// Returns the runtime of a new process on `disk`.
+pub(crate) fn runtime(disk: &SimDisk, clock: &ManualClock) -> Runtime {
+    let mut options = RuntimeOptions::default();
+    options.disk = Arc::new(disk.process());
+    options.clock = Arc::new(clock.clone());
+    Runtime::new(options)
+}
+
 /// Opens a broker on `disk`, with the system's clock. It may not be ready yet.
 pub(crate) async fn open_broker(disk: Arc<dyn Disk>, settings: impl Into<BrokerSettings>) -> Broker {
     let mut options = RuntimeOptions::default();
@@ -238,6 +256,10 @@ pub(crate) fn message(payload: &str) -> Message {
 
 pub(crate) fn keyed(key: &str, payload: &str) -> Message {
     Message { key: key.to_owned().into(), ..message(payload) }
+}
+
+pub(crate) fn to(partition: u32, payload: &str) -> Message {
+    Message { partition: Some(PartitionId(partition)), ..message(payload) }
 }
 
 pub(crate) fn after(pause: Duration, payload: &str) -> Message {

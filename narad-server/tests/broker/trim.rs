@@ -1,9 +1,6 @@
 //! A trim deletes the messages of a partition below an offset, and its readers go on behind them.
 
-use narad_core::{
-    internal::testkit::{CallKind, Failure, Fault},
-    testkit::Survival,
-};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 use narad_server::broker::{BrokerError, Consume, GroupStart, Message, Offset, PartitionId, Settle, Topic};
 use serde_json::json;
 
@@ -80,9 +77,8 @@ async fn cp_50_a_power_loss_brings_no_trimmed_message_back() {
         fill(&narad).await;
 
         trim(&narad, &topic, before).await.unwrap();
-        narad.disk.power_loss_keeping(Survival::Nothing);
+        let narad = narad.lose_power().await;
 
-        let narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
         let offsets = narad.session.producer("t").unwrap().append(PartitionId(0), vec![message("new")]).await;
         assert_eq!(offsets.unwrap().start.get(), 5);
         assert_eq!(narad.drain("t", "").await, left);
@@ -121,10 +117,8 @@ async fn cp_50_a_stuck_message_of_another_topic_brings_no_trimmed_message_back()
     fill(&narad).await;
 
     trim(&narad, &topic, 5).await.unwrap();
-    narad.disk.power_loss_keeping(Survival::Nothing);
-    narad.disk.clear_faults();
+    let narad = narad.lose_power().await;
 
-    let narad = Simulated::start_on(narad.disk.clone(), narad.clock.clone()).await;
     let offsets = narad.session.producer("t").unwrap().append(PartitionId(0), vec![message("new")]).await;
     assert_eq!(offsets.unwrap().start.get(), 5);
 }
