@@ -10,8 +10,9 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
 use narad_core::{
-    format::{Headers, Offset, RecordParts},
+    format::{Offset, RecordParts},
     internal::{
+        HeadersRef,
         inspect::{Inspected, Summary, UnreadableReason},
         journal_entries,
     },
@@ -59,24 +60,7 @@ pub struct DumpArgs {
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Line<'a> {
-    Record {
-        offset: u64,
-        /// Null if the record has no key.
-        key: Option<String>,
-        committed_at_ms: i64,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        created_at_ms: Option<i64>,
-        #[serde(skip_serializing_if = "Headers::is_empty")]
-        headers: &'a Headers,
-        /// Null if the record has no payload.
-        payload_len: Option<usize>,
-        payload_sha256: Option<String>,
-        codec: Cow<'a, str>,
-        segment: Cow<'a, str>,
-        /// Absent unless requested. Null if the record has no payload.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        payload: Option<Option<String>>,
-    },
+    Record(Message<'a>),
     Entry(Entry<'a>),
     Unreadable {
         offset: u64,
@@ -100,6 +84,48 @@ enum Line<'a> {
         damaged_tail_bytes: u64,
         prepared_bytes: u64,
     },
+}
+
+/// A record of a partition or of a journal's entry. Only the former has a commit time, a codec and a segment.
+#[derive(Debug, Serialize)]
+pub(super) struct Message<'a> {
+    offset: u64,
+    /// Null if the record has no key.
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    committed_at_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_at_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<HeadersRef<'a>>,
+    /// Null if the record has no payload.
+    payload_len: Option<usize>,
+    payload_sha256: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    codec: Option<Cow<'a, str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    segment: Option<Cow<'a, str>>,
+    /// Absent unless requested. Null if the record has no payload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<Option<String>>,
+}
+
+impl<'a> Message<'a> {
+    pub(super) fn new(offset: u64, parts: RecordParts<'a>, with_payload: bool) -> Self {
+        let RecordParts { key, payload, created_at_ms, headers } = parts;
+        Self {
+            offset,
+            key: key.map(|key| BASE64_STANDARD.encode(key)),
+            committed_at_ms: None,
+            created_at_ms,
+            headers: Some(headers).filter(|headers| !headers.is_empty()),
+            payload_len: payload.map(<[u8]>::len),
+            payload_sha256: payload.map(|payload| hex(&Sha256::digest(payload))),
+            codec: None,
+            segment: None,
+            payload: with_payload.then(|| payload.map(|payload| BASE64_STANDARD.encode(payload))),
+        }
+    }
 }
 
 impl DumpArgs {
@@ -127,19 +153,12 @@ impl DumpArgs {
                         })
                     });
                 }
-                let RecordParts { key, payload, created_at_ms, .. } = record.parts();
-                emit(Line::Record {
-                    offset,
-                    key: key.map(|key| BASE64_STANDARD.encode(key)),
-                    committed_at_ms: record.committed_at_ms,
-                    created_at_ms,
-                    headers: &record.headers,
-                    payload_len: payload.map(<[u8]>::len),
-                    payload_sha256: payload.map(|payload| hex(&Sha256::digest(payload))),
-                    codec: reader.codec_name(*codec),
-                    segment: segment.file_name().unwrap_or_default().to_string_lossy(),
-                    payload: self.payload.then(|| payload.map(|payload| BASE64_STANDARD.encode(payload))),
-                })
+                emit(Line::Record(Message {
+                    committed_at_ms: Some(record.committed_at_ms),
+                    codec: Some(reader.codec_name(*codec)),
+                    segment: Some(segment.file_name().unwrap_or_default().to_string_lossy()),
+                    ..Message::new(offset, record.parts(), self.payload)
+                }))
             }
             Inspected::Unreadable { offsets, reason } => {
                 let error = match reason {
@@ -194,7 +213,7 @@ pub(super) fn run(args: &DumpArgs, reader: &Reader<'_>, out: &mut Output) -> Res
     Ok(Outcome::Complete)
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
+fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -205,7 +224,7 @@ mod tests {
     use bytes::Bytes;
     use narad_core::{
         disk::OsDisk,
-        format::{Batch, CodecNumber, Record},
+        format::{Batch, CodecNumber, Headers, Record},
     };
 
     use super::*;

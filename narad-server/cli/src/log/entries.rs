@@ -1,15 +1,12 @@
 //! The line that `narad log dump` prints for an entry of a journal.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use narad_core::{
-    format::RecordParts,
     identity::{LogIdentity, PartitionId},
-    internal::{HeadersRef, JournalEntry, records},
+    internal::{JournalEntry, records},
 };
 use serde::Serialize;
-use sha2::{Digest, Sha256};
 
-use super::dump::hex;
+use super::dump::Message;
 
 /// What one commit has stored for one log.
 #[derive(Debug, Serialize)]
@@ -39,21 +36,6 @@ enum Content<'a> {
     },
 }
 
-/// A record, with the fields that it has in the dump of a partition.
-#[derive(Debug, Serialize)]
-struct Message<'a> {
-    offset: u64,
-    key: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    created_at_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    headers: Option<HeadersRef<'a>>,
-    payload_len: Option<usize>,
-    payload_sha256: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload: Option<Option<String>>,
-}
-
 impl<'a> Entry<'a> {
     /// Returns `None` if the entry's records cannot be read.
     pub(super) fn new(commit: u64, entry: &'a JournalEntry, with_payloads: bool) -> Option<Self> {
@@ -79,20 +61,5 @@ impl<'a> Entry<'a> {
         };
         let id = log.incarnation.map(|id| id.to_string());
         Some(Self { commit, topic: &log.name, id, partition: log.partition, content })
-    }
-}
-
-impl<'a> Message<'a> {
-    fn new(offset: u64, parts: RecordParts<'a>, with_payload: bool) -> Self {
-        let RecordParts { key, payload, created_at_ms, headers } = parts;
-        Self {
-            offset,
-            key: key.map(|key| BASE64_STANDARD.encode(key)),
-            created_at_ms,
-            headers: Some(headers).filter(|headers| !headers.is_empty()),
-            payload_len: payload.map(<[u8]>::len),
-            payload_sha256: payload.map(|payload| hex(&Sha256::digest(payload))),
-            payload: with_payload.then(|| payload.map(|payload| BASE64_STANDARD.encode(payload))),
-        }
     }
 }
