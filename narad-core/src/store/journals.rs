@@ -86,11 +86,6 @@ impl Store {
         self.inner.journals.get(1).is_some_and(|local| local.serves(log))
     }
 
-    /// The directory of the first journal.
-    pub fn journal_dir(&self) -> PathBuf {
-        self.inner.layout.journal()
-    }
-
     /// Returns the directories of the produce logs that an earlier release has left, oldest first.
     ///
     /// # Errors

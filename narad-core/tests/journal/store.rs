@@ -6,7 +6,7 @@ use narad_core::{
     Error, Result,
     disk::Disk,
     identity::{Incarnation, PartitionId},
-    internal::testkit::{Failure, Fault},
+    internal::testkit::{CallKind, Failure, Fault},
     log::{JournalOptions, Log},
     store::{Store, StoreOptions, TopicSpec},
     testkit::{Survival, Verbatim},
@@ -132,7 +132,7 @@ fn jn_35_a_delete_does_not_touch_the_journal_and_its_entries_reach_no_other_inca
 
     store.delete_topic("orders", Incarnation::new(1)).unwrap();
 
-    assert!(!rig.disk.calls().iter().any(|call| call.path.starts_with(store.journal_dir())));
+    assert!(!rig.disk.calls().iter().any(|call| call.path.starts_with("/d/journal")));
     assert!(store.journals()[0].waiting().is_empty());
     log(&store, 2).unwrap().commit(one("new")).unwrap();
     let store = open(&rig.after(Survival::Nothing), true).unwrap();
@@ -201,8 +201,7 @@ fn jn_24_a_stuck_log_does_not_fail_the_close_of_its_store() {
     let rig = Rig::new(1);
     let store = open(&rig, true).unwrap();
     log(&store, 1).unwrap().commit(one("kept")).unwrap();
-    let write = narad_core::internal::testkit::CallKind::Write;
-    rig.disk.inject(Fault::fail(write, Failure::Io).named("orders/p*/*.log").onwards());
+    rig.fail(CallKind::Write, "orders/p*/*.log");
 
     store.close().unwrap();
 
