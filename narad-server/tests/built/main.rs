@@ -23,6 +23,8 @@ mod secured;
 mod simulated_s3;
 
 mod backup;
+#[cfg(target_os = "linux")]
+mod bad_tls_clients;
 #[cfg(feature = "bucket")]
 mod bucket;
 #[cfg(feature = "bucket")]

@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    io::{ErrorKind, Read, Write},
+    io::{Read, Write},
     net::TcpStream,
     path::Path,
     process::{Command, Stdio},
@@ -18,10 +18,10 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use crate::real_broker::{Broker, Ended, serve};
 
 /// Signs certificates. Its own one is in the file `NAME-ca.pem`.
-struct Authority(Issuer<'static, KeyPair>);
+pub(crate) struct Authority(Issuer<'static, KeyPair>);
 
 impl Authority {
-    fn new(dir: &Path, name: &str) -> Self {
+    pub(crate) fn new(dir: &Path, name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
@@ -30,7 +30,7 @@ impl Authority {
     }
 
     /// Writes a certificate for this machine to `NAME.pem`, and its key to `NAME.key`.
-    fn issue(&self, dir: &Path, name: &str) {
+    pub(crate) fn issue(&self, dir: &Path, name: &str) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         fs::write(dir.join(format!("{name}.pem")), params.signed_by(&key, &self.0).unwrap().pem()).unwrap();
@@ -39,7 +39,7 @@ impl Authority {
 }
 
 /// Creates the command for a broker with the certificate `server.pem` in `dir`.
-fn secured(dir: &Path) -> Command {
+pub(crate) fn secured(dir: &Path) -> Command {
     let mut command = serve(&dir.join("data"));
     command.env("NARAD_HTTP_TLS_CERT_FILE", dir.join("server.pem"));
     command.env("NARAD_HTTP_TLS_KEY_FILE", dir.join("server.key"));
@@ -47,7 +47,7 @@ fn secured(dir: &Path) -> Command {
 }
 
 /// Lists the topics with the command. Returns the error, if there is one.
-fn list_topics(url: &str, options: &[&Path]) -> Result<(), String> {
+pub(crate) fn list_topics(url: &str, options: &[&Path]) -> Result<(), String> {
     let mut command = crate::clean_env::narad();
     command.args(["--server", url, "topic", "ls"]);
     for (option, file) in ["--ca-file", "--client-cert"].into_iter().zip(options) {
@@ -81,7 +81,7 @@ fn ask_over_tls(addr: &str, ca: &Path, path: &str) -> String {
     String::from_utf8(answer).unwrap()
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(30);
     while !is_so() {
         assert!(Instant::now() < end, "{what}");
@@ -155,7 +155,7 @@ fn clients_need_a_certificate_if_the_broker_asks_for_one() {
 }
 
 /// Connects and completes the handshake.
-async fn connect(addr: &str, ca: &Path) -> TlsStream<tokio::net::TcpStream> {
+pub(crate) async fn connect(addr: &str, ca: &Path) -> TlsStream<tokio::net::TcpStream> {
     let config = narad_tls::client(narad_tls::Trust::File(ca), None).unwrap();
     let stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     let name = rustls::pki_types::ServerName::try_from("127.0.0.1").unwrap();
@@ -163,7 +163,13 @@ async fn connect(addr: &str, ca: &Path) -> TlsStream<tokio::net::TcpStream> {
 }
 
 /// Sends one request over a connection of its own, and returns the answer.
-async fn ask_once(addr: &str, ca: &Path, request: &str, body: &str, closes_properly: bool) -> String {
+pub(crate) async fn ask_once(
+    addr: &str,
+    ca: &Path,
+    request: &str,
+    body: &str,
+    closes_properly: bool,
+) -> String {
     let mut stream = connect(addr, ca).await;
     let request =
         format!("{request} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}", body.len());
@@ -392,60 +398,4 @@ fn a_connection_that_is_opened_in_advance_outlasts_the_time_for_a_handshake() {
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
 
     assert_eq!(stream.read_exact(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
-}
-
-#[cfg(target_os = "linux")]
-#[tokio::test(flavor = "multi_thread")]
-async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {
-    let dir = tempfile::tempdir().unwrap();
-    Authority::new(dir.path(), "a").issue(dir.path(), "server");
-    let mut command = secured(dir.path());
-    command.env("NARAD_HTTP_READ_HEADER_TIMEOUT", "1s").env("NARAD_HTTP_READ_TIMEOUT", "1s");
-    let broker = Broker::spawn(command).unwrap();
-    let (url, ca) = (broker.url(), dir.path().join("a-ca.pem"));
-    let addr = url.strip_prefix("https://").unwrap();
-    let padded = |start: &[u8], length: usize| [start, &vec![b'x'; length]].concat();
-    let instead_of_a_handshake = [
-        b"SSH-2.0-scanner\r\n".to_vec(),
-        padded(b"\x16\x03\x01\xff\xff", 1000),
-        // A ClientHello that announces 60,000 bytes and ends within its first record.
-        padded(b"\x16\x03\x01\x40\x00\x01\x00\xea\x60", 16_000),
-    ];
-    let after_the_handshake = [
-        padded(b"\0\xff", 100),
-        padded(b"GET /healthz HTTP/1.1\r\nunfinished: ", 8000),
-        padded(b"POST /v1/topics HTTP/1.1\r\nhost: localhost\r\ncontent-length: 200000\r\n\r\n", 100_000),
-    ];
-    let descriptors = || fs::read_dir(format!("/proc/{}/fd", broker.pid())).unwrap().count();
-    until("the start", || list_topics(&url, &[&ca]).is_ok());
-    let idle = descriptors();
-
-    let mut peaks = Vec::new();
-    // On a busy machine, fewer clients of a round are connected at once. Small rounds keep that out of the peaks.
-    for round in 0..25 {
-        let mut clients = Vec::new();
-        for (raw, encrypted) in instead_of_a_handshake.iter().zip(&after_the_handshake).cycle().take(48) {
-            let (mut scanner, mut slow) = (TcpStream::connect(addr).unwrap(), connect(addr, &ca).await);
-            // The broker may have closed the connection already.
-            _ = scanner.write_all(raw);
-            _ = slow.write_all(encrypted).await;
-            clients.push((scanner, slow));
-        }
-        assert!(ask_once(addr, &ca, "GET /healthz", "", true).await.contains(" 200 "));
-        // The first round shows that the broker needs no help. Later clients leave when it has given up on them, which spares
-        // the seconds in which it throws their bodies away.
-        if round > 0 {
-            for (mut scanner, mut slow) in clients.drain(..) {
-                scanner.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-                assert!(!scanner.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
-                _ = tokio::time::timeout(Duration::from_secs(60), slow.read(&mut [0])).await.unwrap();
-            }
-        }
-        until("the broker closes all connections", || descriptors() <= idle);
-        peaks.push(broker.peak_memory());
-    }
-
-    // The last twenty rounds have sent 40 MB that the broker had to buffer.
-    assert!(peaks[24] < peaks[4] + (20 << 20), "{peaks:?}");
-    assert!(broker.terminate().await.success());
 }
