@@ -10,7 +10,7 @@ mod model;
 mod write_path;
 
 use histories::Drive;
-use narad_core::internal::testkit::seed;
+use narad_core::internal::testkit::{scaled, seed};
 
 /// The number of histories, for all kinds of drive together.
 const HISTORIES: u64 = 12_000;
@@ -20,8 +20,8 @@ const FIRST: u64 = 1;
 
 /// Runs a share of the histories, in percent.
 fn share(percent: u64, drive: Drive) {
-    let all =
-        std::env::var("NARAD_HISTORIES").map_or(HISTORIES, |count| count.parse().expect("NARAD_HISTORIES"));
+    let all = std::env::var("NARAD_HISTORIES")
+        .map_or(scaled(HISTORIES), |count| count.parse().expect("NARAD_HISTORIES"));
     let first = if std::env::var_os("NARAD_SEED").is_some() { seed() } else { FIRST };
     for number in 0..(all * percent).div_ceil(100) {
         histories::run(first.wrapping_add(number), drive);

@@ -33,7 +33,7 @@ pub use verbatim::Verbatim;
 pub(crate) mod internal {
     pub use super::{
         garbled::Garbled,
-        seed::{SeedGuard, seed},
+        seed::{SeedGuard, all_seeds, is_sampled, scaled, seed},
         sim_disk::{Call, CallKind, Failure, Fault, FaultId, Gate},
     };
 }

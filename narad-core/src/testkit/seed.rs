@@ -1,4 +1,4 @@
-//! The random seed of a test run. Set it to reproduce a failure.
+//! The random seed of a test run. Set it to reproduce a failure. Also decides how many rounds a test runs.
 
 /// The environment variable with the seed of the run to repeat.
 const VARIABLE: &str = "NARAD_SEED";
@@ -12,6 +12,21 @@ pub fn seed() -> u64 {
         Ok(text) => parse(&text).unwrap_or_else(|| panic!("{VARIABLE}={text}: not a number")),
         Err(_) => rand::random(),
     }
+}
+
+/// Returns true if `NARAD_ALL_SEEDS` is set, as in `.ci/run`. Without it, long tests run a part of their rounds.
+pub fn all_seeds() -> bool {
+    std::env::var_os("NARAD_ALL_SEEDS").is_some()
+}
+
+/// Returns how many of `all` rounds to run: a quarter, rounded up, or all with [`all_seeds`].
+pub fn scaled(all: u64) -> u64 {
+    if all_seeds() { all } else { all.div_ceil(4) }
+}
+
+/// Returns true if the case with this number runs: every fourth does, or each with [`all_seeds`].
+pub fn is_sampled(number: u64) -> bool {
+    number.is_multiple_of(4) || all_seeds()
 }
 
 fn parse(text: &str) -> Option<u64> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use narad_core::{
     Result,
-    internal::testkit::{CallKind, Failure, Fault, FaultId},
+    internal::testkit::{CallKind, Failure, Fault, FaultId, is_sampled},
     log::Log,
     testkit::{SimDisk, Survival},
 };
@@ -186,7 +186,11 @@ fn cm_03_every_disk_call_fails_in_turn_and_no_acknowledged_record_is_lost() {
     let failures = [Failure::Io, Failure::NoSpace, Failure::TooManyFiles, Failure::AccessDenied];
     for segment_bytes in [SMALL, PREALLOCATED] {
         for call in 1..=calls(segment_bytes) {
-            for failure in failures {
+            for (turn, failure) in (0_u64..).zip(failures) {
+                // A short run fails each call in one of the four ways.
+                if !is_sampled(call + turn) {
+                    continue;
+                }
                 eprintln!("segments of {segment_bytes}, call {call}: {failure:?}");
                 let history = History::run(segment_bytes, Some(Fault::fail_all(failure).at(call)), 2);
                 assert!(history.struck(), "call {call} was reached");

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use narad_core::{
     clock::Clock,
     format::Record,
-    internal::testkit::{Failure, Fault},
+    internal::testkit::{Failure, Fault, scaled},
     log::{Log, LogOptions},
 };
 use narad_retention::Age;
@@ -118,5 +118,6 @@ fn cp_10_to_12_hold_in_seeded_histories() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let first = number("NARAD_SEED").unwrap_or(0);
 
-    (0..number("NARAD_HISTORIES").unwrap_or(300)).for_each(|index| history(first.wrapping_add(index)));
+    (0..number("NARAD_HISTORIES").unwrap_or(scaled(300)))
+        .for_each(|index| history(first.wrapping_add(index)));
 }

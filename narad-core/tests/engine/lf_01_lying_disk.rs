@@ -8,7 +8,7 @@ use std::{
 use narad_core::{
     format::Batch,
     identity::LogIdentity,
-    internal::testkit::{SeedGuard, seed},
+    internal::testkit::{SeedGuard, scaled, seed},
     log::Log,
     testkit::Survival,
 };
@@ -165,7 +165,7 @@ fn history(seed: u64) {
 #[test]
 fn lf_01_a_lying_drive_costs_no_honest_record_and_makes_none_up() {
     let first = seed();
-    for n in 0..3000 {
+    for n in 0..scaled(3000) {
         history(first.wrapping_add(n));
     }
 }

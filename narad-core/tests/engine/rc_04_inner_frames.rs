@@ -4,7 +4,10 @@
 
 use std::sync::Arc;
 
-use narad_core::{internal::HEADER_LEN, plugin::Codec};
+use narad_core::{
+    internal::{HEADER_LEN, testkit::is_sampled},
+    plugin::Codec,
+};
 
 use crate::disk::{
     self, Made, Rig, Said, assert_reads, assert_recovers, frame, none, payload, read_all, say, segment, zstd,
@@ -108,6 +111,7 @@ fn open_stored(rig: &Rig) -> narad_core::log::Log {
 
 #[test]
 fn rc_04_no_flipped_header_bit_lets_an_inner_frame_out() {
+    let mut number = 0;
     for codec in [none(), zstd()] {
         for inside in [Inside::Middle, Inside::End, Inside::Whole] {
             for behind in [0, 1, 2] {
@@ -116,6 +120,10 @@ fn rc_04_no_flipped_header_bit_lets_an_inner_frame_out() {
                     let hit = made.frames[3].offsets.clone();
                     for at in made.header(3) {
                         for bit in [0, 3, 7] {
+                            number += 1;
+                            if !is_sampled(number) {
+                                continue;
+                            }
                             let mut bytes = made.bytes.clone();
                             bytes[at] ^= 1 << bit;
                             let rig = Rig::with([(0, &bytes[..])]);

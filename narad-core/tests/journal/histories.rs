@@ -9,7 +9,7 @@ use narad_core::{
     clock::Clock,
     format::Batch,
     identity::LogIdentity,
-    internal::testkit::{Failure, Fault, seed},
+    internal::testkit::{Failure, Fault, all_seeds, seed},
     log::{Journal, Log},
     testkit::Survival,
 };
@@ -240,13 +240,17 @@ impl World {
 }
 
 /// Calls `case` with 1, 2, ... until it says that its fault was not reached. Does so for a fixed and a random seed.
+/// Without `NARAD_ALL_SEEDS`, takes every third number.
 fn at_each_call(case: impl Fn(u64, u64) -> bool) {
+    // An odd step reaches odd and even calls.
+    let step: u8 = if all_seeds() { 1 } else { 3 };
     for seed in [1, seed()] {
         let has_fired = |&call: &u64| {
             println!("seed {seed}, call {call}");
             case(seed, call)
         };
-        assert!((1..).take_while(has_fired).count() > 20);
+        let last = (u64::from(step)..).step_by(usize::from(step)).take_while(has_fired).last();
+        assert!(last > Some(20));
     }
 }
 

@@ -6,7 +6,7 @@ use narad_core::{
     Error,
     format::Batch,
     identity::LogIdentity,
-    internal::testkit::{CallKind, seed},
+    internal::testkit::{CallKind, scaled, seed},
     testkit::Survival,
 };
 
@@ -74,7 +74,7 @@ fn jn_31_entries_beyond_the_files_become_the_tail_and_are_durable_before_they_ar
 #[test]
 fn jn_31_on_a_drive_that_lies_nothing_torn_is_served_and_honest_records_survive() {
     let first = seed();
-    for round in 0..120 {
+    for round in 0..scaled(120) {
         let rig = Rig::new(first.wrapping_add(round));
         let (journal, a, b) = rig.used();
         let lies_about_flushes = round % 2 == 0;

@@ -14,7 +14,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use narad_core::{format::Offset, identity::PartitionId, internal::testkit::SeedGuard, runtime::Runtime};
+use narad_core::{
+    format::Offset,
+    identity::PartitionId,
+    internal::testkit::{SeedGuard, scaled},
+    runtime::Runtime,
+};
 use narad_meta::Topic;
 use narad_server::broker::{Broker, BrokerError, ChildOf, Message, NewTopic, Replayed, default_plugins};
 use parking_lot::Mutex;
@@ -28,7 +33,7 @@ const PRODUCERS: usize = 6;
 const BOUND: Duration = Duration::from_secs(60);
 
 fn rounds() -> u64 {
-    std::env::var("NARAD_ROUNDS").map_or(30, |text| text.parse().expect("NARAD_ROUNDS"))
+    std::env::var("NARAD_ROUNDS").map_or(scaled(30), |text| text.parse().expect("NARAD_ROUNDS"))
 }
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {

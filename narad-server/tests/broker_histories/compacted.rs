@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use narad_core::internal::testkit::scaled;
 use narad_queue::partitioner;
 use narad_server::broker::{
     BrokerError, Consume, Consumer, GroupStart, IdempotencyKey, Message, NewTopic, Offset, PartitionId,
@@ -55,7 +56,7 @@ fn run_seeds(shape: Shape, count: u64) {
             history.end().await;
         });
     };
-    let seeds = (0..number("NARAD_HISTORIES", count)).map(|index| first.wrapping_add(index));
+    let seeds = (0..number("NARAD_HISTORIES", scaled(count))).map(|index| first.wrapping_add(index));
     let failed: Vec<u64> = seeds.filter(|&seed| std::panic::catch_unwind(|| run(seed)).is_err()).collect();
     assert!(failed.is_empty(), "repeat each of {failed:?} with NARAD_HISTORIES=1 NARAD_SEED=…");
 }

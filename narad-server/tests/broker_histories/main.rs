@@ -45,6 +45,7 @@ use std::time::{Duration, Instant};
 
 use history::History;
 use machine::Shape;
+use narad_core::internal::testkit::scaled;
 use rand::RngExt;
 
 const STEPS: usize = 80;
@@ -72,9 +73,7 @@ fn three_nodes_deliver_accepted_messages() {
 
 fn run_seeds(shape: Shape, count: u64, takes: fn(&u64) -> bool) {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    // `.ci/run` runs all seeds. Elsewhere, the first quarter of them keeps the tests quick.
-    let count = if std::env::var_os("NARAD_ALL_SEEDS").is_some() { count } else { count / 4 };
-    let (first, count) = (number("NARAD_SEED", 0), number("NARAD_HISTORIES", count));
+    let (first, count) = (number("NARAD_SEED", 0), number("NARAD_HISTORIES", scaled(count)));
     let seeds = (0..count).map(|index| first.wrapping_add(index)).filter(takes);
     let steps = async |history: &mut History| {
         if history.rng.random_bool(0.4) {

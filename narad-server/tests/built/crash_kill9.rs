@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use narad_core::internal::testkit::scaled;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
@@ -68,11 +69,16 @@ impl Seen {
         at
     }
 
-    fn killed(&mut self) {
-        let now = Instant::now();
+    /// Returns true if this run has an ack that a kill at `now` must not undo.
+    fn has_old_acks(&self, now: Instant) -> bool {
         let old = |(_, acked): &(_, Instant)| now.saturating_duration_since(*acked) >= SETTLED_AFTER;
         let here = self.acked.values().filter(|(life, _)| *life == self.life);
-        self.lives_with_old_acks += usize::from(here.into_iter().any(old));
+        here.into_iter().any(old)
+    }
+
+    fn killed(&mut self) {
+        let now = Instant::now();
+        self.lives_with_old_acks += usize::from(self.has_old_acks(now));
         self.kills.push(now);
     }
 }
@@ -82,7 +88,8 @@ async fn every_202_outlives_kill_9() {
     let seed =
         std::env::var("NARAD_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     eprintln!("NARAD_SEED={seed}");
-    let rounds = std::env::var("NARAD_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(36);
+    let default = usize::try_from(scaled(36)).unwrap();
+    let rounds = std::env::var("NARAD_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(default);
     let mut random = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let seen = Arc::new(Mutex::new(Seen::default()));
@@ -108,6 +115,10 @@ async fn every_202_outlives_kill_9() {
         // Some rounds are long enough for acks that a kill must not undo.
         let most = if round % 4 == 3 { 2500 } else { 700 };
         tokio::time::sleep(Duration::from_millis(random.random_range(20..most))).await;
+        // Among few rounds, none may have been that long.
+        if round + 1 == rounds && seen.lock().lives_with_old_acks == 0 {
+            until_an_ack_is_old(&seen).await;
+        }
         if round % 5 == 4 {
             _ = Command::new("kill").arg(broker.pid().to_string()).status();
             tokio::time::sleep(Duration::from_millis(random.random_range(0..40))).await;
@@ -139,6 +150,14 @@ async fn every_202_outlives_kill_9() {
     assert_eq!(distinct.len(), seen.contents.len(), "a message is stored twice, with NARAD_SEED={seed}");
     assert!(seen.accepted.len() > rounds * PRODUCERS, "the load was too small to show anything");
     assert!(seen.replayed > rounds && seen.lives_with_old_acks > 0, "too little was looked at");
+}
+
+async fn until_an_ack_is_old(seen: &Mutex<Seen>) {
+    let begin = Instant::now();
+    while !seen.lock().has_old_acks(Instant::now()) {
+        assert!(begin.elapsed() < Duration::from_secs(60), "no message was acked");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// Kills a broker while it starts, before it serves requests.

@@ -11,6 +11,7 @@ use std::{
 
 use narad_core::{
     format::Batch,
+    internal::testkit::{all_seeds, scaled},
     log::{Log, LogOptions},
     runtime::Runtime,
 };
@@ -130,7 +131,9 @@ async fn everything(client: &Client) -> BTreeMap<(u32, u64), String> {
 }
 
 fn cases(template: &Template, seed: u64) -> Vec<Case> {
-    let mut cases = state_files();
+    // Every third case still has each state file, and each way to damage one.
+    let step = if all_seeds() { 1 } else { 3 };
+    let mut cases: Vec<Case> = state_files().into_iter().step_by(step).collect();
     cases.extend(foreign_entries());
     cases.extend(metadata());
     cases.extend(journal());
@@ -229,7 +232,7 @@ fn segments(template: &Template, seed: u64) -> Vec<Case> {
     let len = |file: &Path| fs::metadata(template.dir.path().join(file)).unwrap().len();
     let base = |file: &Path| -> u64 { file.file_stem().unwrap().to_str().unwrap().parse().unwrap() };
     let end = template.contents.keys().filter(|(partition, _)| *partition == 0).count() as u64;
-    for _ in 0..24 {
+    for _ in 0..scaled(24) {
         let file = files[random.random_range(0..files.len())].clone();
         let bit = random.random_range(0..len(&file) * 8);
         // The broker has flushed its messages as one frame. Each later frame holds one message.
@@ -237,7 +240,7 @@ fn segments(template: &Template, seed: u64) -> Vec<Case> {
         let name = format!("{}: bit {bit} flipped", file.display());
         cases.push(case(name, Cost::Offsets(in_frame), move |dir| flip(&dir.join(file), bit)));
     }
-    for _ in 0..8 {
+    for _ in 0..scaled(8) {
         let index = random.random_range(0..files.len());
         let file = files[index].clone();
         let (cut, next) =
@@ -245,7 +248,7 @@ fn segments(template: &Template, seed: u64) -> Vec<Case> {
         let name = format!("{}: cut at {cut}", file.display());
         cases.push(case(name, Cost::Within(base(&file)..next), move |dir| truncate(&dir.join(file), cut)));
     }
-    for _ in 0..8 {
+    for _ in 0..scaled(8) {
         let index = random.random_range(0..files.len());
         let file = files[index].clone();
         let from = usize::try_from(random.random_range(0..len(&file))).unwrap();

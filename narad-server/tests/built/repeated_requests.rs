@@ -11,6 +11,8 @@ use std::{
     time::Duration,
 };
 
+use narad_core::internal::testkit::{all_seeds, scaled};
+
 use crate::real_broker::{Broker, Ledger, free_port};
 
 const PRODUCERS: usize = 8;
@@ -39,7 +41,8 @@ async fn produce(url: String, name: usize, stop: Arc<AtomicUsize>) -> Vec<String
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ms_70_what_is_sent_again_after_kill_9_is_there_once() {
-    let rounds = std::env::var("NARAD_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(12);
+    let rounds =
+        std::env::var("NARAD_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(scaled(12));
     let dir = tempfile::tempdir().unwrap();
     let (port, stop) = (free_port(), Arc::<AtomicUsize>::default());
     let command = || {
@@ -52,8 +55,10 @@ async fn ms_70_what_is_sent_again_after_kill_9_is_there_once() {
     broker.create_topic("orders").await;
     let producers: Vec<_> =
         (0..PRODUCERS).map(|name| tokio::spawn(produce(broker.url(), name, Arc::clone(&stop)))).collect();
+    // Few rounds cover the same range of times as many.
+    let step: u64 = if all_seeds() { 1 } else { 3 };
     for round in 0..rounds {
-        tokio::time::sleep(Duration::from_millis(150 + 97 * (round % 7))).await;
+        tokio::time::sleep(Duration::from_millis(150 + 97 * (round * step % 7))).await;
         broker.kill();
         broker = start().await;
     }

@@ -6,6 +6,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use narad_core::internal::testkit::all_seeds;
 use serde_json::Value;
 use tokio::{sync::Semaphore, task::JoinSet};
 
@@ -149,8 +150,12 @@ async fn run_all(faults: &'static [Fault]) {
         return;
     }
     let (room, mut cases) = (Arc::new(Semaphore::new(AT_ONCE)), JoinSet::new());
-    for fault in faults {
-        for ending in [Ending::Healed, Ending::Terminated, Ending::Killed] {
+    for (number, fault) in faults.iter().enumerate() {
+        for (turn, ending) in [Ending::Healed, Ending::Terminated, Ending::Killed].into_iter().enumerate() {
+            // A short run has each fault with one ending.
+            if !all_seeds() && number % 3 != turn {
+                continue;
+            }
             let room = Arc::clone(&room);
             cases.spawn(async move {
                 let _place = room.acquire_owned().await.unwrap();

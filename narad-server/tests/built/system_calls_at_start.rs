@@ -5,6 +5,7 @@
 
 use std::{ops::Range, path::Path, sync::Arc};
 
+use narad_core::internal::testkit::is_sampled;
 use serde_json::Value;
 use tokio::{sync::Semaphore, task::JoinSet};
 
@@ -77,7 +78,11 @@ async fn calls_of_a_start_fail() {
     let template = Arc::new(tempfile::tempdir().unwrap());
     write(template.path()).await;
     let (room, mut cases) = (Arc::new(Semaphore::new(AT_ONCE)), JoinSet::new());
-    for fault in FAULTS {
+    for (number, fault) in (0..).zip(FAULTS) {
+        // A short run still has each kind of start.
+        if !is_sampled(number) && fault.2 != Start::ServesReads {
+            continue;
+        }
         let (room, template) = (Arc::clone(&room), Arc::clone(&template));
         cases.spawn(async move {
             let _place = room.acquire_owned().await.unwrap();

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use narad_core::internal::testkit::all_seeds;
 use serde_json::Value;
 use tokio::{sync::Semaphore, task::JoinSet};
 
@@ -29,6 +30,9 @@ const FAULTS: &[&str] = &[
 const WHICH: &[&str] = &["1", "2", "3", "4", "6", "9", "14", "3+", "9+", "20+", "2+4"];
 /// The first calls to open belong to the program loader.
 const OPENS: &[&str] = &["14", "16", "18", "20", "24", "16+", "30+"];
+/// The part of both that runs without `NARAD_ALL_SEEDS`. Early calls, so that no smaller a share of them is reached.
+const FEW_WHICH: &[&str] = &["1", "3+", "6"];
+const FEW_OPENS: &[&str] = &["14", "16+"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_nth_call_on_a_fresh_directory_fails() {
@@ -36,9 +40,10 @@ async fn the_nth_call_on_a_fresh_directory_fails() {
         return;
     }
     let (room, mut cases) = (Arc::new(Semaphore::new(AT_ONCE)), JoinSet::new());
+    let (numbers, opens, too_few) = if all_seeds() { (WHICH, OPENS, 60) } else { (FEW_WHICH, FEW_OPENS, 16) };
     let calls =
-        FAULTS.iter().flat_map(|fault| WHICH.iter().map(move |which| format!("{fault}:when={which}")));
-    let opens = OPENS.iter().map(|which| format!("openat:error=EMFILE:when={which}"));
+        FAULTS.iter().flat_map(|fault| numbers.iter().map(move |which| format!("{fault}:when={which}")));
+    let opens = opens.iter().map(|which| format!("openat:error=EMFILE:when={which}"));
     for (number, fault) in calls.chain(opens).enumerate() {
         let room = Arc::clone(&room);
         cases.spawn(async move {
@@ -57,7 +62,7 @@ async fn the_nth_call_on_a_fresh_directory_fails() {
     }
     assert!(failed.is_empty(), "{} cases:\n{}", failed.len(), failed.join("\n"));
     println!("calls failed in {injected} cases");
-    assert!(injected > 60, "calls failed in {injected} cases: too few to show anything");
+    assert!(injected > too_few, "calls failed in {injected} cases: too few to show anything");
 }
 
 /// Returns true if a call failed.

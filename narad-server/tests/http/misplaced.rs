@@ -9,7 +9,7 @@ use std::{
 };
 
 use narad_core::{
-    internal::testkit::{CallKind, Failure, Fault, seed},
+    internal::testkit::{CallKind, Failure, Fault, all_seeds, seed},
     runtime::{Runtime, RuntimeOptions},
     testkit::SimDisk,
 };
@@ -149,8 +149,9 @@ async fn used() -> SimDisk {
 async fn a_crash_at_any_call_of_such_a_delete_leaves_a_topic_to_delete_or_a_name_that_works() {
     let used = used().await;
     let misplaced: [fn(&SimDisk); 2] = [|disk| disk.plant_other(MARKER), |disk| disk.plant_other(TOPIC)];
+    let step = if all_seeds() { 1 } else { 4 };
     for misplace in misplaced {
-        for call in 1.. {
+        for call in (1..).step_by(step) {
             let disk = used.fork();
             let narad = start_on(&disk).await;
             misplace(&disk);

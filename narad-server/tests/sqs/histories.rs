@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use narad_core::internal::testkit::scaled;
 use narad_server::broker::{Consume, GroupStart, Settle};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
@@ -60,7 +61,7 @@ struct History {
 fn sq_12_14_16_20_21_22_queues_do_what_the_model_says() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first: u64 = number("NARAD_SEED", 0);
-    for seed in (0..number("NARAD_HISTORIES", HISTORIES)).map(|index| first.wrapping_add(index)) {
+    for seed in (0..number("NARAD_HISTORIES", scaled(HISTORIES))).map(|index| first.wrapping_add(index)) {
         println!("repeat with NARAD_HISTORIES=1 NARAD_SEED={seed}");
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(run(seed));
     }

@@ -10,14 +10,17 @@ mod judge;
 
 use case::Case;
 use draw::{Damage, Draw};
+use narad_core::internal::testkit::scaled;
 
 use crate::written::Written;
 
 /// The number of damaged copies of each directory.
 const DAMAGES: u64 = 50;
 
-fn cases() -> u64 {
-    std::env::var("NARAD_CASES").map_or(10_000, |cases| cases.parse().unwrap())
+const CASES: u64 = 10_000;
+
+fn cases(default: u64) -> u64 {
+    std::env::var("NARAD_CASES").map_or(default, |cases| cases.parse().unwrap())
 }
 
 fn first_seed() -> u64 {
@@ -32,8 +35,9 @@ fn try_all(
     damage: impl Fn(&mut Draw, &Written, &mut Vec<u8>) -> Option<Damage>,
 ) {
     let (mut failed, mut excepted, mut tried) = (Vec::new(), 0, 0);
-    let (count, mut seed) = (cases(), first_seed());
-    while tried < count {
+    let (least, most, mut seed) = (cases(scaled(CASES)), cases(CASES), first_seed());
+    // The share of exceptions varies more among few cases, so only all of them can show that it is too high.
+    while tried < least || (tried < most && excepted * 100 > tried * most_excepted) {
         let mut draw = Draw::new(seed);
         let file = segment(&mut draw);
         for number in 0..DAMAGES {

@@ -2,7 +2,7 @@
 //! one must be complete or absent, and the file must open.
 
 use narad_core::{
-    internal::testkit::{CallKind, Failure, Fault, seed},
+    internal::testkit::{CallKind, Failure, Fault, is_sampled, seed},
     testkit::{SimDisk, Survival},
 };
 use narad_meta::{MetaStore, RedbMetaStore};
@@ -31,12 +31,19 @@ async fn run(disk: &SimDisk, model: &mut Model) -> (Option<RedbMetaStore>, usize
 /// The start of a history, and the number of disk calls it makes without faults.
 struct Start {
     name: &'static str,
+    seed: u64,
     disk: SimDisk,
     model: Model,
     calls: u64,
 }
 
 impl Start {
+    /// Returns the numbers of the calls that fail in this run. The seed decides which, unless all do.
+    fn sampled_calls(&self) -> impl Iterator<Item = u64> + use<> {
+        let seed = self.seed;
+        (1..=self.calls).filter(move |nth| is_sampled(seed.wrapping_add(*nth)))
+    }
+
     fn begin(&self) -> (SimDisk, Model) {
         (self.disk.fork(), self.model.clone())
     }
@@ -46,7 +53,7 @@ impl Start {
 async fn starts() -> [Start; 2] {
     let seed = seed();
     let mut starts = [("new", (disk(seed), Model::default())), ("growing", nearly_full_file(seed).await)]
-        .map(|(name, (disk, model))| Start { name, disk, model, calls: 0 });
+        .map(|(name, (disk, model))| Start { name, seed, disk, model, calls: 0 });
     for start in &mut starts {
         let (disk, mut model) = start.begin();
         let (store, acknowledged) = run(&disk, &mut model).await;
@@ -62,7 +69,8 @@ async fn starts() -> [Start; 2] {
 #[tokio::test]
 async fn each_call_that_fails_once_costs_its_own_step_alone() {
     for start in starts().await {
-        for (failure, nth) in (1..=start.calls).flat_map(|nth| [(Failure::Io, nth), (Failure::NoSpace, nth)])
+        for (failure, nth) in
+            start.sampled_calls().flat_map(|nth| [(Failure::Io, nth), (Failure::NoSpace, nth)])
         {
             let context = format!("{}, {failure:?} at call {nth} of {}", start.name, start.calls);
             let (disk, mut model) = start.begin();
@@ -85,7 +93,7 @@ async fn each_call_that_fails_once_costs_its_own_step_alone() {
 async fn power_lost_at_each_call_leaves_each_record_whole_old_or_new() {
     let survivals = [Survival::Nothing, Survival::Everything].into_iter().chain([Survival::Random; 4]);
     for start in starts().await {
-        for nth in 1..=start.calls {
+        for nth in start.sampled_calls() {
             let (disk, mut model) = start.begin();
             disk.inject(Fault::fail_all(Failure::Io).at(nth).onwards());
             let (store, _) = run(&disk, &mut model).await;
@@ -109,7 +117,7 @@ async fn power_lost_at_each_call_leaves_each_record_whole_old_or_new() {
 #[tokio::test]
 async fn a_killed_process_loses_nothing_that_it_acknowledged() {
     for start in starts().await {
-        for nth in 1..=start.calls {
+        for nth in start.sampled_calls() {
             let (disk, mut model) = start.begin();
             disk.inject(Fault::fail_all(Failure::Io).at(nth).onwards());
             let (store, _) = run(&disk, &mut model).await;

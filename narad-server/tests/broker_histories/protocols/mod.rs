@@ -13,6 +13,8 @@ mod steps;
 
 use std::{collections::BTreeSet, panic::catch_unwind};
 
+use narad_core::internal::testkit::scaled;
+
 use self::{
     oracle::{READERS, WRITERS},
     steps::Run,
@@ -43,7 +45,13 @@ fn run_seeds(shape: Shape, count: u64) {
     let (mut failed, mut pairs) = (Vec::new(), BTreeSet::new());
     let first = number("NARAD_SEED", 0);
     let seeds = number("NARAD_HISTORIES", count);
-    for seed in (0..seeds).map(|index| first.wrapping_add(index)) {
+    let least = number("NARAD_HISTORIES", scaled(count));
+    for index in 0..seeds {
+        // A short run goes on until each reader has met each writer.
+        if index >= least && pairs.len() == WRITERS.len() * READERS.len() {
+            break;
+        }
+        let seed = first.wrapping_add(index);
         let history = async move {
             let mut run = Run::begin(seed, shape).await;
             for _ in 0..STEPS {

@@ -238,7 +238,7 @@ mod tests {
     use narad_core::{
         internal::{
             Replica,
-            testkit::{Failure, Fault},
+            testkit::{Failure, Fault, scaled},
         },
         testkit::SimDisk,
     };
@@ -449,6 +449,10 @@ mod tests {
             let counts = std::panic::catch_unwind(run);
             let counts = counts.unwrap_or_else(|_| panic!("repeat it with NARAD_SEED={seed}"));
             total = std::array::from_fn(|index| total[index] + counts[index]);
+            let least = number("NARAD_CASES").unwrap_or(scaled(cases));
+            if seed + 1 >= least && total.iter().all(|&count| count > 0) {
+                break;
+            }
         }
         println!("{total:?}");
         assert!(first.is_some() || total.iter().all(|&count| count > 0), "{total:?}");

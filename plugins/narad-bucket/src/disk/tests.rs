@@ -28,7 +28,7 @@ use narad_core::{
     disk::{Disk, File, OpenMode},
     internal::{
         FileExt,
-        testkit::{CallKind, Failure, Fault},
+        testkit::{CallKind, Failure, Fault, scaled},
     },
     testkit::SimDisk,
 };
@@ -212,12 +212,25 @@ async fn checkpoint(shared: &Arc<Shared>) -> Result<(), Error> {
 }
 
 /// Runs a history for one in `every` of 1,000 seeds, or of `NARAD_CASES`, or only for `NARAD_SEED`.
-fn for_seeds<T>(every: u64, history: impl Fn(u64) -> T + RefUnwindSafe) -> Vec<T> {
+/// Without `NARAD_ALL_SEEDS`, stops after a quarter of the 1,000 as soon as the results are enough for the test.
+fn for_seeds<T>(
+    every: u64,
+    history: impl Fn(u64) -> T + RefUnwindSafe,
+    is_enough: fn(&[T]) -> bool,
+) -> Vec<T> {
     let number = |name: &str| env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let cases = number("NARAD_CASES").unwrap_or(1000).div_ceil(every);
+    let least = number("NARAD_CASES").unwrap_or(scaled(1000)).div_ceil(every);
     let run =
         |seed| catch_unwind(|| history(seed)).unwrap_or_else(|_| panic!("repeat it with NARAD_SEED={seed}"));
-    number("NARAD_SEED").map_or(0..cases, |seed| seed..seed + 1).map(run).collect()
+    let mut results = Vec::new();
+    for seed in number("NARAD_SEED").map_or(0..cases, |seed| seed..seed + 1) {
+        results.push(run(seed));
+        if seed + 1 >= least && is_enough(&results) {
+            break;
+        }
+    }
+    results
 }
 
 /// Runs a test in one thread, with simulated time.

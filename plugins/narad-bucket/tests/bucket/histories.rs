@@ -9,6 +9,7 @@ use narad_bucket::{
     Error, Options, Position, SharedLog,
     testkit::{Faults, SimBucket},
 };
+use narad_core::internal::testkit::scaled;
 use object_store::path::Path;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -159,7 +160,7 @@ async fn history(seed: u64) -> Counts {
 fn sh_05_no_acknowledged_entry_is_lost_when_the_owner_of_the_log_changes() {
     let number = |name: &str| env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let first = number("NARAD_SEED").unwrap_or(1);
-    let histories = number("NARAD_CASES").unwrap_or(10_000);
+    let histories = number("NARAD_CASES").unwrap_or(scaled(10_000));
     let mut all = Counts::default();
     for seed in first..first + histories {
         let outcome = std::panic::catch_unwind(|| {

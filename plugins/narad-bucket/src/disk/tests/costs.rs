@@ -64,7 +64,7 @@ async fn long_history(seed: u64) {
 
 #[test]
 fn sh_02_a_start_after_any_number_of_commits_sends_a_bounded_number_of_requests() {
-    for_seeds(100, |seed| simulate(long_history(seed)));
+    for_seeds(100, |seed| simulate(long_history(seed)), |_| true);
 }
 
 #[tokio::test(start_paused = true)]

@@ -276,7 +276,8 @@ async fn history(seed: u64) -> Counts {
 
 #[test]
 fn sh_02_the_next_owner_finds_the_directory_as_it_was_after_a_change() {
-    let (mut total, all) = (Counts::default(), for_seeds(1, |seed| simulate(history(seed))));
+    let has_repairs: fn(&[Counts]) -> bool = |all| all.iter().any(|counts| counts.repairs > 0);
+    let (mut total, all) = (Counts::default(), for_seeds(1, |seed| simulate(history(seed)), has_repairs));
     for counts in &all {
         total = Counts {
             changes: total.changes + counts.changes,

@@ -485,7 +485,8 @@ async fn history(seed: u64) -> usize {
 
 #[test]
 fn sh_13_a_start_after_a_loss_finds_every_change_or_refuses() {
-    let rebuilds = for_seeds(2, |seed| simulate(history(seed)));
+    let is_enough: fn(&[usize]) -> bool = |rebuilds| rebuilds.iter().sum::<usize>() > rebuilds.len();
+    let rebuilds = for_seeds(2, |seed| simulate(history(seed)), is_enough);
 
-    assert!(rebuilds.len() == 1 || rebuilds.iter().sum::<usize>() > rebuilds.len());
+    assert!(rebuilds.len() == 1 || is_enough(&rebuilds));
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use narad_core::internal::ConsumerPosition;
+use narad_core::internal::{ConsumerPosition, testkit::all_seeds};
 use proptest::prelude::*;
 
 use super::{
@@ -331,7 +331,11 @@ fn a_rejected_message_comes_again_if_the_dead_letter_topic_is_gone() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: if all_seeds() { 600 } else { 150 },
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn every_message_is_delivered_in_time_and_none_is_lost(
