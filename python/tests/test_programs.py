@@ -89,30 +89,6 @@ def test_the_handlers_of_signals_come_back(url: str, topic: str) -> None:
     assert (signal.getsignal(signal.SIGINT), signal.getsignal(signal.SIGTERM)) == before
 
 
-def test_an_exit_flushes_and_a_fork_gets_an_error(url: str, topic: str) -> None:
-    program = """
-import os, sys, warnings, narad
-warnings.simplefilter("ignore", DeprecationWarning)
-producer = narad.Client(sys.argv[1]).producer(sys.argv[2])
-producer.send(1).result()
-if os.fork():
-    os.wait()
-    producer.send(2)
-else:
-    try:
-        producer.send(3)
-    except RuntimeError as error:
-        print(error, flush=True)
-    os._exit(0)
-"""
-    with started(program, url, topic) as process:
-        output, errors = process.communicate(timeout=60)
-
-    assert "before a fork" in output
-    with narad.Client(url) as client:
-        assert (stored(client, topic), errors) == ([1, 2], "")
-
-
 def test_an_exit_can_still_look_up_the_host(url: str, topic: str) -> None:
     program = """
 import atexit, socket, sys, threading, narad
@@ -165,7 +141,7 @@ def test_the_examples_run(url: str) -> None:
         queue, scheduler, ordered = threads.map(run, ["work_queue.py", "scheduler.py", "ordered_workers.py"])
 
     assert {"cat.png: done", "busy.png: attempt 2", "busy.png: done", "broken.png: attempt 3"} <= set(queue)
-    assert {"dead: broken.png after 3, returned", "dead: secret.txt after 1, not for us"} <= set(queue)
+    assert {"dead: broken.png after 3, ValueError: not an image", "dead: secret.txt after 1, not for us"} <= set(queue)
     texts = [line.split(": ")[1] for line in scheduler]
     assert sorted(texts) == ["preheat the oven", *["stir the soup"] * 3, "take the cake out of the oven"]
     assert ordered == [f"{name}: 20 events in order" for name in ("ann", "bob", "eve")]

@@ -2,8 +2,8 @@
 
 from ._async import AsyncClient, AsyncProducer, AsyncWorker
 from ._blocking import Client, Producer, Worker
-from ._errors import MessagesMissing, NaradError, OutcomeUnknown, Refused, Reject, Retry, Unavailable
-from ._message import Message
+from ._errors import MessagesMissing, NaradError, OutcomeUnknown, Refused, Reject, Retry, Unavailable, WrongOffset
+from ._message import Message, Stored
 
 __all__ = [
     "AsyncClient",
@@ -18,6 +18,8 @@ __all__ = [
     "Refused",
     "Reject",
     "Retry",
+    "Stored",
     "Unavailable",
     "Worker",
+    "WrongOffset",
 ]

@@ -5,27 +5,25 @@ One batch is in flight at a time, and it is repeated unchanged. So the order hol
 
 import asyncio
 import collections
-import concurrent.futures
-import contextlib
 import contextvars
 import itertools
 import re
-import threading
+import time
 import weakref
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Iterable
 
+from . import _fork, _trace
 from ._binary import write_batch
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
-from ._http import Http, log, now, topic_path
-from ._wire import check_accepted
+from ._http import Http, log, topic_path
+from ._sent import Entry, Outcome
+from ._wire import read_places
 
-Outcome = asyncio.Future[None] | concurrent.futures.Future[None]
 BATCH_MESSAGES = 1000
 # Below the 1 MiB that nginx takes by default.
 BATCH_BYTES = 1000 * 1000
 # What a waiting message takes beside its bytes. Most of it is its future.
-OVERHEAD_BYTES = 1500
+OVERHEAD_BYTES = 300
 # One message may be the cause of these statuses. After a try in doubt they are no `Refused`, so such a batch is never split.
 _SPLITS = (400, 413)
 _NAMED = re.compile(r"^message (\d+): ")
@@ -33,57 +31,81 @@ _NAMED = re.compile(r"^message (\d+): ")
 _tasks = set[asyncio.Task[None]]()
 
 
-class Entry(NamedTuple):
-    written: bytes
-    outcome: Outcome
-    offered_at: float
-
-
 class Batcher:
-    """Any thread may call `offer`. Everything else runs on the client's event loop."""
+    """Any thread may call `offer`. Everything else runs on the client's event loop.
+
+    There is no lock, because the handler of a signal may flush while its thread is inside `offer`.
+    """
 
     def __init__(self, http: Http, topic: str, buffer_bytes: int, on_failure: Callable[["Batcher"], None]) -> None:
         check_range("buffer_bytes", buffer_bytes, 1, 1 << 40)
         self._http, self._topic, self._path = http, topic, topic_path(topic, "produce/batch")
         self._buffer_bytes, self._on_failure = buffer_bytes, on_failure
-        self._lock = threading.Lock()
+        self.is_closed = False
+        self._begin()
+
+    def _begin(self) -> None:
         self._waiting = collections.deque[Entry]()
         # What is left of the batch in flight. It has several parts after a split.
         self._parts = collections.deque[list[Entry]]()
-        self._used_bytes = self._offered = self._decided = 0
-        self._is_sending = self._is_closed = False
+        # Threads can lose an update of this number, so it begins anew whenever the buffer is empty.
+        self._used_bytes = 0
+        self._decided = 0
+        self._task: asyncio.Task[None] | None = None
+        # True if the task is sure to look at `_waiting` again.
+        self._is_sending = False
         self._progress = asyncio.Event()
         self._latest_failure: Exception | None = None
         # The first error that no flush has raised.
         self.failure: Exception | None = None
 
-    def offer(self, written: bytes, outcome: Outcome, loop: asyncio.AbstractEventLoop) -> bool:
-        """Takes a message, or returns false if the buffer is full."""
-        with self._lock:
-            if self._is_closed:
-                raise RuntimeError("the producer is closed")
-            if self._used_bytes >= self._buffer_bytes:
-                return False
-            self._http.check_open()
-            self._waiting.append(Entry(written, outcome, now()))
-            self._used_bytes += len(written) + OVERHEAD_BYTES
-            self._offered += 1
-            if not self._is_sending:
+    def after_fork(self) -> None:
+        """The messages in the buffer are the parent's to send."""
+        if self._task:
+            _fork.abandon(self._task)
+        unknown = OutcomeUnknown("the message was sent before a fork, and only the parent process learns its outcome")
+        for entry in itertools.chain(self._waiting, *self._parts):
+            entry.outcome = unknown
+        self._begin()
+
+    def offer(self, entry: Entry, size: int, loop: Callable[[], asyncio.AbstractEventLoop]) -> bool:
+        """Takes a message of `size` bytes, or returns false if the buffer is full."""
+        if self.is_closed:
+            raise RuntimeError("the producer is closed")
+        if self._used_bytes >= self._buffer_bytes:
+            return False
+        self._used_bytes += size + OVERHEAD_BYTES
+        self._waiting.append(entry)
+        if self.is_closed:
+            raise OutcomeUnknown("the producer was closed while it took the message")
+        if not self._is_sending:
+            try:
                 self._is_sending = True
-                # A batch belongs to the trace of none of its senders.
-                loop.call_soon_threadsafe(self._start, context=contextvars.Context())
-            return True
+                # A batch must not inherit the trace of the sender that happens to be first.
+                loop().call_soon_threadsafe(self._start, context=contextvars.Context())
+            except BaseException:
+                self._is_sending = False
+                raise
+        return True
 
     async def room(self) -> None:
-        while self._used_bytes >= self._buffer_bytes:
+        self._start()
+        while self._used_bytes >= self._buffer_bytes and self._task:
+            await self._progress.wait()
+        if not self._task:
+            self._used_bytes = 0
+
+    async def drain(self) -> None:
+        """Waits for the outcome of the messages that were offered so far."""
+        offered = self._decided + sum(map(len, self._parts)) + len(self._waiting)
+        self._start()
+        while self._decided < offered:
             await self._progress.wait()
 
     async def flush(self) -> None:
-        """Waits for the messages that were offered so far, and raises the first error since the last flush."""
-        offered = self._offered
+        """Like `drain`, and raises the first error since the last flush."""
         before = self._latest_failure
-        while self._decided < offered:
-            await self._progress.wait()
+        await self.drain()
         failure, self.failure = self.failure, None
         if failure:
             raise failure
@@ -92,25 +114,31 @@ class Batcher:
             raise self._latest_failure
 
     async def close(self) -> None:
-        with self._lock:
-            self._is_closed = True
+        self.is_closed = True
         await self.flush()
 
     def _start(self) -> None:
-        task = asyncio.create_task(self._send_all())
-        _tasks.add(task)
-        task.add_done_callback(self._ended)
+        if self._task:
+            return
+        self._is_sending = False
+        if self._waiting:
+            self._is_sending = True
+            self._task = asyncio.create_task(self._send_all(), context=contextvars.Context())
+            _tasks.add(self._task)
+            self._task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         """A task that is cancelled before its first step runs none of its code, so the clean-up is here."""
         _tasks.discard(task)
+        self._task = None
         if task.cancelled():
-            with self._lock:
-                self._put_parts_back()
-                rest = list(self._waiting)
-                self._waiting.clear()
-                self._is_sending = False
-            self._decide(rest, OutcomeUnknown("the event loop has ended before the producer was flushed"))
+            self._put_parts_back()
+            rest = [self._waiting.popleft() for _ in range(len(self._waiting))]
+            self._fail(rest, OutcomeUnknown("the event loop has ended before the producer was flushed"))
+        if not self._waiting:
+            self._used_bytes = 0
+        self._start()
+        self._note_progress()
 
     async def _send_all(self) -> None:
         while batch := self._next_batch():
@@ -120,34 +148,34 @@ class Batcher:
 
     def _next_batch(self) -> list[Entry]:
         batch, size = list[Entry](), 0
-        with self._lock:
-            while self._waiting and len(batch) < BATCH_MESSAGES:
-                size += len(self._waiting[0].written)
-                if batch and size > BATCH_BYTES:
-                    break
-                batch.append(self._waiting.popleft())
-            self._is_sending = bool(batch)
+        for _ in range(min(len(self._waiting), BATCH_MESSAGES)):
+            size += len(self._waiting[0].written)
+            if size > BATCH_BYTES and batch:
+                break
+            batch.append(self._waiting.popleft())
         return batch
 
     async def _send_part(self) -> None:
-        body = write_batch([entry.written for entry in self._parts[0]])
+        part = self._parts[0]
         try:
-            answer = await self._http.request("POST", self._path, None, body, success=(202,), with_key=True)
-            check_accepted(answer, len(self._parts[0]))
+            body = write_batch([entry.written for entry in part])
+            with _trace.sending(self._topic, [entry.parent for entry in part]):
+                answer = await self._http.request("POST", self._path, None, body, success=(202,), with_key=True)
+            places = read_places(answer, len(part))
         except Refused as refusal:
-            part = self._parts.popleft()
+            self._parts.popleft()
             if refusal.status in _SPLITS and len(part) > 1:
                 self._parts.extendleft(reversed(_split(part, refusal.reason)))
             else:
                 # The number is a place in a batch that the caller has never seen.
-                self._decide(part, Refused(refusal.status, _NAMED.sub("", refusal.reason)))
+                self._fail(part, Refused(refusal.status, _NAMED.sub("", refusal.reason)))
         except (Unavailable, OutcomeUnknown) as error:
-            self._decide(self._parts.popleft(), error)
+            self._fail(self._parts.popleft(), error)
             self._give_up_overdue(error)
         except Exception as error:  # noqa: BLE001 - The senders get it.
-            self._decide(self._parts.popleft(), error)
+            self._fail(self._parts.popleft(), error)
         else:
-            self._decide(self._parts.popleft(), None)
+            self._decide(self._parts.popleft(), places)
 
     def _put_parts_back(self) -> None:
         while self._parts:
@@ -155,32 +183,36 @@ class Batcher:
 
     def _give_up_overdue(self, cause: NaradError) -> None:
         """Fails what has waited behind a batch for the whole timeout. Otherwise a close would take a timeout for each batch."""
-        with self._lock:
-            self._put_parts_back()
-            overdue = list[Entry]()
-            while self._waiting and now() - self._waiting[0].offered_at >= self._http.timeout:
-                overdue.append(self._waiting.popleft())
-        if overdue:
-            self._decide(overdue, Unavailable(f"the message was not sent, because an earlier one has failed: {cause}"))
+        self._put_parts_back()
+        overdue = list[Entry]()
+        while self._waiting and time.monotonic() - self._waiting[0].offered_at >= self._http.timeout:
+            overdue.append(self._waiting.popleft())
+        self._fail(overdue, Unavailable(f"the message was not sent, because an earlier one has failed: {cause}"))
 
-    def _decide(self, entries: list[Entry], failure: Exception | None) -> None:
-        if failure:
-            log.error("%d messages for %s have failed: %s", len(entries), self._topic, failure)
+    def _fail(self, entries: list[Entry], failure: Exception) -> None:
+        if entries:
             self.failure = self.failure or failure
             self._latest_failure = failure
             self._on_failure(self)
-        for entry in entries:
-            # The sender may have cancelled its future. The message is sent all the same.
-            with contextlib.suppress(asyncio.InvalidStateError, concurrent.futures.InvalidStateError):
-                if failure:
-                    entry.outcome.set_exception(failure)
-                    # It is logged above, so asyncio need not log it for each message.
-                    entry.outcome.exception()
-                else:
-                    entry.outcome.set_result(None)
-        with self._lock:
-            self._used_bytes -= sum(len(entry.written) + OVERHEAD_BYTES for entry in entries)
-            self._decided += len(entries)
+            try:
+                log.error("%d messages for %s have failed: %s", len(entries), self._topic, failure)
+            finally:
+                self._decide(entries, [failure] * len(entries))
+
+    def _decide(self, entries: list[Entry], outcomes: Iterable[Outcome]) -> None:
+        freed = len(entries) * OVERHEAD_BYTES
+        for entry, outcome in zip(entries, outcomes, strict=True):
+            freed += len(entry.written)
+            # The program may keep the future for long.
+            entry.written = b""
+            entry.outcome = outcome
+            if notify := entry.notify:
+                notify()
+        self._used_bytes -= freed
+        self._decided += len(entries)
+        self._note_progress()
+
+    def _note_progress(self) -> None:
         self._progress.set()
         self._progress.clear()
 
@@ -198,23 +230,46 @@ class Batchers:
 
     def __init__(self, http: Http) -> None:
         self._http = http
-        self._all = weakref.WeakSet[Batcher]()
+        # Unlike a `WeakSet`, it can be copied while another thread adds to it.
+        self._all = weakref.WeakValueDictionary[int, Batcher]()
         # Keeps one producer with an error that no flush has raised, so that `close` can raise it.
         self._failed: Batcher | None = None
+        self._is_closed = False
+        self.failures = 0
+        _fork.register(self)
+
+    def _each(self) -> list[Batcher]:
+        return [batcher for reference in self._all.valuerefs() if (batcher := reference())]
+
+    def after_fork(self) -> None:
+        for batcher in self._each():
+            batcher.after_fork()
 
     def add(self, topic: str, buffer_bytes: int) -> Batcher:
         batcher = Batcher(self._http, topic, buffer_bytes, self._keep)
-        self._all.add(batcher)
+        self._all[id(batcher)] = batcher
+        batcher.is_closed |= self._is_closed
         return batcher
 
     def _keep(self, batcher: Batcher) -> None:
+        self.failures += 1
         if not (self._failed and self._failed.failure):
             self._failed = batcher
 
+    def refuse_more(self) -> None:
+        """Any thread may call it."""
+        self._is_closed = True
+        for batcher in self._each():
+            batcher.is_closed = True
+
+    async def drain(self) -> None:
+        await asyncio.gather(*(batcher.drain() for batcher in self._each()))
+
     async def close(self) -> None:
         """Closes the producers and then the connections. Raises the first error of a producer."""
+        self.refuse_more()
         try:
-            outcomes = await asyncio.gather(*(batcher.close() for batcher in list(self._all)), return_exceptions=True)
+            outcomes = await asyncio.gather(*(batcher.flush() for batcher in self._each()), return_exceptions=True)
         finally:
             await self._http.close()
         for outcome in outcomes:

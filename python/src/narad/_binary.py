@@ -13,6 +13,8 @@ _KEY, _HEADERS, _PARTITION, _AFTER, _AT = 1, 2, 4, 8, 16
 _NULL = 0xFFFFFFFF
 _U32, _U64 = struct.Struct(">I"), struct.Struct(">Q")
 _BATCH_HEAD, _LIST_HEAD = struct.Struct(">4sIq"), struct.Struct(">4sIqB")
+# The flags of a message, and the length of what follows.
+_FIRST_FIELD = struct.Struct(">BI").pack
 # A message of a list, up to the length of its receipt handle.
 _PLACE = struct.Struct(">IQqII")
 
@@ -36,12 +38,19 @@ def write_content(
     return b"%c%b%b" % (flags, fields, _sized(payload))
 
 
+def write_plain(key: bytes | None, payload: bytes) -> bytes:
+    """Like `write_content`, for the most common message."""
+    if key:
+        return b"".join((_FIRST_FIELD(_KEY, len(key)), key, _U32.pack(len(payload)), payload))
+    return _FIRST_FIELD(0, len(payload)) + payload
+
+
 def _sized(data: bytes | None) -> bytes:
     return _U32.pack(_NULL) if data is None else _U32.pack(len(data)) + data
 
 
-def write_batch(contents: list[bytes]) -> bytes:
-    return b"".join([_BATCH_HEAD.pack(BATCH, len(contents), -1), *contents])
+def write_batch(contents: list[bytes], expected_offset: int = -1) -> bytes:
+    return b"".join([_BATCH_HEAD.pack(BATCH, len(contents), expected_offset), *contents])
 
 
 def read_list(topic: str, body: bytes) -> tuple[list[tuple[Message, str]], dict[str, Any]]:

@@ -22,6 +22,16 @@ class Refused(NaradError):
         return f"{self.reason} (HTTP {self.status})"
 
 
+class WrongOffset(Refused):
+    """An append has expected another offset, and nothing is stored. Read what is new, and decide again."""
+
+    def __init__(self, reason: str, next_offset: int) -> None:
+        super().__init__(409, reason)
+        self.args = (reason, next_offset)
+        self.next_offset = next_offset
+        """The offset at which the partition continues."""
+
+
 class Unavailable(NaradError):
     """The broker was away or busy until the timeout, and has changed nothing. Try again later."""
 

@@ -17,8 +17,8 @@ from typing import Any
 
 import aiohttp
 
-from . import _binary
-from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
+from . import _binary, _fork, _trace
+from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, WrongOffset, check_range
 from ._resolver import Resolver
 from ._wire import not_a_broker
 
@@ -95,11 +95,12 @@ class Http:
         self._tls = _tls(ca_file, client_cert) if parts.scheme == "https" else None
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
-        # True once the broker has refused a binary batch.
+        _fork.register(self)
 
-    def check_open(self) -> None:
-        if self._is_closed:
-            raise RuntimeError("the client is closed")
+    def after_fork(self) -> None:
+        if self._session:
+            _fork.abandon(self._session)
+        self._session = None
 
     async def close(self) -> None:
         self._is_closed = True
@@ -123,20 +124,22 @@ class Http:
         """
         timeout = self.timeout
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
-        key = uuid.uuid4().hex if with_key else None
+        headers = _trace.current()
+        if with_key:
+            headers["Idempotency-Key"] = uuid.uuid4().hex
         while True:
             try:
                 limit = min(max(deadline - now(), LAST_TRY_TIMEOUT), TRY_TIMEOUT)
-                return await self.once(method, path, query, body, success=success, key=key, timeout=limit)
+                return await self.once(method, path, query, body, success=success, headers=headers, timeout=limit)
             except NaradError as error:
                 if may_be_done and not (isinstance(error, Refused) and error.status in decisive):
                     raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat has failed: {error}") from error
                 raise
             except Transient as failure:
                 may_be_done |= failure.may_be_done and method != "GET"
-                if key and failure.status == 503 and not may_be_done:
+                if with_key and failure.status == 503 and not may_be_done:
                     # In a cluster, this key picks the partition of messages without a key. Another can avoid one that is away.
-                    key = uuid.uuid4().hex
+                    headers["Idempotency-Key"] = uuid.uuid4().hex
                 if now() + failure.retry_after < deadline:
                     await asyncio.sleep(min(pauses.after(failure), deadline - now()))
                     # A process that was paused must not repeat a key that the broker has forgotten.
@@ -154,14 +157,15 @@ class Http:
         body: bytes | None,
         *,
         success: tuple[int, ...] = (200,),
-        key: str | None = None,
+        headers: Mapping[str, str] | None = None,
         timeout: float,
     ) -> bytes:
         """Returns the body of an answer whose status is among `success`. Raises `Transient` if another try may succeed.
 
         Any other success comes from something else than the broker, such as a proxy that shows a page. The caller checks the body.
         """
-        self.check_open()
+        if self._is_closed:
+            raise RuntimeError("the client is closed")
         if not self._session:
             connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0, resolver=Resolver())
             self._session = aiohttp.ClientSession(
@@ -171,9 +175,8 @@ class Http:
                 timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             )
         url = f"{self._url}/v1/{path}"
-        headers = {"Content-Type": _binary.MEDIA_TYPE if body and body.startswith(_binary.BATCH) else "application/json"}
-        if key:
-            headers["Idempotency-Key"] = key
+        media_type = _binary.MEDIA_TYPE if body and body.startswith(_binary.BATCH) else "application/json"
+        headers = {"Content-Type": media_type, **(headers or {})}
         try:
             async with (
                 asyncio.timeout(timeout),
@@ -206,6 +209,8 @@ class Http:
             retry_after = _seconds(answer.headers.get("Retry-After", ""))
             cause = f"{method} {url}: HTTP {answer.status}: {said or answer.reason}"
             raise Transient(cause, may_be_done=may_be_done, retry_after=retry_after, status=answer.status)
+        if said and answer.status == 409 and "next_offset" in (fields := json.loads(text)):
+            raise WrongOffset(said, fields["next_offset"])
         raise (Refused if said else RefusedByProxy)(answer.status, reason)
 
 

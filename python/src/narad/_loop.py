@@ -1,63 +1,128 @@
-"""The thread on which a blocking client runs its coroutines."""
+"""The thread on which a blocking client runs its coroutines. It never runs a handler or a callback of the program."""
 
 import asyncio
-import concurrent.futures
-import os
+import contextlib
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
+
+from . import _exit, _fork, _threads
+from ._callbacks import Callbacks
+from ._http import now
 
 Result = TypeVar("Result")
 
 
 class LoopThread:
-    """Starts at its first use, so that a server can make a client and then fork."""
+    """Starts at its first use in each process."""
 
-    def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._running: tuple[asyncio.AbstractEventLoop, threading.Thread, int] | None = None
+    def __init__(self, timeout: float) -> None:
+        self.callbacks = Callbacks(timeout)
+        self._timeout = timeout
+        self._lock = _threads.real_lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._on_end: Callable[[], object] = lambda: None
         self.is_closed = False
+        _fork.register(self)
+
+    def after_fork(self) -> None:
+        if self._loop:
+            _fork.abandon(self._loop, asyncio.all_tasks(self._loop))
+        self._lock = _threads.real_lock()
+        self._loop = None
+        self.callbacks = Callbacks(self._timeout)
 
     def is_running(self) -> bool:
-        return not self.is_closed and self._running is not None and self._running[2] == os.getpid()
+        return not self.is_closed and self._loop is not None
 
     def loop(self) -> asyncio.AbstractEventLoop:
         if self.is_closed:
             raise RuntimeError("the client is closed")
-        with self._lock:
-            if not self._running:
-                loop = asyncio.new_event_loop()
-                self._running = loop, threading.Thread(target=loop.run_forever, name="narad-client", daemon=True), os.getpid()
-                self._running[1].start()
-        if self._running[2] != os.getpid():
-            raise RuntimeError("this client was used before a fork: make a new one in the child process")
-        return self._running[0]
+        if not self._loop:
+            _exit.prepare()
+            with self._lock:
+                self._loop = self._loop or self._start()
+        return self._loop
+
+    def _start(self) -> asyncio.AbstractEventLoop:
+        def run() -> None:
+            try:
+                # gevent ties a socket to the thread that makes it.
+                made.append(loop := asyncio.new_event_loop())
+            except Exception as error:  # noqa: BLE001 - The caller gets it.
+                made.append(error)
+                return
+            finally:
+                is_made.release()
+            try:
+                loop.run_forever()
+                loop.run_until_complete(_end_tasks())
+                loop.close()
+            finally:
+                self._on_end()
+
+        made = list[asyncio.AbstractEventLoop | Exception]()
+        is_made = _threads.real_lock()
+        is_made.acquire()
+        _threads.start_real_thread("narad-client", run)
+        is_made.acquire()
+        if isinstance(made[0], Exception):
+            raise made[0]
+        return made[0]
+
+    def check_may_wait(self) -> None:
+        """The handlers of `logging` are the only code of the program that gets onto this thread."""
+        if self._loop and asyncio._get_running_loop() is self._loop:
+            raise RuntimeError("a handler of the logger `narad` must not wait for the client that logs")
 
     def run(self, work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+        def start() -> None:
+            tasks.append(loop.create_task(work()))
+            tasks[0].add_done_callback(lambda _: hand_over(is_done.set))
+
+        self.check_may_wait()
         loop = self.loop()
-        if self._running and self._running[1] is threading.current_thread():
-            raise RuntimeError("the callback of a future must not wait for its own client")
-        future = asyncio.run_coroutine_threadsafe(work(), loop)
+        tasks = list[asyncio.Task[Result]]()
+        is_done = threading.Event()
+        hand_over = _threads.handover()
+        loop.call_soon_threadsafe(start)
         try:
             # Python runs a signal's handler only when the main thread wakes, and another thread may have got the signal.
-            while not concurrent.futures.wait([future], 0.5).done:
+            while not (is_done.wait(0.5) or loop.is_closed()):
                 pass
-            return future.result()
-        finally:
-            future.cancel()
+        except BaseException:
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(lambda: tasks[0].cancel())
+            raise
+        if not tasks or not tasks[0].done() or tasks[0].cancelled():
+            raise RuntimeError("the client is closed")
+        return tasks[0].result()
+
+    def run_until_quiet(self, drain: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Runs `drain` and the callbacks that it makes due, in turn, because they may send more. That ends after the timeout."""
+        deadline = now() + self._timeout
+        while self.is_running():
+            before = self.callbacks.finished
+            self.run(drain)
+            self.callbacks.wait()
+            if self.callbacks.finished == before or now() > deadline:
+                return
 
     def close(self) -> None:
-        was_running, self.is_closed = self.is_running(), True
-        if was_running and self._running:
-            loop, thread, _ = self._running
-            asyncio.run_coroutine_threadsafe(_end_tasks(), loop).result()
-            loop.call_soon_threadsafe(loop.stop)
-            thread.join()
-            loop.close()
+        self.callbacks.close()
+        with self._lock:
+            was_running = self.is_running()
+            self.is_closed = True
+        if was_running and self._loop:
+            has_ended = threading.Event()
+            hand_over = _threads.handover()
+            self._on_end = lambda: hand_over(has_ended.set)
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            while not has_ended.wait(0.5):
+                pass
 
 
 async def _end_tasks() -> None:
-    """Without this, a call of another thread would wait for ever."""
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     for task in tasks:
         task.cancel()

@@ -1,8 +1,15 @@
-"""A message as a handler or a replay gets it."""
+"""A message as a handler or a replay gets it, and the place that its sender learns."""
 
 import dataclasses
 import json
-from typing import Any
+from typing import Any, NamedTuple
+
+
+class Stored(NamedTuple):
+    """Where a sent message is. Both fields are -1 if the broker has stored it, but no longer knew its place at a repeat."""
+
+    partition: int
+    offset: int
 
 
 @dataclasses.dataclass(slots=True, kw_only=True)

@@ -4,11 +4,12 @@ import datetime
 import json
 from collections.abc import Mapping
 
-from ._binary import Header, write_content
+from ._binary import Header, write_content, write_plain
 from ._errors import check_range
 from ._wire import unix_ms
 
 LONGEST_DELAY = 365 * 24 * 3600
+_BUFFERS = (bytes, bytearray, memoryview)
 _encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
 
 
@@ -27,14 +28,20 @@ def write_message(
         if payload is not None or not key:
             raise ValueError("a tombstone needs a key, and None as its payload")
         content = None
+    elif type(payload) is bytes:
+        content = payload
     elif isinstance(payload, str):
         content = payload.encode()
-    elif isinstance(payload, bytes | bytearray | memoryview):
+    elif isinstance(payload, _BUFFERS):
         content = bytes(payload)
     elif payload is None:
         raise TypeError("payload is None: pass tombstone=True to delete a key, or b'null' for the JSON value")
     else:
         content = _encode(payload).encode()
+    if key is not None:
+        key = _bytes("key", key)
+    if content and not headers and delay is None and deliver_at is None and partition is None:
+        return write_plain(key, content)
     after_ms = at_ms = None
     if delay is not None:
         check_range("delay", delay, 0, LONGEST_DELAY)
@@ -45,7 +52,7 @@ def write_message(
         at_ms = max(unix_ms("deliver_at", deliver_at), 0)
     if partition is not None and not (isinstance(partition, int) and 0 <= partition < 1 << 32):
         raise ValueError(f"partition must be a whole number from 0 on, not {partition!r}")
-    return write_content(_bytes("key", key), _headers(headers) if headers else [], partition, after_ms, at_ms, content)
+    return write_content(key, _headers(headers) if headers else [], partition, after_ms, at_ms, content)
 
 
 def _bytes(what: str, value: object) -> bytes | None:

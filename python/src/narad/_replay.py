@@ -1,50 +1,76 @@
 """Reads stored messages without leases. It never skips an offset in silence, unless compaction has removed it."""
 
+import asyncio
 import collections
 import datetime
 from typing import Any, Self
 
 from . import _topics
 from ._errors import MessagesMissing, Refused, Unavailable
-from ._http import Http, Query, topic_path
+from ._http import Http, Query, now, topic_path
 from ._message import Message
 from ._wire import read_messages, read_object, unix_ms
 
 RUN = 1000
+# How often a replay that follows several partitions looks for new messages, in seconds. For one, the broker waits instead.
+LOOK_AGAIN = 0.1
 
 
 class Replay:
     """The messages, for `async for`. Unlike a generator, it goes on after it has raised an error."""
 
-    def __init__(self, http: Http, topic: str, partition: int | None, offset: int | None, since: datetime.datetime | None) -> None:
+    def __init__(
+        self, http: Http, topic: str, partition: int | None, offset: int | None, since: datetime.datetime | None, follow: bool
+    ) -> None:
         if offset is not None and (partition is None or since is not None):
             raise ValueError("offset needs a partition, and excludes since")
         self._http, self._topic = http, topic
         self._selected = {} if partition is None else {"partition": partition}
         self._since_ms = None if since is None else unix_ms("since", since)
-        # The stats of the partitions that are left, from the start of the replay. `_at` is the next offset in the first of them.
-        self._left: collections.deque[dict[str, Any]] | None = None
-        self._at = self._offset = offset
+        self._follow = follow
+        self._topic_id: str | None = None
+        # A round reads each partition up to the end that it had when the round began. These are the stats of those that are left.
+        self._left = collections.deque[dict[str, Any]]()
+        # The next offset in each partition.
+        self._at = {} if partition is None or offset is None else {partition: offset}
         self.fetched = collections.deque[Message | MessagesMissing]()
 
     async def fetch(self) -> None:
         """Fills `fetched`, unless the replay is at its end. After an error, the next call repeats the step that has failed."""
-        if self._left is None:
-            self._left = collections.deque((await _topics.get(self._http, self._topic, **self._selected))["partition_stats"])
-        while self._left and not self.fetched:
-            partition = self._left[0]["index"]
-            if "high_watermark" not in self._left[0]:
-                self._left[0] = await self._stats(partition)
-            if self._at is None:
-                self._at = await self._start(partition)
-            end = _end(self._left[0])
-            if self._offset is not None and self._offset > end:
-                raise Refused(409, f"offset {self._offset} lies beyond the end of partition {partition}, which is {end}")
-            if self._at < end:
-                self._at = await self._read(partition, self._at, end)
+        while not self.fetched:
+            if self._left:
+                await self._step()
+            elif self._topic_id is None or self._follow:
+                await self._begin_round()
             else:
-                self._left.popleft()
-                self._at = None
+                return
+
+    async def _begin_round(self) -> None:
+        topic = await _topics.get(self._http, self._topic, **self._selected)
+        if self._topic_id not in (None, topic["id"]):
+            raise Refused(404, f"the topic {self._topic} was deleted, and another has its name")
+        self._topic_id = topic["id"]
+        partitions = topic["partition_stats"]
+        self._left += [stats for stats in partitions if "high_watermark" not in stats or self._at.get(stats["index"]) != _end(stats)]
+        if self._follow and not self._left:
+            asked_at = now()
+            if len(partitions) == 1:
+                await self._read(partitions[0]["index"], RUN)
+            if not self.fetched:
+                await asyncio.sleep(asked_at + LOOK_AGAIN - now())
+
+    async def _step(self) -> None:
+        partition = self._left[0]["index"]
+        if "high_watermark" not in self._left[0]:
+            self._left[0] = await self._stats(partition)
+        end = _end(self._left[0])
+        if partition not in self._at:
+            self._at[partition] = await self._start(partition)
+        elif self._at[partition] > end:
+            raise Refused(409, f"offset {self._at[partition]} lies beyond the end of partition {partition}, which is {end}")
+        has_read = self._at[partition] < end and await self._read(partition, min(RUN, end - self._at[partition]))
+        if not has_read or self._at[partition] >= end:
+            self._left.popleft()
 
     def take(self, at_end: type[Exception]) -> Message:
         if not self.fetched:
@@ -60,9 +86,10 @@ class Replay:
         await self.fetch()
         return self.take(StopAsyncIteration)
 
-    async def _read(self, partition: int, at: int, end: int) -> int:
-        """Adds one run of messages to `fetched`, and returns the next offset."""
-        query: Query = {"partition": partition, "offset": at, "max": min(RUN, end - at), "wait": "1s"}
+    async def _read(self, partition: int, most: int) -> bool:
+        """Adds one run of messages to `fetched`. Returns false if the partition has no more."""
+        at = self._at[partition]
+        query: Query = {"partition": partition, "offset": at, "max": most, "wait": "1s"}
         answer = await self._http.request("GET", topic_path(self._topic, "consume"), query)
         messages, rest = read_messages(self._topic, answer)
         is_compacted = rest["compacted"]
@@ -73,7 +100,8 @@ class Replay:
             at = message.offset + 1
         if rest["next_offset"] > at and not is_compacted:
             self.fetched.append(MessagesMissing(self._topic, partition, at, rest["next_offset"]))
-        return int(rest["next_offset"]) if messages else end
+        self._at[partition] = max(at, rest["next_offset"])
+        return bool(messages)
 
     async def _start(self, partition: int) -> int:
         if self._since_ms is None:

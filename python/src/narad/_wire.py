@@ -1,6 +1,7 @@
 """Reads the answers of the broker. It never changes a byte of a payload."""
 
 import datetime
+import itertools
 import json
 import struct
 from typing import Any
@@ -8,6 +9,9 @@ from typing import Any
 from . import _binary
 from ._errors import NaradError
 from ._message import Message
+
+# A partition and an offset.
+Place = tuple[int, int]
 
 
 def milliseconds(seconds: float) -> str:
@@ -35,10 +39,25 @@ def read_object(body: bytes, *fields: str) -> dict[str, Any]:
     return answer
 
 
-def check_accepted(body: bytes, messages: int) -> None:
-    """Raises an error unless the answer to a batch says that all its `messages` were accepted."""
-    if read_object(body, "accepted")["accepted"] != messages:
+def read_places(body: bytes, messages: int) -> list[Place]:
+    """Returns where each message of a batch is. Raises an error unless the answer says that all `messages` were accepted."""
+    answer = read_object(body, "accepted")
+    if answer["accepted"] != messages:
         raise not_a_broker(body)
+    if "stored" not in answer:
+        return [(-1, -1)] * messages
+    places = list[Place]()
+    try:
+        for run in answer["stored"]:
+            if run["count"] == 1:
+                places.append((run["partition"], run["offset"]))
+            else:
+                places += zip(itertools.repeat(run["partition"]), range(run["offset"], run["offset"] + min(run["count"], messages)))
+    except (LookupError, TypeError) as error:
+        raise not_a_broker(body) from error
+    if len(places) != messages:
+        raise not_a_broker(body)
+    return places
 
 
 def read_results(body: bytes, handles: int) -> list[dict[str, Any]]:

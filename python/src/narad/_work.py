@@ -1,20 +1,22 @@
 """The worker of both forms: it takes messages, hands them to a pool, and decides what becomes of each lease.
 
 A repeat is a message that was delivered before. It may have crashed a worker, and each crash uses up a delivery of all that the worker
-holds. So a repeat begins only while the worker holds no more repeats than it has handlers.
+holds. So a repeat begins only while the worker holds no more repeats than it has handlers, and it shares no batch with another message.
 """
 
 import asyncio
 import contextlib
 import dataclasses
 import datetime
-from collections.abc import Callable
+import operator
+import traceback
+from collections.abc import Callable, Iterable
 from typing import Literal
 
 from ._errors import LONGEST_LEASE, Reject, Retry, check_range
 from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, log, now, topic_path
-from ._leases import ACK, BATCH, UNTOUCHED, Job, Leases, reject, retry
-from ._pools import Pool, Report, WrongHandler
+from ._leases import ACK, BATCH, UNTOUCHED, Job, Leases, Verb, reject, retry
+from ._pools import Call, Pool, Report, WrongHandler
 from ._wire import milliseconds, read_messages, read_object, unix_ms
 
 Start = Literal["earliest", "latest"] | datetime.datetime
@@ -39,9 +41,11 @@ class Options:
     backoff: float
     max_backoff: float
     grace: float
+    size: int = 1
 
     def __post_init__(self) -> None:
         check_range("concurrency", self.concurrency, 1, 10_000)
+        check_range("size", operator.index(self.size), 1, BATCH)
         check_range("lease", 1 if self.lease is None else self.lease, 1, LONGEST_LEASE)
         check_range("backoff", self.backoff, 0, LONGEST_LEASE)
         check_range("max_backoff", self.max_backoff, 0, LONGEST_LEASE)
@@ -55,8 +59,9 @@ class Work:
 
     _pool: Pool
 
-    def __init__(self, http: Http, topic: str, options: Options, make_pool: Callable[[Report], Pool]) -> None:
-        self._http, self._topic, self._options, self._make_pool = http, topic, options, make_pool
+    def __init__(self, http: Http, topic: str, options: Options) -> None:
+        self._http, self._topic, self._options = http, topic, options
+        self.concurrency = options.concurrency
         self._group: Query = {} if options.group is None else {"group": options.group}
         self._query = dict(self._group)
         if options.start is not None:
@@ -67,8 +72,8 @@ class Work:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stops = self._signals = 0
         self._failure: BaseException | None = None
-        # The jobs that the pool has, oldest first.
-        self._in_pool = dict[Job, None]()
+        # The calls that the pool has, oldest first.
+        self._in_pool = dict[Call, None]()
         # A moving average of the seconds that a handler takes.
         self._job_seconds: float | None = None
         # True if the last answer suggests that the next messages are repeats.
@@ -102,13 +107,13 @@ class Work:
             self._fail(error)
         self._changed.set()
 
-    async def run(self) -> None:
+    async def run(self, make_pool: Callable[[Report], Pool]) -> None:
         if self._loop:
             raise RuntimeError("a worker runs only once")
         self._loop = asyncio.get_running_loop()
         if self._stops:
             return
-        self._pool = self._make_pool(self._finished)
+        self._pool = make_pool(self._finished)
         lease = self._loop.create_future()
         taking = asyncio.create_task(self._keep_taking(lease))
         settling = asyncio.create_task(self._leases.keep_settling())
@@ -128,10 +133,13 @@ class Work:
                 log.warning("the broker has not got the outcome of %d messages, which may come again", len(self._leases.held))
         finally:
             self._in_pool.clear()
-            self._pool.close()
-            for task in tasks:
-                task.cancel()
-            await asyncio.wait(tasks)
+            taking.cancel()
+            try:
+                await self._pool.close()
+            finally:
+                for task in tasks:
+                    task.cancel()
+                await asyncio.wait(tasks)
         if self._failure:
             raise self._failure
 
@@ -142,10 +150,15 @@ class Work:
                 await self._until(lambda: not self._in_pool or self._signals > 1)
         if self._in_pool:
             log.warning("%d handlers have not finished in time, and their messages come again", len(self._in_pool))
-        for job in self._in_pool:
-            self._leases.settle(job, retry(0))
+        unfinished = [job for call in self._in_pool for job in call]
         self._in_pool.clear()
-        self._pool.close()
+        # No other worker gets a message while its handler cleans up.
+        await self._pool.close()
+        self._settle(unfinished, retry(0))
+
+    def _settle(self, jobs: Iterable[Job], verb: Verb) -> None:
+        for job in jobs:
+            self._leases.settle(job, verb)
 
     async def _until(self, holds: Callable[[], object]) -> None:
         while not holds():
@@ -186,11 +199,12 @@ class Work:
 
     def _wanted(self) -> int:
         """Returns how many messages to ask for now."""
-        concurrency = self._options.concurrency
-        ahead = 0 if self._job_seconds is None else int(min(concurrency * AHEAD_SECONDS / max(self._job_seconds, 1e-6), AHEAD_JOBS))
-        room = concurrency + ahead - len(self._in_pool)
+        concurrency, size = self._options.concurrency, self._options.size
+        most = AHEAD_JOBS // size
+        ahead = 0 if self._job_seconds is None else int(min(concurrency * AHEAD_SECONDS / max(self._job_seconds, 1e-6), most))
+        room = (concurrency + ahead - len(self._in_pool)) * size
         # While all handlers have work, wait until a request is worth its cost.
-        return min(room, BATCH) if room >= max(min(ahead // 2, BATCH), 1) else 0
+        return min(room, BATCH // size * size) if room >= max(min(ahead * size // 2, BATCH), 1) else 0
 
     def _room_for_repeats(self) -> int:
         return self._options.concurrency - self._leases.repeats()
@@ -202,16 +216,15 @@ class Work:
         surplus = repeats[self._room_for_repeats() :] if repeats else []
         self._expects_repeats = bool(surplus) or len(repeats) == len(jobs)
         self._leases.held.update(jobs)
-        for job in surplus:
-            self._leases.settle(job, UNTOUCHED)
+        self._settle(surplus, UNTOUCHED)
         await self._leases.until(lambda: self._leases.held.isdisjoint(surplus))
         jobs = [job for job in jobs if not job.is_decided]
         if self._stopping.is_set():
-            for job in jobs:
-                self._leases.settle(job, UNTOUCHED)
+            self._settle(jobs, UNTOUCHED)
         else:
-            self._in_pool.update(dict.fromkeys(jobs))
-            self._pool.put(jobs)
+            calls = _calls(jobs, self._options.size)
+            self._in_pool.update(dict.fromkeys(calls))
+            self._pool.put(calls)
 
     def _backoff(self, deliveries: int) -> float:
         return min(self._options.backoff * 2.0 ** min(deliveries - 1, 64), self._options.max_backoff)
@@ -221,32 +234,43 @@ class Work:
         while True:
             await asyncio.sleep(STALE / 2)
             waiting = list(self._in_pool)[self._options.concurrency :]
-            if waiting and now() - waiting[0].taken_at >= STALE:
+            if waiting and now() - waiting[0][0].taken_at >= STALE:
                 self._job_seconds = None
                 self._give_back()
 
     def _give_back(self) -> None:
-        for job in self._pool.take_back():
-            del self._in_pool[job]
-            self._leases.settle(job, UNTOUCHED)
+        for call in self._pool.take_back():
+            del self._in_pool[call]
+            self._settle(call, UNTOUCHED)
         self._changed.set()
 
-    def _finished(self, job: Job, error: BaseException | None, seconds: float) -> None:
-        if job not in self._in_pool:
+    def _finished(self, call: Call, error: BaseException | None, seconds: float) -> None:
+        if call not in self._in_pool:
             return  # It has outlasted the grace.
-        del self._in_pool[job]
+        del self._in_pool[call]
         self._job_seconds = seconds if self._job_seconds is None else 0.9 * self._job_seconds + 0.1 * seconds
         self._changed.set()
         if error is None:
-            self._leases.settle(job, ACK)
+            self._settle(call, ACK)
         elif isinstance(error, Retry):
-            self._leases.settle(job, retry(error.after))
+            self._settle(call, retry(error.after))
         elif isinstance(error, Reject):
-            self._leases.settle(job, reject(str(error)))
+            # Of a batch, each message comes again alone, so that only the hopeless one is rejected.
+            self._settle(call, reject(str(error)) if len(call) == 1 else retry(0))
         elif isinstance(error, WrongHandler):
-            self._leases.settle(job, UNTOUCHED)
+            self._settle(call, UNTOUCHED)
             self._fail(error)
         else:
-            backoff = self._backoff(job.message.deliveries)
-            log.error("the handler has failed on %s, delivery %d; retry in %g s", job, job.message.deliveries, backoff, exc_info=error)
-            self._leases.settle(job, retry(backoff))
+            deliveries = call[0].message.deliveries
+            backoff = self._backoff(deliveries)
+            jobs = str(call[0]) if len(call) == 1 else f"{len(call)} messages from {call[0]} on"
+            log.error("the handler has failed on %s, delivery %d; retry in %g s", jobs, deliveries, backoff, exc_info=error)
+            reason = "".join(traceback.format_exception_only(error)).strip()
+            for job in call:
+                self._leases.fail(job, backoff, reason)
+
+
+def _calls(jobs: list[Job], size: int) -> list[Call]:
+    fresh = [job for job in jobs if not job.is_repeat]
+    alone: list[Call] = [(job,) for job in jobs if job.is_repeat]
+    return alone + [tuple(fresh[start : start + size]) for start in range(0, len(fresh), size)]
