@@ -37,7 +37,7 @@ class Awaiting:
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         def call(*arguments: Any, **options: Any) -> Any:
-            if name == "worker":
+            if name in ("worker", "batch_worker"):
                 topic, handler = arguments
                 arguments = (topic, lambda message: asyncio.to_thread(handler, message))
             result = getattr(self.inner, name)(*arguments, **options)

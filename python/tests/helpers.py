@@ -1,7 +1,12 @@
 """Steps that many tests take."""
 
+import subprocess
+import sys
+import threading
 import time
 from collections.abc import Callable, Iterable
+
+from relay import Answer, Relay, Request
 
 import narad
 
@@ -21,6 +26,28 @@ def stored(client: narad.Client, topic: str) -> list[object]:
 
 def is_settled(client: narad.Client, topic: str) -> bool:
     return all(partition["lag_messages"] == 0 for partition in client.topic(topic)["partition_stats"])
+
+
+def hold_answers(relay: Relay, then_each_takes: float = 0) -> threading.Event:
+    """No request reaches the broker until the event is set."""
+
+    def answer(request: Request) -> Answer | None:
+        if not go_on.wait(60):
+            return None
+        time.sleep(then_each_takes)
+        return relay.forward(request)
+
+    go_on = threading.Event()
+    relay.answer = answer
+    return go_on
+
+
+def run_program(program: str, *arguments: str) -> tuple[str, str]:
+    """Returns the output and the errors of a program, which must succeed."""
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program, *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout, done.stderr
 
 
 def until(holds: Callable[[], object]) -> None:

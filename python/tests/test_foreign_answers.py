@@ -13,9 +13,10 @@ import narad
 
 FOREIGN = "not an answer of a Narad broker"
 PAGES = [Answer(200, b"<html>Welcome</html>"), Answer(200), Answer(200, b'{"status":"maintenance"}'), Answer(202)]
+ALMOST = [b'{"accepted":0}', b'{"accepted":1,"stored":[]}', b'{"accepted":1,"stored":[1]}']
 
 
-@pytest.mark.parametrize("page", [*PAGES, Answer(204), Answer(200, b'{"accepted":1}'), Answer(202, b'{"accepted":0}')])
+@pytest.mark.parametrize("page", [*PAGES, Answer(204), Answer(200, b'{"accepted":1}'), *(Answer(202, body) for body in ALMOST)])
 def test_a_page_accepts_no_message(relay: Relay, relayed: narad.Client, page: Answer) -> None:
     relay.answer = lambda _: page
 

@@ -92,6 +92,56 @@ def test_a_cancelled_handler_is_a_retry_and_the_grace_cancels_a_slow_one(url: st
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("end", ["stop", "cancel"])
+def test_a_cancelled_handler_finishes_its_clean_up(url: str, topic: str, end: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        async def handle(_: narad.Message) -> None:
+            try:
+                worker.stop() if end == "stop" else run.cancel()
+                await asyncio.Event().wait()
+            finally:
+                # Longer than the rest of the stop.
+                await asyncio.sleep(0.3)
+                steps.append(f"{(await client.topic(topic))['partition_stats'][0]['leased_messages']} leased")
+
+        async with narad.AsyncClient(url) as client:
+            await client.producer(topic).send(1)
+            worker = client.worker(topic, handle, concurrency=1, lease=3600, grace=0)
+            run = asyncio.create_task(worker.run())
+            await asyncio.wait([run])
+            steps.append("cancelled" if run.cancelled() else f"returned {run.result()}")
+
+    monkeypatch.setattr("narad._pools.CLEAN_UP", 60)
+    steps = list[str]()
+
+    asyncio.run(main())
+
+    assert steps == ["1 leased", "returned None" if end == "stop" else "cancelled"]
+
+
+def test_a_clean_up_that_hangs_does_not_hold_up_the_stop(
+    url: str, topic: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        async def handle(_: narad.Message) -> None:
+            try:
+                worker.stop()
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.Event().wait()
+
+        async with narad.AsyncClient(url) as client, asyncio.timeout(60):
+            await client.producer(topic).send(1)
+            worker = client.worker(topic, handle, concurrency=1, grace=0)
+            await worker.run()
+
+    monkeypatch.setattr("narad._pools.CLEAN_UP", 0.01)
+
+    asyncio.run(main())
+
+    assert "1 cancelled handlers have not ended" in caplog.text
+
+
 def test_an_exit_in_an_async_handler_is_a_retry(url: str, topic: str) -> None:
     async def main() -> None:
         async def handle(message: narad.Message) -> None:

@@ -4,23 +4,15 @@ import asyncio
 import concurrent.futures
 import contextlib
 import datetime
-import threading
 import time
 
 import brokers
 import pytest
-from helpers import Connect, fill, stored, until
+from helpers import Connect, fill, hold_answers, stored, until
 from relay import Answer, Relay, Request
 from rig import free_port
 
 import narad
-
-
-def hold_answers(relay: Relay) -> threading.Event:
-    """No request reaches the broker until the event is set."""
-    go_on = threading.Event()
-    relay.answer = lambda request: relay.forward(request) if go_on.wait(60) else None
-    return go_on
 
 
 def send_as_one_batch(url: str, topic: str, payloads: list[object]) -> list[BaseException | None]:
@@ -70,6 +62,24 @@ def test_payloads_keys_and_headers_arrive_unchanged(client: narad.Client, topic:
     assert all((message.key, message.headers) == (b"\xfe", headers) for message in messages)
     assert (text.payload, text.key, text.headers) == (b"text", "ключ".encode(), {})
     assert (value.payload, value.key, value.topic, value.offset) == (b'{"a":[1,null]}', None, topic, 10)
+
+
+def test_each_future_has_the_place_of_its_message(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
+    client.create_topic(name, partitions=3)
+    go_on, producer = hold_answers(relay), relayed.producer(name)
+
+    futures = [producer.send(number, key=f"k{number // 3}" if number % 7 else None) for number in range(60)]
+    go_on.set()
+    producer.flush()
+
+    places = {message.json(): narad.Stored(message.partition, message.offset) for message in client.replay(name)}
+    assert [future.result() for future in futures] == [places[number] for number in range(60)]
+
+
+def test_a_repeat_without_a_place_is_a_success(relay: Relay, relayed: narad.Client) -> None:
+    relay.answer = lambda _: Answer(202, b'{"accepted":1}')
+
+    assert relayed.producer("any").send(1).result() == narad.Stored(partition=-1, offset=-1)
 
 
 def test_lost_answers_store_nothing_twice_and_keep_the_order(relay: Relay, relayed: narad.Client, client: narad.Client, name: str) -> None:
@@ -157,7 +167,7 @@ def test_a_full_buffer_makes_the_sender_wait(relay: Relay, relayed: narad.Client
         ahead.append(len(sent) - len(stored(client, topic)))
         return relay.forward(request)
 
-    relay.answer, ahead, sent = answer_one_by_one, list[int](), list[concurrent.futures.Future[None]]()
+    relay.answer, ahead, sent = answer_one_by_one, list[int](), list[concurrent.futures.Future[narad.Stored]]()
     producer = relayed.producer(topic, buffer_bytes=30_000)
 
     for number in range(20):

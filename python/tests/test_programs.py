@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from helpers import fill, is_settled, stored
+from helpers import fill, is_settled, stored, until
 
 import narad
 
@@ -63,6 +63,18 @@ def test_the_example_of_the_readme_is_a_whole_worker(form: str, client: narad.Cl
 
         assert (process.communicate(timeout=60), process.returncode) == (("", ""), 0)
     assert is_settled(client, name)
+
+
+def test_the_example_of_the_manual_runs_against_a_new_broker(url: str, name: str) -> None:
+    (example,) = re.findall(r"```python\n(.*?)```", (PACKAGE.parent / "docs/use/clients.md").read_text(), re.DOTALL)
+
+    with narad.Client(url) as client, started(example.replace("http://127.0.0.1:7942", url).replace('"mails"', repr(name))) as process:
+        until(lambda: process.poll() is not None or name in [topic["name"] for topic in client.topics()])
+        fill(client, name, [["ada"]])
+        until(lambda: is_settled(client, name))
+        process.terminate()
+
+        assert (process.communicate(timeout=60), process.returncode) == (("sending mail to ['ada']\n", ""), 0)
 
 
 def test_a_second_signal_ends_the_grace(form: str, client: narad.Client, url: str, topic: str) -> None:

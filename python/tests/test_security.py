@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from brokers import PASSWORD, certificate
 from forms import running
-from helpers import Connect, fill, until
+from helpers import Connect, fill, run_program, until
 from rig import Process, free_port
 
 import narad
@@ -44,6 +44,23 @@ def secured(program: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         yield Secured(f"https://{address}", {"ca_file": cert, "client_cert": client_cert}, token)
     finally:
         broker.end()
+
+
+def test_tls_works_with_gevent_and_after_a_fork(secured: Secured) -> None:
+    program = """
+from gevent import monkey
+monkey.patch_all()
+import os, sys, narad
+client = narad.Client(sys.argv[1], token=sys.argv[2], ca_file=sys.argv[3], client_cert=sys.argv[4])
+client.create_topic("forked", partitions=1)
+producer = client.producer("forked")
+if not os.fork():
+    producer.send(1)
+    sys.exit()
+os.waitpid(-1, 0)
+print(producer.send(2).result().offset)
+"""
+    assert run_program(program, secured.url, secured.token, *map(str, secured.tls.values())) == ("1\n", "")
 
 
 def test_a_token_works_over_tls(connect: Connect, secured: Secured, name: str) -> None:

@@ -1,5 +1,6 @@
 """Topics are created, read, changed, deleted and replayed."""
 
+import concurrent.futures
 import contextlib
 import datetime
 import json
@@ -95,6 +96,32 @@ def test_a_replay_ends_although_messages_keep_coming(client: narad.Client, topic
     copied = [producer.send(message.payload).result() for message in client.replay(topic)]
 
     assert len(copied) == 3
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_a_replay_that_follows_waits_for_more(
+    relay: Relay, relayed: narad.Client, client: narad.Client, name: str, partitions: int
+) -> None:
+    client.create_topic(name, partitions=partitions)
+    producer = client.producer(name)
+    producer.send("old", partition=0).result()
+    messages = relayed.replay(name, follow=True)
+    assert next(messages).payload == b"old"
+
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        relay.requests.clear()
+        waiting = thread.submit(next, messages)
+        until(lambda: len(relay.requests) >= 2)
+        producer.send("new", partition=partitions - 1)
+        assert waiting.result(60).payload == b"new"
+    client.change_topic(name, partitions=4)
+    producer.send("in a new partition", partition=3)
+    assert next(messages).payload == b"in a new partition"
+
+    client.delete_topic(name)
+    client.create_topic(name)
+    with pytest.raises(narad.Refused, match="was deleted"):
+        next(messages)
 
 
 def test_a_replay_names_deleted_messages(client: narad.Client, broker: brokers.Broker, topic: str) -> None:

@@ -107,6 +107,56 @@ def test_a_rejected_message_is_a_dead_letter_with_its_reason(client: narad.Clien
     assert (letter.json(), letter.headers["narad-dead-reason"]) == (1, "a&b=+ " + "ü" * 509)
 
 
+def test_the_last_error_of_a_handler_is_the_reason_of_its_dead_letter(client: narad.Client, url: str, topic: str) -> None:
+    def handle(message: narad.Message) -> None:
+        # The limit changes while the worker runs.
+        if message.deliveries == 2:
+            with narad.Client(url) as operator:
+                operator.change_topic(topic, max_deliveries=3)
+        raise ValueError(f"try {message.deliveries} & more")
+
+    client.create_topic(f"{topic}-dead", partitions=1)
+    client.change_topic(topic, dead_letter=f"{topic}-dead", max_deliveries=2)
+    fill(client, topic, [1])
+
+    with running(client.worker(topic, handle, backoff=0)):
+        until(lambda: is_settled(client, topic))
+
+    assert [letter.headers["narad-dead-reason"] for letter in client.replay(f"{topic}-dead")] == ["ValueError: try 3 & more"]
+
+
+def test_a_handler_for_batches_gets_lists(client: narad.Client, topic: str) -> None:
+    fill(client, topic, range(250))
+    batches = list[list[narad.Message]]()
+
+    with running(client.batch_worker(topic, batches.append, size=30)):
+        until(lambda: is_settled(client, topic))
+
+    assert sorted(message.json() for batch in batches for message in batch) == list(range(250))
+    assert max(map(len, batches)) == 30
+    with pytest.raises(ValueError, match="size"):
+        client.batch_worker(topic, batches.append, size=101)
+
+
+@pytest.mark.parametrize("error", [narad.Reject("bad"), ValueError("bad")])
+def test_a_bad_message_of_a_batch_dies_alone(client: narad.Client, topic: str, error: Exception) -> None:
+    def handle(batch: list[narad.Message]) -> None:
+        if 7 in (numbers := [message.json() for message in batch]):
+            raise error
+        done.extend(numbers)
+
+    client.create_topic(f"{topic}-dead", partitions=1)
+    client.change_topic(topic, dead_letter=f"{topic}-dead", max_deliveries=2)
+    fill(client, topic, range(12))
+    done = list[int]()
+
+    with running(client.batch_worker(topic, handle, backoff=0)):
+        until(lambda: is_settled(client, topic))
+
+    assert stored(client, f"{topic}-dead") == [7]
+    assert sorted(done) == [number for number in range(12) if number != 7]
+
+
 def test_a_reject_without_a_dead_letter_topic_is_a_retry_after_the_longest_pause(
     relay: Relay, relayed: narad.Client, client: narad.Client, topic: str, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -3,7 +3,7 @@
 import os
 from typing import Any
 
-import celery  # type: ignore[import-not-found]
+import celery  # type: ignore[import-untyped]
 
 QUEUE = "celery"
 

@@ -16,14 +16,14 @@ from . import _fork, _trace
 from ._binary import write_batch
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
 from ._http import Http, log, topic_path
-from ._sent import Entry, Outcome
+from ._sent import Entry, Outcome, is_seen
 from ._wire import read_places
 
 BATCH_MESSAGES = 1000
 # Below the 1 MiB that nginx takes by default.
 BATCH_BYTES = 1000 * 1000
-# What a waiting message takes beside its bytes. Most of it is its future.
-OVERHEAD_BYTES = 300
+# What a waiting message takes beside its bytes. Most of it is its future, if the program uses that.
+OVERHEAD_BYTES = 1500
 # One message may be the cause of these statuses. After a try in doubt they are no `Refused`, so such a batch is never split.
 _SPLITS = (400, 413)
 _NAMED = re.compile(r"^message (\d+): ")
@@ -88,10 +88,17 @@ class Batcher:
                 raise
         return True
 
+    def has_unseen_failure(self) -> bool:
+        """Returns true if neither a flush nor a future has told the program of the latest error."""
+        return bool(self.failure and self._latest_failure and not is_seen(self._latest_failure))
+
     async def room(self) -> None:
         self._start()
         while self._used_bytes >= self._buffer_bytes and self._task:
             await self._progress.wait()
+        # Lets the next request leave first, so that the broker works while the sender fills the buffer.
+        for _ in range(2):
+            await asyncio.sleep(0)
         if not self._task:
             self._used_bytes = 0
 
@@ -235,7 +242,6 @@ class Batchers:
         # Keeps one producer with an error that no flush has raised, so that `close` can raise it.
         self._failed: Batcher | None = None
         self._is_closed = False
-        self.failures = 0
         _fork.register(self)
 
     def _each(self) -> list[Batcher]:
@@ -252,9 +258,11 @@ class Batchers:
         return batcher
 
     def _keep(self, batcher: Batcher) -> None:
-        self.failures += 1
-        if not (self._failed and self._failed.failure):
+        if not (self._failed and self._failed.has_unseen_failure()):
             self._failed = batcher
+
+    def has_unseen_failure(self) -> bool:
+        return any(batcher.has_unseen_failure() for batcher in self._each())
 
     def refuse_more(self) -> None:
         """Any thread may call it."""

@@ -260,12 +260,11 @@ class Client:
             self._thread.close()
 
     def _finish(self) -> bool:
-        """Sends all messages, and takes no more. Returns false if one has failed meanwhile."""
-        failures = self._batchers.failures
+        """Sends all messages, and takes no more. Returns false if one has failed, and the program does not know it."""
         self._thread.run_until_quiet(self._batchers.drain)
         self._batchers.refuse_more()
         self._thread.run_until_quiet(self._batchers.drain)
-        return self._batchers.failures == failures
+        return not self._batchers.has_unseen_failure()
 
     def __enter__(self) -> Self:
         return self

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from typing import NoReturn
 
-# Each closes the producers of a client, and returns false if a message has failed meanwhile.
+# Each closes the producers of a client, and returns false if the program has not seen a failure.
 finishers = dict[Callable[[], bool], None]()
 # How long the main thread gets to end the process by the signal itself, in seconds.
 LAST_WAIT = 1.0
@@ -43,6 +43,9 @@ def _finish() -> bool:
 def _finish_and_exit(status: int) -> NoReturn:
     is_stored = False
     try:
+        # Celery sends SIGTERM to a process that is ending. Only the main thread may ignore it.
+        with contextlib.suppress(ValueError, SystemExit):
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
         is_stored = _finish()
     finally:
         _exit_at_once(status or int(not is_stored))

@@ -54,17 +54,14 @@ class LoopThread:
                 return
             finally:
                 is_made.release()
-            try:
-                loop.run_forever()
-                loop.run_until_complete(_end_tasks())
-                loop.close()
-            finally:
-                self._on_end()
+            loop.run_forever()
+            loop.run_until_complete(_end_tasks())
+            loop.close()
 
         made = list[asyncio.AbstractEventLoop | Exception]()
         is_made = _threads.real_lock()
         is_made.acquire()
-        _threads.start_real_thread("narad-client", run)
+        _threads.start_real_thread("narad-client", run, lambda: self._on_end())
         is_made.acquire()
         if isinstance(made[0], Exception):
             raise made[0]

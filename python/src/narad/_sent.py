@@ -15,6 +15,12 @@ from ._trace import Parent
 from ._wire import Place
 
 Outcome = Place | Exception
+_SEEN = "_narad_is_seen"
+
+
+def is_seen(failure: Exception) -> bool:
+    """Returns true if the program has waited for a blocking future with this error, or has given it a callback."""
+    return _SEEN in vars(failure)
 
 
 class Entry:
@@ -49,7 +55,7 @@ class Awaited(Entry):
         self.outcome = None
         self.future = future
 
-    def notify(self) -> None:  # type: ignore[override]
+    def notify(self) -> None:
         # The sender may have cancelled its future. The message is sent all the same.
         if not self.future.done():
             _complete(self.future, self.outcome)
@@ -103,7 +109,10 @@ class Sent(Entry, concurrent.futures.Future[Stored]):
         if not self.outcome:
             self._thread.check_may_wait()
             super().exception(timeout)
-        return self.outcome if isinstance(self.outcome, Exception) else None
+        if not isinstance(self.outcome, Exception):
+            return None
+        vars(self.outcome)[_SEEN] = True
+        return self.outcome
 
     def result(self, timeout: float | None = None) -> Stored:
         if error := self.exception(timeout):

@@ -25,17 +25,21 @@ def real_lock() -> threading.Lock:
     return lock
 
 
-def start_real_thread(name: str, run: Callable[[], None]) -> None:
-    def run_and_free_the_hub() -> None:
+def start_real_thread(name: str, run: Callable[[], None], on_end: Callable[[], object]) -> None:
+    """The interpreter must not exit between the end of `run` and `on_end`: it crashes if it stops a thread amid a switch of greenlets."""
+
+    def main() -> None:
         try:
             run()
+            if gevent := _gevent():
+                gevent.get_hub().destroy(destroy_loop=True)
         finally:
-            gevent.get_hub().destroy(destroy_loop=True)
+            on_end()
 
     if gevent := _gevent():
-        gevent.monkey.get_original("_thread", "start_new_thread")(run_and_free_the_hub, ())
+        gevent.monkey.get_original("_thread", "start_new_thread")(main, ())
     else:
-        threading.Thread(target=run, name=name, daemon=True).start()
+        threading.Thread(target=main, name=name, daemon=True).start()
 
 
 def handover() -> Handover:
