@@ -29,16 +29,25 @@ export async function health() {
   } catch (failure) {
     return { ready: false, problems: [{ text: failure.message, advice: "This page asks again every few seconds." }] }
   }
-  const problems = (answer.degraded ?? []).map((text) => {
-    const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? "The broker's log says more."
-    const topic = (/^([\w.-]+)(\/\d+)?: /.exec(text) ?? /^topic ([\w.-]+) is not served/.exec(text))?.[1]
-    return { text, advice, topic: ["bucket", "etcd", "metadata"].includes(topic) ? undefined : topic }
-  })
-  return { ready: true, problems }
+  return { ready: true, problems: (answer.degraded ?? []).map(problemOf) }
+}
+
+function problemOf(text) {
+  const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? "The broker's log says more."
+  const topic = (/^([\w.-]+)(\/\d+)?: /.exec(text) ?? /^topic ([\w.-]+) is not served/.exec(text))?.[1]
+  return { text, advice, topic: ["bucket", "etcd", "metadata"].includes(topic) ? undefined : topic }
+}
+
+/** Returns the problems of another node of a cluster, apart from the `known` ones. */
+function problemsOf({ id, status, status_error, node_status }, known) {
+  if (status === "dead") return [{ text: `Node ${id} is gone, with local partitions.`, advice: "Start it again with its disk." }]
+  if (status_error) return [{ text: `Node ${id}: ${status_error}`, advice: "Check the node and the network to it." }]
+  const others = (node_status?.degraded ?? []).filter((text) => !known.some((problem) => problem.text === text))
+  return others.map((text) => ({ ...problemOf(text), text: `Node ${id}: ${text}` }))
 }
 
 /** Lists the problems. */
-export function problemList({ problems }) {
+function problemList(problems) {
   return h("ul", { class: "problems" }, problems.map(({ text, advice, topic }) =>
     h("li", {}, h("strong", {}, text), h("p", {}, advice),
       topic && h("p", {}, h("a", { href: `#/topics/${encodeURIComponent(topic)}/settings` }, `Settings of ${topic}`)))))
@@ -48,10 +57,12 @@ export async function healthPage() {
   const view = h("div")
   const update = async () => {
     const found = await health()
-    const members = await get("v1/cluster/members").catch(() => null)
-    const node = members?.members[0]
+    const members = await get("v1/cluster/members", { query: { detail: true } }).catch(() => null)
+    // The first is the node that answers. Only admins see others.
+    const [node, ...others] = members?.members ?? []
+    const problems = [...found.problems, ...others.flatMap((other) => problemsOf(other, found.problems))]
     view.replaceChildren(
-      found.problems.length > 0 ? problemList(found) : h("p", { class: "empty" }, "Everything works."),
+      problems.length > 0 ? problemList(problems) : h("p", { class: "empty" }, "Everything works."),
       h("p", { class: "muted" }, node ? `Node ${node.id}, version ${node.version}. ` : "", "For alerts, use the metrics at /metrics."),
     )
   }

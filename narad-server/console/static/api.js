@@ -28,30 +28,30 @@ export const signOut = () => sessionStorage.removeItem(KEY)
 const stored = () => JSON.parse(sessionStorage.getItem(KEY) ?? "null")
 const store = (credentials) => sessionStorage.setItem(KEY, JSON.stringify(credentials))
 
-/** Sends a request. `path` is a list of segments, or text without user input. Returns the answer's JSON, or `null`. */
-export async function call(method, path, { query = {}, body, signal, exact = false } = {}) {
+/** Sends a request. `path` is a list of segments, or text without user input. Returns what `read` makes of the answer, or `null`. */
+export async function call(method, path, { query = {}, body, signal, accept = "application/json", read = readJson } = {}) {
   const segments = typeof path === "string" ? path : path.map(encodeURIComponent).join("/")
   const url = new URL(`../${segments}`, document.baseURI)
   for (const [name, value] of Object.entries(query)) {
     if (value !== undefined && value !== "") url.searchParams.set(name, value)
   }
   // The broker recognizes this header, and then lets the page ask for the password instead of the browser.
-  const headers = { "Narad-Console": "1" }
+  const headers = { "Narad-Console": "1", Accept: accept }
   const credentials = stored()
   if (credentials) headers.Authorization = credentials.authorization
-  let response, text
+  let response, bytes
   try {
     response = await fetch(url, { method, headers, signal, cache: "no-store", body: body && JSON.stringify(body) })
-    text = await response.text()
+    bytes = await response.arrayBuffer()
   } catch (error) {
     if (error.name === "AbortError") throw error
     throw new Failure(0, "The broker does not answer.")
   }
   if (response.status === 401) document.dispatchEvent(new CustomEvent("unauthorized"))
-  if (!response.ok) throw new Failure(response.status, reason(response, text))
+  if (!response.ok) throw new Failure(response.status, reason(response, bytes))
   if (response.status === 204) return null
   try {
-    return exact ? parseExactly(text) : JSON.parse(text)
+    return read(bytes)
   } catch {
     throw new Failure(0, FOREIGN)
   }
@@ -60,9 +60,12 @@ export async function call(method, path, { query = {}, body, signal, exact = fal
 export const get = (path, options) => call("GET", path, options)
 export const post = (path, body, options) => call("POST", path, { ...options, body })
 
-function reason(response, text) {
+const readJson = (bytes) => JSON.parse(new TextDecoder().decode(bytes))
+export const readExactly = (bytes) => parseExactly(new TextDecoder().decode(bytes))
+
+function reason(response, bytes) {
   try {
-    return JSON.parse(text).error
+    return readJson(bytes).error
   } catch {
     return `The broker answered ${response.status} ${response.statusText}.`
   }
@@ -81,5 +84,3 @@ export function toBase64(bytes) {
   for (let start = 0; start < bytes.length; start += 8192) text += String.fromCharCode(...bytes.subarray(start, start + 8192))
   return btoa(text)
 }
-
-export const fromBase64 = (text) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0))

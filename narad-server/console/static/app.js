@@ -2,7 +2,7 @@
 
 import { forget } from "./activity.js"
 import { health, healthPage } from "./advice.js"
-import { get, isSignedIn, signIn, signInWithToken, signOut } from "./api.js"
+import { get, isSignedIn, signIn, signInWithToken, signOut, user } from "./api.js"
 import { field, fill, form, h, setText } from "./dom.js"
 import { messagesPage } from "./messages.js"
 import { nodesPage } from "./nodes.js"
@@ -15,7 +15,7 @@ import { usersPage } from "./users.js"
 
 const INTERVAL = 5000
 
-// A page returns its `title` and `view`. `update` is called now and then, and `leave` at the end.
+// A page returns its `title` and `view`. `update` is called now and then and after each form, and `leave` at the end.
 const PAGES = [
   [/^$/, topicsPage],
   [/^health$/, healthPage],
@@ -29,21 +29,29 @@ const PAGES = [
   [/^users\/([^/]+)$/, userPage],
 ]
 
-const [main, light, out] = ["main", "health", "sign-out"].map((id) => document.getElementById(id))
+const [main, light, who, out] = ["main", "health", "who", "sign-out"].map((id) => document.getElementById(id))
 let page = {}
 let timer
 let turn = 0
 
-/** Shows a page. `moves` is true if the user went there, and the focus goes along. */
-async function open(moves) {
-  const [own, address] = [++turn, location.hash.replace(/^#\/?/, "")]
+/** Ends the page, with its dialogs. */
+function leave() {
+  turn += 1
   page.leave?.()
   page = {}
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close()
+  out.hidden = !isSignedIn()
+  setText(who, user() ?? "")
+}
+
+/** Shows a page. `moves` is true if the user went there, and the focus goes along. */
+async function open(moves) {
+  leave()
+  const [own, address] = [turn, location.hash.replace(/^#\/?/, "")]
   for (const item of document.querySelectorAll("header nav a")) {
     const isCurrent = item.hash === "#/" ? !/^(users|nodes|health)/.test(address) : address.startsWith(item.hash.slice(2))
     item.setAttribute("aria-current", isCurrent ? "page" : "false")
   }
-  out.hidden = !isSignedIn()
   const [pattern, build] = PAGES.find(([pattern]) => pattern.test(address)) ?? []
   let built
   try {
@@ -71,20 +79,23 @@ async function refresh() {
   clearTimeout(timer)
   if (document.hidden) return
   const current = page
-  const [found, failure] = await Promise.all([health(), current.update?.().then(() => null, (error) => error)])
+  // One update runs at a time, so that an old answer cannot replace a newer one.
+  const update = () => current === page && current.update?.()
+  current.updated = Promise.resolve(current.updated).then(update).then(() => null, (error) => error)
+  const [found, failure] = await Promise.all([health(), current.updated])
   const problems = found.problems.length
   light.className = found.ready && problems === 0 ? "health" : "health bad"
   setText(light, !found.ready ? "Not ready" : problems === 0 ? "Healthy" : `${problems} to repair`)
   if (current !== page) return
   if (current.trouble) setText(current.trouble, failure ? failure.message : "")
+  clearTimeout(timer)
   if (failure?.status !== 401) timer = setTimeout(refresh, INTERVAL)
 }
 
 /** Asks for a password or a token. */
 function askToSignIn() {
-  turn += 1
-  page.leave?.()
   signOut()
+  leave()
   const submit = async ({ name, password, token }) => {
     if (token) signInWithToken(token)
     else signIn(name, password)
@@ -99,7 +110,6 @@ function askToSignIn() {
       field("Password", secret("password", { autocomplete: "current-password" }))),
     h("details", { class: "sheet narrow" }, h("summary", {}, "Use a token"),
       form({}, submit, "Sign in with the token", field("Token", secret("token", { autocomplete: "off" }))))) }
-  out.hidden = true
   show(page)
   main.querySelector("input").focus()
 }
@@ -110,6 +120,13 @@ document.querySelector(".skip").addEventListener("click", (event) => {
   main.focus()
 })
 document.addEventListener("visibilitychange", refresh)
+document.addEventListener("changed", refresh)
+// The broker often answers between the clicks of a double click. The second one would then send again, or confirm a question unread.
+document.addEventListener("click", (event) => {
+  if (event.detail < 2 || !event.target.closest("button")) return
+  event.preventDefault()
+  event.stopPropagation()
+}, { capture: true })
 // A wrong password is shown in the form that is already there.
 document.addEventListener("unauthorized", () => (page.title === "Sign in" ? signOut() : askToSignIn()))
 out.addEventListener("click", () => {

@@ -31,6 +31,9 @@ export function notify(text) {
   notify.timer = setTimeout(() => (notice.textContent = ""), 4000)
 }
 
+/** Makes the page update itself now. */
+export const changed = () => document.dispatchEvent(new CustomEvent("changed"))
+
 let fields = 0
 
 /** A label with its control, and a hint if there is something to know. */
@@ -48,7 +51,10 @@ export function select(attributes, options, chosen) {
   return list
 }
 
-/** A form. `send` gets the form's values; what it throws is shown in the form. */
+/**
+ * A form. `send` gets the form's values; what it throws is shown in the form. It can return a function with the next step, such as a
+ * question. That runs only if the user is still at the form. In the end, the page shows the new state.
+ */
 export function form(attributes, send, button, ...children) {
   const error = h("p", { class: "error", role: "alert" })
   const submit = h("button", { class: "primary" }, button)
@@ -56,21 +62,26 @@ export function form(attributes, send, button, ...children) {
     event.preventDefault()
     error.textContent = ""
     submit.disabled = true
-    try {
-      await send(Object.fromEntries(new FormData(event.target)), event.target)
-    } catch (failure) {
-      error.textContent = failure.message
-    }
+    const next = await send(Object.fromEntries(new FormData(element)), element).catch((failure) => {
+      if (element.isConnected) error.textContent = failure.message
+      else notify(failure.message)
+    })
     submit.disabled = false
+    if (element.isConnected) next?.()
+    changed()
   }
-  return h("form", { ...attributes, onsubmit: submitted }, ...children, error, h("div", { class: "actions" }, submit))
+  const element = h("form", { ...attributes, onsubmit: submitted }, ...children, error, h("div", { class: "actions" }, submit))
+  return element
 }
 
 /** Shows a form in a dialog, which closes once `act` has worked. Returns the dialog. */
 export function ask(title, button, act, ...children) {
   const asked = form({}, async (values) => {
-    await act(values)
-    dialog.close()
+    const next = await act(values)
+    return () => {
+      dialog.close()
+      next?.()
+    }
   }, button, ...children)
   asked.querySelector(".actions").prepend(h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"))
   const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.remove() }, h("h2", {}, title), asked)
@@ -83,7 +94,7 @@ export function ask(title, button, act, ...children) {
 export function confirm(title, text, button, act, word) {
   const dialog = ask(title, button, async (values) => {
     if (word && values.word !== word) throw new Error(`That is not ${word}.`)
-    await act()
+    return act()
   }, h("p", {}, text), word && field(`Type ${word} to confirm`, h("input", { name: "word", autocomplete: "off" })))
   dialog.querySelector(".primary").className = "danger"
 }

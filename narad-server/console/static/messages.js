@@ -1,32 +1,62 @@
 // Browses and searches the messages of a topic, and moves dead letters back.
 
 import { get, post } from "./api.js"
-import { field, fill, form, h, notify, select } from "./dom.js"
-import { count, counted, time } from "./format.js"
+import { confirm, field, fill, form, h, notify, select } from "./dom.js"
+import { bytes, count, counted, time } from "./format.js"
 import { contains, keyOf, messages, textOf } from "./reader.js"
-import { tabs } from "./topic.js"
+import { definitions, sum, tabs } from "./topic.js"
 
 /** How many messages are shown at a time. */
 const PAGE = 50
 
-function item(message) {
-  const headers = Object.entries(message.headers ?? {})
-  const text = textOf(message)
-  const details = h("details", { class: "message" }, h("summary", {},
-    h("time", {}, time(message.timestamp * 1000)),
-    h("span", { class: "place" }, `partition ${message.partition}, offset ${message.offset}`),
-    h("span", { class: "key" }, keyOf(message)),
-    h("span", { class: "preview" }, message.payload_type === "null" ? "no payload" : text.slice(0, 300))))
+/** For how many groups a message shows its state. Each costs a request. */
+const GROUPS = 20
+
+/** Says what each group has done with a message. The broker tells only the oldest offset that a group has not acked. */
+async function states(name, { partition, offset }) {
+  const path = ["v1", "topics", name]
+  const [topic, { groups, offset_groups = [] }] = await Promise.all([get(path, { query: { partition } }), get([...path, "groups"])])
+  const state = ({ partition_stats: [{ consumer_offset: oldest }] }) => {
+    if (oldest === undefined) return "unknown"
+    if (offset > oldest) return `unknown: behind offset ${oldest}, which is not acked`
+    return offset < oldest ? "acked or skipped" : "not acked"
+  }
+  const named = groups.slice(0, GROUPS).map(async ({ name: group }) => [`Group ${group}`, state(await get(path, { query: { partition, group } }))])
+  const committed = offset_groups.map((group) =>
+    [`Group ${group.name}`, offset < group.partitions.find((one) => one.partition === partition)?.offset ? "committed" : "not committed"])
+  return definitions([
+    ["Default group", topic.default_group_used ? state(topic) : "not in use"], ...(await Promise.all(named)), ...committed,
+    groups.length > GROUPS && [counted(groups.length - GROUPS, "other group"), "not shown"],
+  ])
+}
+
+/** Keeps both ends of a long key, because keys often begin alike. */
+const shorten = (key) => (key.length > 100 ? `${key.slice(0, 50)}…${key.slice(-50)}` : key)
+
+function item(name, message) {
+  const { headers, payload } = message
+  const [key, text] = [keyOf(message), payload ? textOf(payload) : "tombstone"]
+  const [stored, groups] = [h("div"), h("div")]
   // Most messages are never opened, so the rest is built when this one is.
-  details.addEventListener("toggle", () => details.append(
-    h("dl", { class: "facts" }, [["Type", message.payload_type], ["Default group", message.acked ? "acked" : "not acked"], ...headers].map(([name, value]) =>
-      h("div", {}, h("dt", {}, name), h("dd", {}, typeof value === "string" ? value : JSON.stringify(value))))),
-    h("pre", { tabindex: "0", "aria-label": "Payload" }, textOf(message, 2))), { once: true })
-  return h("li", {}, details)
+  const update = async () => {
+    if (!details.open) return
+    if (stored.children.length === 0) {
+      fill(stored,
+        definitions([key !== "" && ["Key", key], payload && ["Size", bytes(payload.length)], ...headers.map(([header, value]) => [header, value ? textOf(value) : "null"])]),
+        payload && h("pre", { tabindex: "0", "aria-label": "Payload" }, text))
+    }
+    fill(groups, await states(name, message).catch((failure) => h("p", { class: "error" }, failure.message)))
+  }
+  const details = h("details", { class: "message", ontoggle: update }, h("summary", {},
+    h("time", {}, time(message.time)),
+    h("span", { class: "place" }, `partition ${message.partition}, offset ${message.offset}`),
+    h("span", { class: "key" }, shorten(key)),
+    h(payload ? "span" : "em", { class: "preview" }, text.slice(0, 300))), stored, groups)
+  return Object.assign(h("li", {}, details), { update })
 }
 
 export function messagesPage(name) {
-  const [list, status, letters] = [h("ol", { class: "messages" }), h("p", { class: "muted", role: "status" }), h("div")]
+  const [list, status, letters] = [h("ol", { class: "messages" }), h("p", { class: "muted", role: "status" }), redrive(name)]
   const more = h("button", { hidden: true, onclick: () => next() }, "Show more")
   const stop = h("button", { hidden: true, onclick: () => reading.abort() }, "Stop")
   const partition = select({ name: "partition" }, [["", "All"]])
@@ -34,6 +64,8 @@ export function messagesPage(name) {
   const start = select({ name: "start", onchange: () => (when.hidden = start.value !== "time") },
     [["newest", "the newest"], ["oldest", "the oldest"], ["time", "a time"]])
   when.hidden = true
+  letters.hidden = true
+  let hasLetters = false
   let [reading, source, wanted, looked] = [new AbortController(), null, "", 0]
 
   const begin = async (values) => {
@@ -58,13 +90,14 @@ export function messagesPage(name) {
         isEnd = done
         if (done) break
         looked += 1
-        if (wanted === "" || contains(value, wanted)) list.append(item(value))
-        if (value.headers?.["narad-dead-topic"] !== undefined && letters.children.length === 0) fill(letters, redrive(name))
+        if (wanted === "" || contains(value, wanted)) list.append(item(name, value))
+        hasLetters ||= value.headers.some(([header]) => header === "narad-dead-topic")
         if (wanted !== "" && looked % 500 === 0) status.textContent = `Looked at ${counted(looked, "message")}…`
       }
     } catch (error) {
       // Another search has begun, or the user has left.
       if (signal !== reading.signal) return
+      stop.hidden = true
       if (error.name !== "AbortError") return (status.textContent = error.message)
     }
     const found = counted(list.children.length, "message")
@@ -81,27 +114,36 @@ export function messagesPage(name) {
     search.requestSubmit()
   }
   prepare().catch((error) => (status.textContent = error.message))
+  const update = async () => {
+    await Promise.all([...list.children].map((shown) => shown.update()))
+    // Letters that were moved back stay in the list, so only the lag says if any wait.
+    letters.hidden = !hasLetters || sum(await get(["v1", "topics", name]), "lag_messages") === 0
+  }
   const view = h("div", {}, tabs(name, "messages"), letters, search, status, list, h("div", { class: "actions" }, more, stop))
-  return { title: name, view, leave: () => reading.abort() }
+  return { title: name, view, update, leave: () => reading.abort() }
 }
 
 /** A form that moves dead letters back. */
 function redrive(name) {
-  const send = async ({ to }) => {
-    const path = ["v1", "topics", name]
-    const { partition_stats } = await get(path)
-    const waiting = partition_stats.reduce((sum, { lag_messages }) => sum + (lag_messages ?? 0), 0)
-    // A letter that fails again comes back here, so this ends with those that are waiting now.
-    const before = partition_stats.map(({ high_watermark }) => high_watermark ?? Number.MAX_SAFE_INTEGER)
+  const path = ["v1", "topics", name]
+  const move = async (request) => {
     let total = 0
-    while (total < waiting) {
-      const { moved } = await post([...path, "redrive"], to ? { to, before } : { before })
-      if (moved === 0) break
+    for (;;) {
+      const { moved } = await post([...path, "redrive"], request)
+      if (!moved) break
       total += moved
     }
     notify(total === 0 ? "No dead letter could be moved. Consumers may have leased them." : `${counted(total, "dead letter")} moved.`)
   }
-  return form({ class: "callout" }, send, "Redrive",
+  const send = async ({ to }) => {
+    const topic = await get(path)
+    const waiting = topic.partition_stats.reduce((all, { lag_messages }) => all + (lag_messages ?? 0), 0)
+    // A letter that fails again comes back here, so the redrive ends with those that are counted now.
+    const before = topic.partition_stats.map(({ high_watermark }) => high_watermark ?? 0)
+    const text = `This moves up to ${counted(waiting, "dead letter")} ${to ? `to ${to}` : "back"}.`
+    return () => confirm(`Redrive ${name}?`, text, "Redrive", () => move({ to: to || undefined, before }))
+  }
+  return form({ class: "callout" }, send, "Redrive…",
     h("h2", {}, "This topic has dead letters"),
     h("p", {}, "When the cause is repaired, move them back. Each goes to the topic that it comes from, and to the group that failed to process it."),
     h("details", {}, h("summary", {}, "Another topic"), field("Topic", h("input", { name: "to", autocomplete: "off" }), "All of them go there.")))

@@ -1,6 +1,6 @@
 // Produces a message by hand.
 
-import { FOREIGN, Failure, post, toBase64 } from "./api.js"
+import { FOREIGN, Failure, get, post, toBase64 } from "./api.js"
 import { field, form, h, notify } from "./dom.js"
 import { link, tabs } from "./topic.js"
 
@@ -16,22 +16,29 @@ function headersOf(text) {
   return headers
 }
 
-export function producePage(name) {
-  const send = async ({ payload, key, partition, headers }) => {
+export async function producePage(name) {
+  const path = ["v1", "topics", name]
+  const { compaction } = await get(path, { query: { partition: 0 } })
+  const send = async ({ payload, key, partition, headers, tombstone }) => {
     const message = {
-      payload: toBase64(new TextEncoder().encode(payload)),
-      payload_encoding: "base64",
+      ...(tombstone ? { tombstone: true, payload: null } : { payload: toBase64(new TextEncoder().encode(payload)), payload_encoding: "base64" }),
       key: key || undefined,
       partition: partition === "" ? undefined : Number(partition),
       headers: headersOf(headers),
     }
-    const answer = await post(["v1", "topics", name, "produce", "batch"], { messages: [message] })
+    const answer = await post([...path, "produce", "batch"], { messages: [message] })
     if (answer?.accepted !== 1) throw new Failure(0, FOREIGN)
-    notify("The message is on disk.")
+    // The form needs a new message, so that a second Enter sends nothing.
+    text.value = ""
+    text.disabled = deletes.checked = false
+    notify(`The ${tombstone ? "tombstone" : "message"} is on disk.`)
   }
+  const text = h("textarea", { name: "payload", rows: 8, required: true, spellcheck: "false" })
+  const deletes = h("input", { name: "tombstone", type: "checkbox", onchange: () => (text.disabled = deletes.checked) })
   const view = form({ class: "sheet" }, send, "Produce",
-    field("Message", h("textarea", { name: "payload", rows: 8, required: true, spellcheck: "false" })),
+    field("Message", text),
     field("Key", h("input", { name: "key", autocomplete: "off" }), "Messages with the same key go to the same partition."),
+    compaction && field("Delete the key", deletes, "Sends a tombstone instead of a message. Compaction then removes the key's earlier messages."),
     h("details", {}, h("summary", {}, "More"),
       field("Partition", h("input", { name: "partition", type: "number", min: 0 }), "Instead of the one that the key chooses."),
       field("Headers", h("textarea", { name: "headers", rows: 3, spellcheck: "false" }), "One on each line, such as language: en")))

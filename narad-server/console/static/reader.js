@@ -1,13 +1,34 @@
 // Reads the messages of a topic in the order of their times, without leasing them: consumers notice nothing.
 
-import { fromBase64, get } from "./api.js"
+import { get } from "./api.js"
 
 const MOST = 1000
 
+/** Reads a list in the form of docs/reference/api/binary.md. It has the bytes as they are stored, which JSON.parse would not keep. */
+function readList(buffer) {
+  const view = new DataView(buffer)
+  let end = 0
+  const skip = (length) => (end += length) - length
+  const u8 = () => view.getUint8(skip(1))
+  const u32 = () => view.getUint32(skip(4))
+  const i64 = () => Number(view.getBigInt64(skip(8)))
+  // A copy lets the rest of the list be freed.
+  const bytes = (length = u32()) => (length === 0xffffffff ? null : new Uint8Array(buffer, skip(length), length).slice())
+  const list = (length, read) => Array.from({ length }, () => read())
+  const message = () => {
+    const place = { partition: u32(), offset: i64(), time: i64(), deliveries: u32(), handle: bytes() }
+    const flags = u8()
+    return { ...place, key: bytes(flags & 1 ? u32() : 0), headers: list(flags & 2 ? u32() : 0, () => [utf8(bytes()), bytes()]), payload: bytes() }
+  }
+  if (utf8(bytes(4)) !== "NRM1") throw new Error("This is no list of messages.")
+  const head = { count: u32(), next_offset: i64(), compacted: u8() }
+  return { ...head, messages: list(head.count, message) }
+}
+
 /** Reads one partition, from `first` up to `end`, or backwards from there. */
 class Cursor {
-  constructor(topic, { index, oldest_offset, high_watermark, consumer_offset }, isBackwards, first = oldest_offset) {
-    Object.assign(this, { topic, partition: index, first, end: high_watermark, acked: consumer_offset, isBackwards })
+  constructor(topic, { index, oldest_offset, high_watermark }, isBackwards, first = oldest_offset) {
+    Object.assign(this, { topic, partition: index, first, end: high_watermark, isBackwards })
     this.messages = []
     this.size = 50
   }
@@ -20,7 +41,7 @@ class Cursor {
       let next = from
       while (next < to) {
         const query = { partition: this.partition, offset: next, max: Math.min(MOST, to - next) }
-        const run = await get(["v1", "topics", this.topic, "consume"], { query, signal, exact: true })
+        const run = await get(["v1", "topics", this.topic, "consume"], { query, signal, accept: "application/vnd.narad.batch", read: readList })
         this.messages.push(...run.messages.filter(({ offset }) => offset < to))
         next = Math.max(run.next_offset, next + 1)
         if (!this.isBackwards) break
@@ -36,8 +57,7 @@ class Cursor {
   }
 
   take() {
-    const message = this.isBackwards ? this.messages.pop() : this.messages.shift()
-    return { ...message, acked: message.offset < this.acked }
+    return this.isBackwards ? this.messages.pop() : this.messages.shift()
   }
 }
 
@@ -56,29 +76,44 @@ export async function* messages(topic, { partition, start, time, signal }) {
   for (;;) {
     const waiting = cursors.filter((cursor) => cursor.peek())
     if (waiting.length === 0) return
-    const isBefore = (a, b) => (start === "newest" ? a.timestamp > b.timestamp : a.timestamp < b.timestamp)
+    const isBefore = (a, b) => (start === "newest" ? a.time > b.time : a.time < b.time)
     const next = waiting.reduce((best, cursor) => (isBefore(cursor.peek(), best.peek()) ? cursor : best))
     yield next.take()
     await next.fill(signal)
   }
 }
 
-/** Returns the payload as text, in one line unless `indent` is given. */
-export function textOf({ payload, payload_type }, indent) {
-  if (payload_type === "json") return JSON.stringify(payload, null, indent)
-  if (payload_type === "binary") return hex(fromBase64(payload), indent ? 4096 : 64)
-  return payload ?? ""
-}
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
+const utf8 = (bytes) => (bytes ? decoder.decode(bytes) : "")
 
-export const keyOf = ({ key = "", key_encoding }) => (key_encoding ? hex(fromBase64(key), 64) : key)
+function isUtf8(bytes) {
+  try {
+    new TextDecoder("utf-8", { fatal: true }).decode(bytes ?? undefined)
+    return true
+  } catch {
+    return false
+  }
+}
 
 function hex(bytes, most) {
-  const shown = Array.from(bytes.subarray(0, most), (byte) => byte.toString(16).padStart(2, "0")).join(" ")
-  return bytes.length > most ? `${shown} …` : shown
+  const shown = Array.from(bytes.subarray(0, most), (byte) => byte.toString(16).padStart(2, "0")).join("")
+  return `0x${shown}${bytes.length > most ? "…" : ""}`
 }
 
-/** Returns true if the key, the payload or a header has the text. Upper and lower case are the same. */
+/** Returns a payload or a header's value as it is stored. If it is no text, returns its first 4 KiB in hex. */
+export function textOf(bytes) {
+  const text = utf8(bytes)
+  return isUtf8(bytes) && !/[\0-\x08\x0e-\x1a]/.test(text) ? text : hex(bytes, 4096)
+}
+
+/** Returns a key as text, or in hex if another key could look the same: with invisible characters, for example. */
+export function keyOf({ key }) {
+  const text = utf8(key)
+  return /[\p{C}\ufffd]|[^\S ]|^ | $|  /u.test(text) ? hex(key, Infinity) : text
+}
+
+/** Returns true if the key, the payload or a header has the text, or the key's hex. Upper and lower case are the same. */
 export function contains(message, wanted) {
-  const payload = message.payload_type === "binary" ? atob(message.payload) : textOf(message)
-  return [message.key, payload, JSON.stringify(message.headers)].some((text) => text?.toLowerCase().includes(wanted))
+  const headers = message.headers.map(([name, value]) => `${name}: ${utf8(value)}`)
+  return [utf8(message.key), keyOf(message), utf8(message.payload), ...headers].some((text) => text.toLowerCase().includes(wanted))
 }

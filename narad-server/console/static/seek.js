@@ -19,11 +19,13 @@ function requestOf(group, { place, time, offset, partition }) {
   return { ...request, offset: Number(offset) }
 }
 
-const effect = (sought) =>
-  `skips ${counted(sought.skipped_messages, "message")} and gets ${counted(sought.repeated_messages, "message")} again`
+/** The broker counts offsets, and so also the messages that compaction has removed. */
+const messages = (topic, number) => `${topic.compaction && number > 0 ? "at most " : ""}${counted(number, "message")}`
+
+const effect = (topic, sought) => `skips ${messages(topic, sought.skipped_messages)} and gets ${messages(topic, sought.repeated_messages)} again`
 
 /** Asks where a group goes on. `group` is undefined for the default group. */
-export function seek(topic, group, update) {
+export function seek(topic, group) {
   const path = ["v1", "topics", topic.name, "seek"]
   const whom = group === undefined ? "the default group" : `the group ${group}`
   const time = field("Time", h("input", { name: "time", type: "datetime-local", step: 1 }), "In your time zone.")
@@ -39,18 +41,19 @@ export function seek(topic, group, update) {
     const request = requestOf(group, values)
     const counts = await post(path, { ...request, dry_run: true })
     const leases = counts.ended_leases > 0 ? ` This ends ${counted(counts.ended_leases, "lease")}.` : ""
-    confirm(`Move ${whom}?`, `It ${effect(counts)}.${leases}`, "Move", async () => {
-      notify(`The group is moved. It ${effect(await post(path, request))}.`)
-      await update()
+    return () => confirm(`Move ${whom}?`, `It ${effect(topic, counts)}.${leases}`, "Move", async () => {
+      notify(`The group is moved. It ${effect(topic, await post(path, request))}.`)
     })
   }, field("Move to", place), time, offset, field("Partition", select({ name: "partition" }, partitions)))
 }
 
-export async function purge(name) {
+/** Counts the messages, and returns the step that asks. */
+export async function purge(topic) {
+  const { name } = topic
   const path = ["v1", "topics", name, "purge"]
-  const { deleted_messages: all } = await post(path, { dry_run: true })
-  const text = `This deletes ${counted(all, "message")}, and those that arrive until then. No group and no child topic gets them any more.`
-  confirm(`Purge ${name}?`, text, "Purge", async () => {
-    notify(`${counted((await post(path, {})).deleted_messages, "message")} deleted.`)
+  const deleted = async (request) => messages(topic, (await post(path, request)).deleted_messages)
+  const text = `This deletes ${await deleted({ dry_run: true })}, and those that arrive until then. No group and no child topic gets them any more.`
+  return () => confirm(`Purge ${name}?`, text, "Purge", async () => {
+    notify(`Deleted ${await deleted({})}.`)
   }, name)
 }

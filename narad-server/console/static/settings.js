@@ -1,8 +1,8 @@
 // Creates topics, and changes and deletes them.
 
 import { topics } from "./activity.js"
-import { call, get, parseExactly, post } from "./api.js"
-import { confirm, field, form, h, notify, select } from "./dom.js"
+import { call, get, parseExactly, post, readExactly } from "./api.js"
+import { confirm, field, fill, form, h, notify, select } from "./dom.js"
 import { UNITS, split } from "./format.js"
 import { purge } from "./seek.js"
 import { link, tabs } from "./topic.js"
@@ -20,7 +20,7 @@ const policy = (text) => (text.startsWith("{") ? json(text) : text || "none")
 
 /** How each field of the form becomes a field of the request. */
 const READ = {
-  name: String, partitions: Number, ordered: Boolean, dead_letter: String, max_deliveries: Number, parent: String, schema: json,
+  name: String, partitions: Number, ordered: Boolean, dead_letter: String, max_deliveries: Number, parent: String, schema: (text) => (text.trim() === "" ? null : json(text)),
   max_in_flight_per_partition: Number, max_acked_ahead_per_partition: Number, codec: json, compaction: policy,
   max_bytes_per_second: Number, max_messages_per_second: Number, max_bytes: Number,
 }
@@ -66,7 +66,7 @@ function fields(topic = {}) {
     h("details", {}, h("summary", {}, "More settings"),
       isNew && field("Copies the messages of", other("parent"), "The new topic gets each message of this one."),
       isNew && durationField("Copy after", "fanout_delay_ms", undefined, "60000"),
-      field("JSON Schema", area("schema", topic.schema), "Each new message is checked against it."),
+      field("JSON Schema", area("schema", topic.schema), "Each new message is checked against it. Empty the field to remove it."),
       field("Codec", area("codec", topic.codec), 'How new messages are stored, such as {"name": "zstd"}'),
       field("Bytes a second", number("max_bytes_per_second", { min: 0, placeholder: "no limit" }), "The most that producers can send."),
       field("Messages a second", number("max_messages_per_second", { min: 0, placeholder: "no limit" }), "The most that producers can send."),
@@ -82,34 +82,53 @@ export function newTopicPage() {
   const create = async (values) => {
     const topic = await post("v1/topics", requestOf(values, before))
     notify(`The topic ${topic.name} is created.`)
-    location.hash = link(topic.name)
+    return () => (location.hash = link(topic.name))
   }
   const view = form({ class: "sheet" }, create, "Create", fields())
   const before = valuesOf(view)
   return { title: "New topic", view }
 }
 
-export async function settingsPage(name) {
+/** The forms for the settings of `topic`. `reload` builds them again. */
+function settings(topic, reload) {
+  const { name } = topic
   const path = ["v1", "topics", name]
-  const topic = await get(path, { exact: true })
+  const save = async ({ schema, ...request }) => {
+    if (schema !== undefined && schema !== null) Object.assign(request, { schema, schema_base_version: topic.schema_version })
+    const answer = Object.keys(request).length > 0 ? await call("PATCH", path, { body: request }) : {}
+    if (schema === null) await call("DELETE", [...path, "schema"])
+    await reload()
+    notify(answer.unserved ?? "The settings are changed.")
+  }
   const change = async (values) => {
     const request = requestOf(values, before)
     if (Object.keys(request).length === 0) throw new Error("Nothing is changed.")
-    if (request.schema !== undefined) request.schema_base_version = topic.schema_version
-    const { unserved } = await call("PATCH", path, { body: request })
-    before = values
-    topic.schema_version += request.schema === undefined ? 0 : 1
-    notify(unserved ?? "The settings are changed.")
+    if (request.schema !== null) return save(request)
+    const text = "All its versions go, and the topic accepts any message. Child topics with the same schema lose it too."
+    return () => confirm(`Remove the schema of ${name}?`, text, "Remove", () => save(request))
   }
   const view = form({ class: "sheet" }, change, "Save", fields(topic))
-  let before = valuesOf(view)
+  const before = valuesOf(view)
   const remove = () => confirm(`Delete ${name}?`, "All its messages are deleted too.", "Delete", async () => {
     await call("DELETE", path)
     notify(`The topic ${name} is deleted.`)
-    location.hash = "#/"
+    return () => (location.hash = "#/")
   }, name)
-  const dangers = h("div", { class: "actions" },
-    h("button", { class: "danger", onclick: () => purge(name).catch((failure) => notify(failure.message)) }, "Purge the messages…"),
-    h("button", { class: "danger", onclick: remove }, "Delete the topic…"))
-  return { title: name, view: h("div", {}, tabs(name, "settings"), view, dangers) }
+  return [view, h("div", { class: "actions dangers" },
+    form({}, () => purge(topic), "Purge the messages…"),
+    h("button", { class: "danger", onclick: remove }, "Delete the topic…"))]
+}
+
+export async function settingsPage(name) {
+  const view = h("div")
+  const reload = async () => {
+    const topic = await get(["v1", "topics", name], { read: readExactly })
+    const isOpen = view.querySelector("details")?.open
+    fill(view, tabs(name, "settings"), settings(topic, reload))
+    view.querySelector("details").open = isOpen
+    // The button that had the focus is gone.
+    if (view.isConnected) view.querySelector(".primary").focus()
+  }
+  await reload()
+  return { title: name, view }
 }

@@ -14,6 +14,7 @@ export async function tokens(path) {
   const remove = ({ id, description }) => confirm("Delete this token?", `Programs that use it are refused from now on: ${description ?? id}`, "Delete", async () => {
     await call("DELETE", [...path, "tokens", id])
     notify("The token is deleted.")
+    if (made.dataset.id === id) fill(made)
     await show()
   })
   const row = (token) => [
@@ -27,9 +28,10 @@ export async function tokens(path) {
     fill(list, found.length > 0 ? table("Tokens", ["For", "Created", "Expires", ""], found.map(row)) : h("h2", {}, "Tokens"))
   }
   const create = async ({ description, valid }, form) => {
-    const { token } = await post([...path, "tokens"], { description, expires_in_ms: valid ? Number(valid) : undefined })
+    const { id, token } = await post([...path, "tokens"], { description, expires_in_ms: valid ? Number(valid) : undefined })
     const text = h("input", { readonly: true, value: token, onfocus: () => text.select() })
     fill(made, h("div", { class: "callout" }, field("The new token", text, "Copy it now. The broker cannot show it again.")))
+    made.dataset.id = id
     form.reset()
     await show()
   }

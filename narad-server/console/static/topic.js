@@ -2,7 +2,7 @@
 
 import { refresh, topics } from "./activity.js"
 import { call, get } from "./api.js"
-import { confirm, fill, h, notify } from "./dom.js"
+import { changed, confirm, fill, h, notify } from "./dom.js"
 import { ago, bytes, count, duration } from "./format.js"
 import { seek } from "./seek.js"
 import { charts } from "./topics.js"
@@ -16,11 +16,19 @@ export function tabs(name, current) {
     h("a", { href: link(name, page), "aria-current": page === current && "page" }, title)))
 }
 
+/** Puts text into a box of limited height. */
+const bounded = (content) => (typeof content === "string" ? h("div", { class: "bounded" }, content) : content)
+
+/** A list of `[name, value]` pairs. Other entries are left out. */
+export function definitions(pairs) {
+  return h("dl", { class: "facts" }, pairs.filter(Boolean).map(([name, value]) => h("div", {}, h("dt", {}, bounded(name)), h("dd", {}, bounded(value)))))
+}
+
 export function table(caption, heads, rows) {
   return h("table", {}, caption && h("caption", {}, caption),
     h("thead", {}, h("tr", {}, heads.map((head) => h("th", { scope: "col" }, head)))),
     h("tbody", {}, rows.map(([first, ...rest]) =>
-      h("tr", {}, h("th", { scope: "row" }, first), rest.map((cell, index) => h("td", { "data-label": heads[index + 1] }, cell))))))
+      h("tr", {}, h("th", { scope: "row" }, bounded(first)), rest.map((cell, index) => h("td", { "data-label": heads[index + 1] }, bounded(cell)))))))
 }
 
 /** The partitions, with the lag and the leases of `group`. That is undefined for the default group. */
@@ -31,16 +39,18 @@ function partitions(topic, group) {
     const state = partition.status === "ok" ? "ok" : h("strong", { class: "bad" }, partition.status)
     const name = `Partition ${partition.index}`
     if (partition.high_watermark === undefined) return [name, "–", "–", "–", "–", state]
-    return [name, count(kept), count(partition.lag_messages), count(partition.leased_messages), bytes(partition.size_bytes), state]
+    return [name, `${topic.compaction && kept > 0 ? "at most " : ""}${count(kept)}`, count(partition.lag_messages), count(partition.leased_messages), bytes(partition.size_bytes), state]
   }))
 }
 
-/** Returns the default group as the list has a named one, but without a name. */
-function defaultGroup(topic) {
-  const sum = (key) => topic.partition_stats.reduce((all, partition) => all + partition[key], 0)
-  const known = (value) => (Number.isNaN(value) ? undefined : value)
-  return { lag_messages: known(sum("lag_messages")), leased_messages: known(sum("leased_messages")) }
+/** Adds up a number of all partitions. Returns `undefined` if one lacks it. */
+export function sum(topic, key) {
+  const all = topic.partition_stats.reduce((all, partition) => all + partition[key], 0)
+  return Number.isNaN(all) ? undefined : all
 }
+
+/** Returns the default group as the list has a named one, but without a name. */
+const defaultGroup = (topic) => ({ lag_messages: sum(topic, "lag_messages"), leased_messages: sum(topic, "leased_messages") })
 
 /** Returns the name of the group that is furthest behind. As in the plot, an unused default group counts only if it is alone. */
 function slowest(topic, named) {
@@ -56,20 +66,19 @@ function reasons(topic) {
 
 const action = (text, label, onclick) => h("button", { class: "quiet", "aria-label": label, "data-key": label, onclick }, text)
 
-function remove(topic, group, loss, update) {
+function remove(topic, group, loss) {
   confirm(`Delete the group ${group}?`, `${loss} The messages stay.`, "Delete", async () => {
     await call("DELETE", ["v1", "topics", topic.name, "groups", group])
     notify(`The group ${group} is deleted.`)
-    await update()
   })
 }
 
 /** The groups that read by offset, and then their members. Only a group without members can be moved or deleted. */
-function offsetGroups(topic, all = [], update) {
+function offsetGroups(topic, all = []) {
   const rows = all.map(({ name, lag_messages, members, last_active_at }) =>
     [name, count(lag_messages), count(members.length), ago(last_active_at * 1000), members.length === 0 && [
-      action("Move…", `Move the group ${name}`, () => seek(topic, name, update)),
-      action("Delete", `Delete the group ${name}`, () => remove(topic, name, "Its positions in this topic are lost.", update)),
+      action("Move…", `Move the group ${name}`, () => seek(topic, name)),
+      action("Delete", `Delete the group ${name}`, () => remove(topic, name, "Its positions in this topic are lost.")),
     ]])
   const members = all.flatMap((group) => group.members.map((member) => {
     const lags = group.partitions.filter(({ partition }) => member.partitions.includes(partition)).map((one) => one.lag_messages)
@@ -82,15 +91,15 @@ function offsetGroups(topic, all = [], update) {
   ]
 }
 
-function groups(topic, named, choose, update) {
+function groups(topic, named, choose) {
   return table("Consumer groups", ["Name", "Lag", "Leased", "Last used", ""], [defaultGroup(topic), ...named].map((group) => {
     const { name } = group
     const whom = name === undefined ? "the default group" : `the group ${name}`
     const used = name !== undefined ? ago(group.last_active_at * 1000) : topic.default_group_used ? "in use" : "never"
     return [name ?? h("em", {}, "default group"), count(group.lag_messages), count(group.leased_messages), used, [
       action("Partitions", `Show the partitions of ${whom}`, () => choose(name)),
-      action("Move…", `Move ${whom}`, () => seek(topic, name, update)),
-      name !== undefined && action("Delete", `Delete ${whom}`, () => remove(topic, name, "Its position and its leases are lost.", update)),
+      action("Move…", `Move ${whom}`, () => seek(topic, name)),
+      name !== undefined && action("Delete", `Delete ${whom}`, () => remove(topic, name, "Its position and its leases are lost.")),
     ]]
   }))
 }
@@ -104,7 +113,8 @@ async function children(name) {
 
 function facts(topic) {
   const other = (name) => name.startsWith("*") ? "a topic that you have no grant for" : h("a", { href: link(name) }, name)
-  const facts = [
+  return definitions([
+    topic.compaction && ["Compacted", `policy ${topic.compaction.name ?? topic.compaction}; the lag also counts removed messages`],
     ["Keeps messages", topic.retention ? "as its policy says" : topic.retention_ms === 0 ? "for ever" : `for ${duration(topic.retention_ms)}`],
     ["Lease", duration(topic.visibility_timeout_ms)],
     ["Order of each key", topic.ordered ? "kept for consumers" : "not kept"],
@@ -113,8 +123,7 @@ function facts(topic) {
     topic.schema_version > 0 && ["Schema", `version ${topic.schema_version}`],
     topic.max_bytes && ["Stores at most", bytes(topic.max_bytes)],
     topic.owner && ["Owner", topic.owner],
-  ]
-  return h("dl", { class: "facts" }, facts.filter(Boolean).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))))
+  ])
 }
 
 export function topicPage(name) {
@@ -124,7 +133,7 @@ export function topicPage(name) {
   let chosen
   const choose = (group) => {
     chosen = { group }
-    update().catch((failure) => notify(failure.message))
+    changed()
   }
   const update = async () => {
     const path = ["v1", "topics", name]
@@ -138,10 +147,10 @@ export function topicPage(name) {
     fill(about, facts(topic))
     fill(parts, partitions(ofGroup, group), topic.children && (await children(name)))
     // A button that gets the focus back from a dialog must not be replaced.
-    if (document.querySelector("dialog")) return
+    if (document.querySelector("dialog[open]")) return
     const focused = who.querySelector(":focus")?.dataset.key
     fill(who, named
-      ? [groups(topic, named, choose, update), ...offsetGroups(topic, listed.offset_groups, update)]
+      ? [groups(topic, named, choose), ...offsetGroups(topic, listed.offset_groups)]
       : h("p", { class: "muted" }, "To see the consumer groups, you need a grant to consume."))
     ;[...who.querySelectorAll("button")].find((button) => button.dataset.key === focused)?.focus({ preventScroll: true })
   }

@@ -52,7 +52,7 @@ export async function userPage(name) {
   const remove = () => confirm(`Delete the user ${name}?`, "Its topics stay, without an owner.", "Delete", async () => {
     await call("DELETE", path)
     notify(`The user ${name} is deleted.`)
-    location.hash = "#/users"
+    return () => (location.hash = "#/users")
   })
   const canChange = user && !user.root && self() !== name
   // Only root can see its own tokens.

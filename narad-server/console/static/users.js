@@ -44,7 +44,6 @@ export async function usersPage() {
     await post("v1/users", { username: values.username, password: values.password, grants: grantsOf(values) })
     notify(`The user ${values.username} is created.`)
     form.reset()
-    await update()
   }
   const added = h("details", { class: "sheet" }, h("summary", {}, "New user"), form({}, create, "Create",
     field("Name", h("input", { name: "username", required: true, autocomplete: "off", maxlength: 64 })),
