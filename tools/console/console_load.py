@@ -15,6 +15,9 @@ def many_topics(page: Browser, broker: Broker) -> None:
     page.go("", "Topics")
     rows = "return document.querySelectorAll('.topics tbody tr').length"
     page.until(lambda: page.script(rows) > 1000, "the page does not list all topics")
+    plots = "return document.querySelectorAll('.topics .plot').length"
+    page.until(lambda: page.script(plots), "the page has no plots")
+    assert page.script(plots) < 1000, "only rows that came into view should have plots"
     page.script("""window.longest = 0
         new PerformanceObserver((tasks) => tasks.getEntries().forEach((task) => (longest = Math.max(longest, task.duration))))
             .observe({ type: "longtask" })""")
@@ -23,8 +26,6 @@ def many_topics(page: Browser, broker: Broker) -> None:
         time.sleep(0.15)
     longest = page.script("return longest")
     print(f"console: the longest task with 1,000 topics took {f'{longest:.0f}' if longest else 'less than 50'} ms")
-    plots = page.script("return document.querySelectorAll('.topics .plot').length")
-    assert 0 < plots < 3 * 1000, f"{plots} plots: only rows that came into view should have some"
 
 
 def unwatched(broker: Broker) -> None:

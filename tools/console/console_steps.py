@@ -1,12 +1,13 @@
 """Clicks through the web console in Chromium. Fails if a step does not work, if the browser reports an error or a violation of
 the Content-Security-Policy, or if the page asks another host for anything.
 
-Run it with .ci/console. The arguments are the program, and the names of the steps to run if not all.
+Run it with .ci/console. The arguments are the program, and the names of the steps to run. Without names, it runs all but `cluster`.
 """
 
 import contextlib
 import os
 import pathlib
+import signal
 import sys
 import tempfile
 import time
@@ -25,15 +26,16 @@ STEPS = [
     # These need the topics of the first.
     *[topics, messages, one_topic, health],
     *[payloads, keys, acks, dead_letters, schema, compacted, seek_and_purge, group_changes, kafka_group, long_names],
-    *[double_click, dialogs, users, few_grants, keyboard, tls, cluster, many_topics],
+    *[double_click, dialogs, users, few_grants, keyboard, tls, many_topics],
     # This needs `topics` too, and leaves another user signed in.
     token,
 ]
 
 
 def main(narad: str, *names: str) -> None:
-    by_name = {step.__name__: step for step in STEPS}
-    steps = [by_name[name] for name in names or by_name]
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    by_name = {step.__name__: step for step in [*STEPS, cluster]}
+    steps = [by_name[name] for name in names] or STEPS
     with tempfile.TemporaryDirectory() as root:
         broker = Broker(pathlib.Path(root), "broker", os.path.abspath(narad))
         with broker.running():
