@@ -70,6 +70,8 @@ def group_changes(page: Browser, broker: Broker) -> None:
         page.labelled("Delete the group mail")
         page.click("dialog .danger")
         page.until(lambda: not page.row("mail"), "the table still has the group")
+    # An update that was under way can ask for the deleted group.
+    page.check(expected="news?group=mail")
 
 
 def login(broker: Broker) -> dict[str, object]:
