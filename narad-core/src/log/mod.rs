@@ -84,7 +84,7 @@ pub(crate) use self::{
     retain::{not_held, with_wanted},
     stored_codecs::KnownCodecs,
     stored_frames::visit_frames,
-    watermark::{has_lost_segments, is_journaled},
+    watermark::is_journaled,
 };
 
 /// What [`crate::internal`] shows of this module.

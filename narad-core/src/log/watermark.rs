@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::files::{HWM, segment_base};
+use super::files::HWM;
 use crate::{
     disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, parent_of},
     error::{Error, Result},
@@ -56,12 +56,6 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Stated {
 /// Returns true if the log in `dir` is open with a journal, or was not closed.
 pub(crate) fn is_journaled(disk: &dyn Disk, dir: &Path) -> bool {
     read(disk, dir) == Stated::Journaled
-}
-
-/// Returns true if the log in `dir` was written to and not closed, and has no segment.
-pub(crate) fn has_lost_segments(disk: &dyn Disk, dir: &Path) -> bool {
-    read(disk, dir) == Stated::Empty
-        && disk.list(dir).is_ok_and(|entries| entries.iter().all(|entry| segment_base(&entry.name).is_none()))
 }
 
 impl Stated {

@@ -13,7 +13,7 @@ use crate::{
     Error, Result,
     disk::{Disk, FileKind, OpenMode, if_there},
     identity::{Incarnation, LogIdentity, PartitionId},
-    log::{Journal, Log, LogOptions, has_lost_segments, is_journaled},
+    log::{Journal, Log, LogOptions, is_journaled},
     runtime::Runtime,
 };
 
@@ -37,10 +37,6 @@ pub(super) fn open(runtime: &Runtime, layout: &Layout, options: &StoreOptions) -
     for dir in dirs.iter().flatten().map(|(_, dir)| dir).chain([&layout.ingress()]) {
         files::create_dir(disk, dir)?;
         files::require_directory(disk, dir)?;
-        if has_lost_segments(disk, dir) {
-            let reason = "its segments are missing, and had the newest messages: restore them, or delete its file `hwm` to go on without them";
-            return Err(files::unusable(dir, reason));
-        }
     }
     files::sync_dir(disk, layout.root())?;
     if !has_fence {

@@ -55,27 +55,6 @@ fn jn_01_a_store_has_no_journal_by_default() {
 }
 
 #[test]
-fn a_journal_whose_segments_were_deleted_after_a_crash_is_refused() {
-    let rig = crashed();
-    open(&rig, true).unwrap().close().unwrap();
-    let store = open(&rig, true).unwrap();
-    log(&store, 1).unwrap().commit(one("late")).unwrap();
-    let rig = rig.after(Survival::Nothing);
-    let journal = Path::new("/d/journal");
-    for entry in rig.disk.list(journal).unwrap() {
-        if Path::new(&entry.name).extension().is_some_and(|end| end == "log") {
-            rig.disk.remove_file(&journal.join(entry.name)).unwrap();
-        }
-    }
-
-    let error = open(&rig, true).unwrap_err().to_string();
-
-    assert!(error.contains("its segments are missing"), "{error}");
-    rig.disk.remove_file(&journal.join("hwm")).unwrap();
-    open(&rig, true).unwrap();
-}
-
-#[test]
 fn jn_50_the_fence_is_a_durable_file_and_makes_every_later_open_use_the_journal() {
     let rig = crashed();
 
