@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::{
     http_support::config,
-    simulated::{CHECKPOINT, HOUR, JOURNAL, SECOND, Simulated, keyed, message, scrape, to, until},
+    simulated::{CHECKPOINT, HOUR, JOURNAL, SECOND, Simulated, hold, keyed, message, scrape, to, until},
 };
 
 const BACKLOG: &str = "narad_ingress_dispatch_backlog_records";
@@ -64,6 +64,27 @@ async fn jn_40_one_fsync_makes_the_messages_of_all_partitions_readable_and_durab
     assert_eq!(narad.replayed("t").await, ["=first", "=second"].repeat(8));
     let narad = narad.lose_power().await.lose_power().await;
     assert_eq!(narad.replayed("t").await, ["=first", "=second"].repeat(8));
+}
+
+#[tokio::test]
+async fn jn_24_a_process_that_stood_still_during_a_flush_refuses_no_message() {
+    let narad = start(1).await;
+    try_put(&narad, vec![to(0, "flushed")]).await.unwrap();
+    let gate = hold(&narad.disk, CallKind::SyncData, "t/p00000/*.log");
+    narad.clock.advance(CHECKPOINT);
+    until(async || gate.arrived() > 0).await;
+    narad.clock.advance(5 * SECOND);
+    tokio::time::pause();
+
+    let go_on = async {
+        tokio::time::sleep(SECOND / 10).await;
+        gate.open();
+        until(async || !has(&narad.disk, "/data/journal", "flushed")).await;
+        tokio::time::resume();
+    };
+    tokio::join!(try_put(&narad, vec![to(0, "next")]), go_on).0.unwrap();
+
+    assert_eq!(narad.replayed("t").await, ["=flushed", "=next"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,6 +22,8 @@ use crate::{BrokerError, tasks::blocking};
 const OPEN_WAIT: Duration = Duration::from_secs(10);
 /// The pause before a failing partition is tried again.
 const PAUSE: Duration = Duration::from_millis(250);
+/// How long a write waits for a flush that seems to hang. The whole process may have stood still instead.
+const DOUBT: Duration = Duration::from_millis(500);
 /// How often a write looks its logs up again. An idle log can be closed between the lookup and the commit.
 const LOOKUPS: u8 = 8;
 
@@ -106,6 +108,10 @@ impl Write<'_> {
             Lookup::Unavailable(Error::Closed) if self.retries.may_look_again() => return Ok(None),
             Lookup::Unavailable(Error::Closed) => return Err(BrokerError::ShuttingDown),
             Lookup::Unavailable(error) => (error, Duration::ZERO),
+            Lookup::Here(log) if self.doubts_hang(index, &log) => {
+                self.retries.must_pause = true;
+                return Ok(None);
+            }
             Lookup::Here(log) => match (log.failure(), self.shard.hang(&log)) {
                 (Some(error), _) if journal_fails(&log) => return Err(refuse(self.hosted, error)),
                 (Some(error), _) => (error, Duration::ZERO),
@@ -114,6 +120,14 @@ impl Write<'_> {
             },
         };
         self.part_failed(index, error, lasted).map(|()| None)
+    }
+
+    /// Returns true if the log of a part seems to hang, and it is too early to believe that.
+    fn doubts_hang(&mut self, index: usize, log: &Log) -> bool {
+        let state = self.layout.parts.get(index).and_then(|part| self.hosted.partition(part.partition));
+        self.shard.hang(log).is_some()
+            && state.is_some_and(|state| state.health.recent_failure().is_none())
+            && self.retries.began().elapsed() < DOUBT
     }
 
     /// Returns the error for a part whose partition has not opened in time.
