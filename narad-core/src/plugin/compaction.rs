@@ -1,6 +1,6 @@
 //! `CompactionPolicy`: says which records replace earlier ones, and when to remove those.
 
-use std::{borrow::Cow, fmt::Debug, time::Duration};
+use std::{borrow::Cow, fmt::Debug, num::NonZeroU32, time::Duration};
 
 use super::SegmentInfo;
 use crate::format::{Offset, RecordRef};
@@ -13,9 +13,11 @@ pub enum Role<'r> {
     Keep,
     /// The record has this key, and replaces nothing.
     Event(Cow<'r, [u8]>),
-    /// The record replaces all earlier records of this key.
+    /// The record replaces all earlier records of this key, unless the policy keeps several
+    /// [`versions`](CompactionPolicy::versions).
     State(Cow<'r, [u8]>),
-    /// Like `State`, and expires. Its life counts from the end of the pass that has removed the earlier records.
+    /// The record replaces all earlier records of this key, and expires. Its life counts from the end of the pass that
+    /// has removed them.
     Tombstone(Cow<'r, [u8]>, Duration),
 }
 
@@ -51,14 +53,14 @@ impl<'a> CompactionView<'a> {
 /// Those that stay keep their offsets, and the newest record of a log always stays.
 ///
 /// # Contract
-/// 1. `name` and `revision` never change. If another configuration makes `role` answer differently, it has another
-///    revision. The engine then compacts the whole log again.
+/// 1. `name`, `revision` and `versions` never change. If another configuration makes `role` answer differently, or
+///    changes `versions`, it has another revision. The engine then compacts the whole log again.
 /// 2. `role` depends only on the record and the configuration. It accepts any key, payload and headers. A record
 ///    without a key does not replace the others by the empty key.
 /// 3. `decide` depends only on its argument and the configuration.
 /// 4. After a pass, `decide` returns `None` until a record is dirty or a tombstone has expired. Each pass reads the
-///    whole log.
-/// 5. One thread compacts all logs of a store, and calls `role` up to three times for each record. So a policy does no
+///    whole log. It does not leave an expired tombstone for ever.
+/// 5. One thread compacts all logs of a store, and calls `role` up to five times for each record. So a policy does no
 ///    I/O and does not block. If it panics, the pass of this log fails.
 ///
 /// # Example
@@ -99,6 +101,12 @@ pub trait CompactionPolicy: Debug + Send + Sync + 'static {
     /// Returns a number that differs if other settings make [`role`](Self::role) answer differently.
     fn revision(&self) -> u64 {
         0
+    }
+
+    /// Returns how many `State` records of a key stay: the newest ones. A tombstone still removes them all. With more
+    /// than 1, a pass reads the log two more times.
+    fn versions(&self) -> NonZeroU32 {
+        NonZeroU32::MIN
     }
 
     /// Returns what `record` means.

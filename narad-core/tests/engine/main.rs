@@ -35,6 +35,7 @@ mod cp_histories;
 mod cp_pass;
 mod cp_races;
 mod cp_store;
+mod cp_versions;
 mod cs_07_details;
 mod ct_01_commit_time;
 mod durability_table;

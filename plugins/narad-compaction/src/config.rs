@@ -1,6 +1,6 @@
 //! The configuration of the policies, and their registration.
 
-use std::sync::Arc;
+use std::{num::NonZeroU32, sync::Arc};
 
 use narad_core::{
     origin,
@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::ByKey;
 
-/// When a log is compacted.
+/// When a log is compacted, and what stays.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
@@ -22,6 +22,8 @@ struct Config {
     max_delay: Option<WithUnits>,
     /// How long a tombstone stays after the pass that removed the messages before it. Default: "1d".
     tombstone_life: Option<WithUnits>,
+    /// For `latest`: how many messages of each key stay. Default: 1.
+    versions: Option<NonZeroU32>,
 }
 
 /// Registers `latest` and `tombstones`.
@@ -31,7 +33,12 @@ struct Config {
 pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
     for defaults in [ByKey::latest(), ByKey::tombstones()] {
         let build = move |config: Config, _: &PluginContext<'_>| {
-            let policy = defaults
+            if defaults.keeps_history && config.versions.is_some() {
+                return Err("versions is a setting of latest; tombstones keeps all messages of a key".into());
+            }
+            let policy = config
+                .versions
+                .map_or(defaults, ByKey::last)
                 .min_delay(config.min_delay.map_or(defaults.min_delay, |given| given.0))
                 .max_delay(config.max_delay.map_or(defaults.max_delay, |given| given.0))
                 .tombstone_life(config.tombstone_life.map_or(defaults.tombstone_life, |given| given.0));

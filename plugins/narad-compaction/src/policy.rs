@@ -1,6 +1,6 @@
 //! The policies `latest` and `tombstones`.
 
-use std::time::Duration;
+use std::{num::NonZeroU32, time::Duration};
 
 use narad_core::{
     format::{Offset, RecordRef},
@@ -16,7 +16,8 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// [`max_delay`](Self::max_delay) old, when a tombstone has expired, or when a dirty log is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ByKey {
-    keeps_history: bool,
+    pub(crate) keeps_history: bool,
+    versions: NonZeroU32,
     pub(crate) min_delay: Duration,
     pub(crate) max_delay: Duration,
     pub(crate) tombstone_life: Duration,
@@ -25,8 +26,14 @@ pub struct ByKey {
 impl ByKey {
     /// The policy `latest`: each record replaces the earlier ones of its key.
     pub const fn latest() -> Self {
+        Self::last(NonZeroU32::MIN)
+    }
+
+    /// The policy `latest` with this many `versions`: the newest records of each key stay.
+    pub const fn last(versions: NonZeroU32) -> Self {
         Self {
             keeps_history: false,
+            versions,
             min_delay: Duration::ZERO,
             max_delay: DAY.saturating_mul(7),
             tombstone_life: DAY,
@@ -63,9 +70,13 @@ impl CompactionPolicy for ByKey {
         if self.keeps_history { "tombstones" } else { "latest" }
     }
 
-    /// The life is part of a tombstone's role.
+    /// The life is part of a tombstone's role. The versions take the upper bits, which no life below 34 years uses.
     fn revision(&self) -> u64 {
-        millis(self.tombstone_life).unsigned_abs()
+        millis(self.tombstone_life).unsigned_abs() ^ u64::from(self.versions.get() - 1).rotate_left(40)
+    }
+
+    fn versions(&self) -> NonZeroU32 {
+        self.versions
     }
 
     fn role<'r>(&self, record: RecordRef<'r>) -> Role<'r> {

@@ -1,11 +1,19 @@
 //! What the policies call each record, and when they want a pass.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a test")]
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    num::NonZeroU32,
+    panic::catch_unwind,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use narad_compaction::ByKey;
 use narad_core::{
-    format::{Batch, Offset, RecordParts},
+    format::{Batch, Headers, Offset, RecordParts, RecordRef},
     identity::LogIdentity,
     internal::records,
     plugin::{CompactionPolicy, CompactionView, PluginContext, Registry, Role, SegmentInfo},
@@ -38,9 +46,11 @@ fn decide(policy: ByKey, clean_below: u32, all: &[(u64, i64, i64)]) -> Option<u6
 
 #[test]
 fn cp_01_both_keep_the_contract() {
-    for policy in
-        [ByKey::latest(), ByKey::tombstones().min_delay(HOUR), ByKey::latest().max_delay(Duration::ZERO)]
-    {
+    for policy in [
+        ByKey::latest(),
+        ByKey::tombstones().min_delay(HOUR),
+        ByKey::last(NonZeroU32::MAX).max_delay(Duration::ZERO),
+    ] {
         conformance::compaction_policy(|| Arc::new(policy));
     }
 }
@@ -123,25 +133,99 @@ fn the_registry_builds_them_and_names_a_wrong_setting() {
     assert_eq!(build(json!("latest")).unwrap().name(), "latest");
     assert!(build(json!({ "name": "latest", "min_delay": "8d" })).unwrap_err().contains("max_delay"));
     assert!(build(json!({ "name": "latest", "delay": "1h" })).unwrap_err().contains("tombstone_life"));
+    let three = build(json!({ "name": "latest", "versions": 3 })).unwrap();
+    assert_eq!(three.versions().get(), 3);
+    conformance::compaction_revises(&*three, &ByKey::latest(), []);
+    assert!(build(json!({ "name": "latest", "versions": 0 })).is_err());
+    assert!(build(json!({ "name": "tombstones", "versions": 3 })).unwrap_err().contains("setting of latest"));
 }
 
-#[derive(Debug)]
-struct AllAreState;
+/// A mistake that the author of [`ByEntity`] can make.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Bug {
+    None,
+    AllAreState,
+    EmptyEntity,
+    UnwrapsText,
+    UnwrapsNull,
+    Remembers,
+    KeepsTombstones,
+}
 
-impl CompactionPolicy for AllAreState {
+/// Compacts by a header. A record that has it and no payload is a tombstone.
+#[derive(Debug)]
+struct ByEntity {
+    header: &'static str,
+    bug: Bug,
+    has_seen_one: AtomicBool,
+}
+
+fn by_entity(header: &'static str, bug: Bug) -> Arc<dyn CompactionPolicy> {
+    Arc::new(ByEntity { header, bug, has_seen_one: AtomicBool::new(false) })
+}
+
+impl CompactionPolicy for ByEntity {
     fn name(&self) -> &str {
-        "all"
+        "by-entity"
     }
-    fn role<'r>(&self, record: narad_core::format::RecordRef<'r>) -> Role<'r> {
-        Role::State(record.key.into())
+    fn role<'r>(&self, record: RecordRef<'r>) -> Role<'r> {
+        let value = record.headers.iter().find(|(name, _)| *name == self.header).map(|(_, value)| value);
+        let entity = match (self.bug, value) {
+            (Bug::AllAreState, _) => return Role::State(record.key.into()),
+            (Bug::UnwrapsNull, Some(value)) => value.unwrap(),
+            (Bug::UnwrapsText, Some(Some(value))) => str::from_utf8(value).unwrap().as_bytes(),
+            (Bug::Remembers, Some(_)) if !self.has_seen_one.swap(true, Ordering::Relaxed) => {
+                return Role::Keep;
+            }
+            (_, Some(Some(value))) => value,
+            (_, None | Some(None)) => return Role::Keep,
+        };
+        match entity {
+            [] if self.bug != Bug::EmptyEntity => Role::Keep,
+            _ if record.null_payload => Role::Tombstone(entity.into(), HOUR),
+            _ => Role::State(entity.into()),
+        }
     }
-    fn decide(&self, _: &CompactionView<'_>) -> Option<Offset> {
-        None
+    fn decide(&self, view: &CompactionView<'_>) -> Option<Offset> {
+        ByKey::latest().decide(view).filter(|_| self.bug != Bug::KeepsTombstones)
+    }
+}
+
+fn entities() -> [Batch; 1] {
+    let headers = Headers::new([("entity", Some(&b"customer-1"[..]))]).unwrap();
+    let mut record = RecordParts::new(b"key", b"moved");
+    record.headers = headers.view();
+    let mut batch = Batch::new();
+    batch.push_parts(record);
+    [batch]
+}
+
+#[test]
+fn cp_01_the_suite_finds_each_planted_bug_with_one_record_of_the_author() {
+    conformance::compaction_policy_with(|| by_entity("entity", Bug::None), entities());
+
+    for (bug, expected) in [
+        (Bug::AllAreState, "replaces all records without a key"),
+        (Bug::EmptyEntity, "replaces all records without a key"),
+        (Bug::UnwrapsText, "point 2 does not hold, it panicked"),
+        (Bug::UnwrapsNull, "point 2 does not hold, it panicked"),
+        (Bug::Remembers, "varies"),
+        (Bug::KeepsTombstones, "leaves an expired tombstone"),
+    ] {
+        let suite = || conformance::compaction_policy_with(|| by_entity("entity", bug), entities());
+
+        let found = catch_unwind(suite).unwrap_err().downcast::<String>().unwrap();
+
+        assert!(found.contains(expected), "{bug:?}: {found}");
     }
 }
 
 #[test]
-#[should_panic(expected = "replaces all records without a key")]
-fn cp_01_the_suite_catches_the_usual_mistake() {
-    conformance::compaction_policy(|| Arc::new(AllAreState));
+#[should_panic(expected = "have one revision, and give different roles")]
+fn cp_01_the_suite_finds_a_setting_that_changes_roles_and_not_the_revision() {
+    conformance::compaction_revises(
+        &*by_entity("entity", Bug::None),
+        &*by_entity("id", Bug::None),
+        entities(),
+    );
 }

@@ -3,6 +3,7 @@
 //! | step of a pass | file | after a crash |
 //! | --- | --- | --- |
 //! | map the key of each dirty record that replaces others to its newest offset | `keys.rs` | nothing has changed |
+//! | count the versions of these keys, if the policy keeps several | `versions.rs` | nothing has changed |
 //! | find the oldest segments that lose a record, or can be joined | `plan.rs` | nothing has changed |
 //! | write what stays to an unfinished file, sync it, and read it back | `rewrite.rs` | the open removes the file |
 //! | rename it, swap it in for readers, and remove the old files | `swap.rs` | the open finds the old segments, or the new one |
@@ -19,6 +20,7 @@ mod plan;
 mod rewrite;
 mod source;
 mod swap;
+mod versions;
 
 pub use self::api::Compacted;
 pub(crate) use self::api::{Order, Reach, check_same_policy, is_compaction_due, no_policy};

@@ -1,12 +1,13 @@
 //! One pass: takes the steps in their order, and says which records stay.
 
 use std::{
+    num::NonZeroU32,
     ops::{ControlFlow, Range},
     sync::Arc,
     time::Duration,
 };
 
-use super::{Compacted, Order, Reach, keys::Keys, marks::Marks, plan::Group};
+use super::{Compacted, Order, Reach, keys::Keys, marks::Marks, plan::Group, versions::Versions};
 use crate::{
     error::{Error, Result},
     format::{Offset, RecordRef},
@@ -53,12 +54,14 @@ pub(super) struct Pass<'a> {
 pub(super) struct Judge<'a> {
     policy: &'a dyn CompactionPolicy,
     roles: FrequentCalls,
-    keys: Keys,
+    pub(super) keys: Keys,
+    /// `None` if the policy keeps one version.
+    versions: Option<Versions>,
     pub(super) marks: Marks,
     /// The offsets that `keys` covers.
-    dirty: Range<Offset>,
+    pub(super) dirty: Range<Offset>,
     /// The records below this offset are trimmed.
-    start: Offset,
+    pub(super) start: Offset,
     /// Tombstones from this offset on do not expire.
     held_from: Offset,
     now_ms: i64,
@@ -111,7 +114,11 @@ impl<'a> Pass<'a> {
         done: &mut Compacted,
     ) -> Result<Marks, Halt> {
         let log = self.log;
-        let judge = self.map_keys(sources, marks, below)?;
+        let mut judge = self.map_keys(sources, marks, below)?;
+        let kept = self.order.policy.versions();
+        if kept > NonZeroU32::MIN {
+            judge.versions = Some(self.count_versions(sources, &judge, kept)?);
+        }
         let mut lives = judge.marks.no_lives();
         let times = log.segment_infos();
         let limits = self.limits();
@@ -163,7 +170,7 @@ impl<'a> Pass<'a> {
         let roles = FrequentCalls::new(self.log.runtime.metrics().calls("compaction", policy.name(), "role"));
         let start = self.log.view.read().start;
         let mut dirty = marks.clean_below().max(start).min(below)..below;
-        let mut keys = Keys::new();
+        let mut keys = Keys::new(policy.versions());
         for source in sources {
             if source.end() <= dirty.start || source.base() >= dirty.end {
                 continue;
@@ -186,6 +193,7 @@ impl<'a> Pass<'a> {
             policy,
             roles,
             keys,
+            versions: None,
             marks,
             dirty,
             start,
@@ -201,6 +209,14 @@ fn role<'r>(policy: &dyn CompactionPolicy, calls: &FrequentCalls, record: &'r [u
 }
 
 impl Judge<'_> {
+    pub(super) fn role<'r>(&self, record: &'r [u8]) -> Role<'r> {
+        role(self.policy, &self.roles, record)
+    }
+
+    pub(super) fn role_has_changed(&self) -> Halt {
+        broken(self.policy, "a record had another role before, or could not be read then")
+    }
+
     pub(super) fn verdict(&self, offset: Offset, record: &[u8]) -> Result<Verdict, Halt> {
         if offset < self.start {
             return Ok(Verdict::Goes);
@@ -208,7 +224,7 @@ impl Judge<'_> {
         if offset >= self.dirty.end {
             return Ok(Verdict::Stays);
         }
-        let (key, replaces, life) = match role(self.policy, &self.roles, record) {
+        let (key, replaces, life) = match self.role(record) {
             Role::Keep => return Ok(Verdict::Stays),
             Role::Event(key) => (key, false, None),
             Role::State(key) => (key, true, None),
@@ -217,10 +233,14 @@ impl Judge<'_> {
         let newest = self.keys.newest(&key);
         if replaces && self.dirty.contains(&offset) && newest < Some(offset) {
             // The mark would be wrong: this record may have replaced nothing.
-            return Err(broken(self.policy, "a record had another role before, or could not be read then"));
+            return Err(self.role_has_changed());
         }
+        let kept_from = match &self.versions {
+            Some(versions) => versions.get(&self.keys.hash(&key)).map(|history| history.kept_from),
+            None => newest,
+        };
         Ok(match life {
-            _ if newest > Some(offset) => Verdict::Goes,
+            _ if kept_from > Some(offset) => Verdict::Goes,
             Some(life) if offset < self.held_from && self.marks.has_expired(offset, life, self.now_ms) => {
                 Verdict::Goes
             }

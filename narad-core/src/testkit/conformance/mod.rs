@@ -10,6 +10,9 @@
 //! conformance::sync_policy(|| Arc::new(BatchedSync::default()));
 //! ```
 //!
+//! A suite does not know which inputs are special for your plugin. Add those with [`codec_keeps`], or with the suite's
+//! form that ends in `_with`.
+//!
 //! The engine's own tests check its part of the contracts, such as catching panics.
 
 mod checks;
@@ -25,8 +28,8 @@ mod wake;
 
 use checks::{PATIENCE, SEED, at_once, calm, check, check_name, ok};
 pub use codec::{codec, codec_keeps, codec_reads};
-pub use compaction::compaction_policy;
+pub use compaction::{compaction_policy, compaction_policy_with, compaction_revises};
 pub use disk::disk;
-pub use retention::retention_policy;
-pub use sync::sync_policy;
-pub use wake::wake_notifier;
+pub use retention::{retention_policy, retention_policy_with};
+pub use sync::{sync_policy, sync_policy_with};
+pub use wake::{wake_notifier, wake_notifier_with};

@@ -41,11 +41,22 @@ const MAX_REASONS: usize = 8;
 /// # Panics
 /// If a point does not hold. The message has the point and the input that broke it.
 pub fn retention_policy(make: impl Fn() -> Arc<dyn RetentionPolicy>) {
+    retention_policy_with(make, []);
+}
+
+/// Like [`retention_policy`], and also shows the policy these logs, such as those around its thresholds.
+///
+/// # Panics
+/// If a point does not hold. The message has the point and the input that broke it.
+pub fn retention_policy_with<'a>(
+    make: impl Fn() -> Arc<dyn RetentionPolicy>,
+    own: impl IntoIterator<Item = RetentionView<'a>>,
+) {
     let (policy, other) = (make(), make());
     check_name("1", &policy, policy.name(), other.name());
     let roll_age = policy.roll_age();
     let mut reasons = BTreeSet::new();
-    let cases = cases();
+    let cases: Vec<_> = own.into_iter().map(Case::of).chain(cases()).collect();
     for case in &cases {
         reasons.insert(decide(&*policy, &*other, case));
         more_with_time(&*policy, case);
@@ -83,6 +94,12 @@ pub(super) struct Case {
 }
 
 impl Case {
+    fn of(
+        RetentionView { now_ms, segments, high_watermark, frontier, partitions }: RetentionView<'_>,
+    ) -> Self {
+        Self { now_ms, segments: segments.to_vec(), high_watermark, frontier, partitions }
+    }
+
     fn view(&self) -> RetentionView<'_> {
         RetentionView::new(self.now_ms, &self.segments, self.high_watermark)
             .with_frontier(self.frontier)

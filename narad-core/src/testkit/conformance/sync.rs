@@ -18,15 +18,24 @@ const PATIENCE: usize = 1_000;
 /// # Panics
 /// If a point does not hold. The message has the point and the input that broke it.
 pub fn sync_policy(make: impl Fn() -> Arc<dyn SyncPolicy>) {
+    sync_policy_with(make, []);
+}
+
+/// Like [`sync_policy`], and also asks the policy about these states, such as those around its thresholds.
+///
+/// # Panics
+/// If a point does not hold. The message has the point and the input that broke it.
+pub fn sync_policy_with(make: impl Fn() -> Arc<dyn SyncPolicy>, own: impl IntoIterator<Item = Unsynced>) {
     let (policy, other) = (make(), make());
+    let sequence: Vec<_> = own.into_iter().chain(sequence()).collect();
     check_name("1", &policy, policy.name(), other.name());
-    for unsynced in sequence() {
+    for &unsynced in &sequence {
         let input = || format!("{unsynced:?}");
         let decided = calm("1", input, || policy.decide(&unsynced));
         let again = calm("2", input, || other.decide(&unsynced));
         check("2", decided == again, || format!("{unsynced:?} gives {decided:?} and {again:?}"));
     }
-    for unsynced in sequence() {
+    for &unsynced in &sequence {
         keeps_its_time(&*make(), unsynced);
     }
     for extreme in extremes() {
@@ -34,7 +43,7 @@ pub fn sync_policy(make: impl Fn() -> Arc<dyn SyncPolicy>) {
     }
     lets_commits_begin(&*make(), &*make());
     at_once("3", move || {
-        for unsynced in sequence() {
+        for &unsynced in &sequence {
             policy.decide(&unsynced);
             policy.commit_wait(&NextCommit::new(unsynced.age, 2));
         }

@@ -420,6 +420,46 @@ fn each_way_to_break_the_retention_policys_contract_is_found() {
 }
 
 #[test]
+fn a_fault_that_needs_special_inputs_is_found_with_the_authors_own() {
+    #[derive(Debug)]
+    struct Fussy;
+    impl WakeNotifier for Fussy {
+        fn name(&self) -> &str {
+            "fussy"
+        }
+        fn wake(&self, log: &LogIdentity, _: WakeReason) {
+            assert_ne!(*log, LogIdentity::named("audit"));
+        }
+    }
+    let notifier = || Arc::new(Fussy) as _;
+    let sync = || {
+        Arc::new(Named(|unsynced: &Unsynced| {
+            assert_ne!(unsynced.bytes, 1000);
+            SyncDecision::Now
+        })) as _
+    };
+    let retention = || {
+        Arc::new(Named(|view: &RetentionView<'_>| {
+            assert_ne!(view.now_ms, 77);
+            RetentionDecision::KEEP
+        })) as _
+    };
+    conformance::wake_notifier(notifier);
+    conformance::sync_policy(sync);
+    conformance::retention_policy(retention);
+
+    let points = [
+        broken_point(|| conformance::wake_notifier_with(notifier, [LogIdentity::named("audit")])),
+        broken_point(|| conformance::sync_policy_with(sync, [Unsynced::new(1000, 1, Duration::ZERO)])),
+        broken_point(|| {
+            conformance::retention_policy_with(retention, [RetentionView::new(77, &[], 0.into())])
+        }),
+    ];
+
+    assert_eq!(points, ["2", "1", "5"]);
+}
+
+#[test]
 fn a_notifier_that_panics_is_found() {
     let fussy = |reason| assert_ne!(reason, WakeReason::Closed);
     let point = broken_point(|| conformance::wake_notifier(|| Arc::new(Named(fussy))));

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const REASONS: [WakeReason; 3] = [WakeReason::Committed, WakeReason::Requested, WakeReason::Closed];
-/// The number of notifications in a row. A notifier that fills a queue blocks long before.
+/// The number of notifications in a row for each log. A notifier that fills a queue blocks long before.
 const BURST: usize = 10_000;
 
 /// Checks a wake notifier. `make` builds it.
@@ -25,26 +25,38 @@ const BURST: usize = 10_000;
 /// # Panics
 /// If a point does not hold. The message has the point and the input that broke it.
 pub fn wake_notifier(make: impl Fn() -> Arc<dyn WakeNotifier>) {
+    wake_notifier_with(make, []);
+}
+
+/// Like [`wake_notifier`], and also announces these logs, such as those of the topics that the notifier selects.
+///
+/// # Panics
+/// If a point does not hold. The message has the point and the input that broke it.
+pub fn wake_notifier_with(
+    make: impl Fn() -> Arc<dyn WakeNotifier>,
+    own: impl IntoIterator<Item = LogIdentity>,
+) {
     let notifier = make();
+    let logs: Arc<[LogIdentity]> = own.into_iter().chain(logs()).collect();
     check_name("1", &notifier, notifier.name(), make().name());
     for reason in REASONS {
-        burst(&notifier, reason);
+        burst(&notifier, Arc::clone(&logs), reason);
     }
     at_once("1", move || {
         for reason in REASONS.into_iter().cycle().take(300) {
-            for log in logs() {
-                notifier.wake(&log, reason);
+            for log in logs.iter() {
+                notifier.wake(log, reason);
             }
         }
     });
 }
 
 /// Calls the notifier from another thread, so that one that blocks fails the test instead of hanging it.
-fn burst(notifier: &Arc<dyn WakeNotifier>, reason: WakeReason) {
+fn burst(notifier: &Arc<dyn WakeNotifier>, logs: Arc<[LogIdentity]>, reason: WakeReason) {
     let (notifier, (done, all_done)) = (notifier.clone(), mpsc::channel());
     thread::spawn(move || {
         let woken = catch_unwind(AssertUnwindSafe(|| {
-            for log in logs().iter().cycle().take(BURST) {
+            for log in logs.iter().cycle().take(BURST * logs.len()) {
                 notifier.wake(log, reason);
             }
         }));
