@@ -10,15 +10,18 @@ mod replay;
 mod start;
 mod topics;
 mod trace;
+mod upkeep;
 mod worker;
 
 pub use self::{
     client::{Client, ClientBuilder},
     error::{Error, ErrorKind},
+    internal::batch::Place,
     message::Message,
     producer::{NewMessage, Producer, Sent},
     replay::Replay,
     start::Start,
     topics::{Topic, TopicSettings},
+    upkeep::{Redrive, Seek, Sought},
     worker::{Failure, Worker},
 };

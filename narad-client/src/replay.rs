@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    ops::Range,
     time::{Duration, SystemTime},
 };
 
@@ -12,17 +13,16 @@ use crate::{
     internal::{
         ClientError,
         cursor::{Cursor, Found, MAX_RUN},
-        model::PartitionStats,
     },
     start::unix_ms,
 };
 
-/// How long to wait for messages that the broker has accepted and not yet committed to their partition.
-const COMMIT_WAIT: Duration = Duration::from_secs(2);
+/// How long the broker may hold the question for more messages. No usual proxy has a shorter timeout.
+const FOLLOW_WAIT: Duration = Duration::from_secs(10);
 
 /// Reads a topic, one partition after the other. It does not move any consumer group.
 ///
-/// It ends where the topic ended at the first call of [`next`](Self::next).
+/// It ends where the topic ended at the first call of [`next`](Self::next), unless it [follows](Self::follow) the topic.
 ///
 /// ```no_run
 /// # async fn example(client: narad_client::Client) -> Result<(), narad_client::Error> {
@@ -39,10 +39,20 @@ pub struct Replay {
     topic: String,
     partition: Option<u32>,
     begin: Begin,
-    /// The partitions that are not read to their end. `None` before the first call.
-    left: Option<VecDeque<PartitionStats>>,
+    follows: bool,
+    /// `None` before the first call.
+    progress: Option<Progress>,
+}
+
+#[derive(Debug)]
+struct Progress {
+    topic_id: String,
+    /// The partitions to read next, and where to stop in each. An end is unknown if its partition was unavailable.
+    left: VecDeque<(u32, Option<u64>)>,
     /// The position in the first of them.
     cursor: Option<Cursor>,
+    /// The next offset of each partition, or `None` if the replay has not been there.
+    next: Vec<Option<u64>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -60,8 +70,8 @@ impl Client {
             topic: topic.to_owned(),
             partition: None,
             begin: Begin::Oldest,
-            left: None,
-            cursor: None,
+            follows: false,
+            progress: None,
         }
     }
 }
@@ -69,20 +79,26 @@ impl Client {
 impl Replay {
     /// Reads only this partition.
     pub fn partition(self, partition: u32) -> Self {
-        Self { partition: Some(partition), left: None, cursor: None, ..self }
+        Self { partition: Some(partition), progress: None, ..self }
     }
 
     /// Begins at this offset of the [`partition`](Self::partition).
     pub fn offset(self, offset: u64) -> Self {
-        Self { begin: Begin::Offset(offset), left: None, cursor: None, ..self }
+        Self { begin: Begin::Offset(offset), progress: None, ..self }
     }
 
     /// Begins with the first message that was committed at or after this time.
     pub fn since(self, time: SystemTime) -> Self {
-        Self { begin: Begin::Time(time), left: None, cursor: None, ..self }
+        Self { begin: Begin::Time(time), progress: None, ..self }
     }
 
-    /// Returns the next message, or `None` at the end. After an error, the next call goes on where this one ended.
+    /// Waits for new messages at the end, also in partitions that are added later. The replay then never ends.
+    pub fn follow(self) -> Self {
+        Self { follows: true, ..self }
+    }
+
+    /// Returns the next message, or `None` at the end. After an error, or if you drop the call, the next call goes on
+    /// where this one ended.
     ///
     /// # Errors
     /// `Skipped` names offsets that retention has deleted, or that are damaged. Those that compaction has removed are no
@@ -102,80 +118,115 @@ impl Replay {
     }
 
     async fn find(&mut self) -> Result<Option<(u32, Found)>, ClientError> {
-        let Self { client, topic, partition, begin, left, cursor } = self;
-        let left = match left {
-            Some(left) => left,
-            None => {
-                let (described, _) = client.retry().run(|| client.api.topic(topic, *partition)).await;
-                left.insert(described?.partition_stats.into())
-            }
+        let Self { client, topic, partition: selected, begin, follows, progress } = self;
+        let progress = match progress {
+            Some(progress) => progress,
+            None => progress.insert(Progress::at_start(client, topic, *selected).await?),
         };
-        while let Some(stats) = left.front() {
-            let open = match cursor {
-                Some(open) => open,
-                None => cursor.insert(Box::pin(open(client, topic, stats, *begin)).await?),
+        loop {
+            let Some(&(partition, end)) = progress.left.front() else {
+                if !*follows {
+                    return Ok(None);
+                }
+                progress.wait_for_more(client, topic, *selected).await?;
+                continue;
             };
-            if let Some(found) = open.next(MAX_RUN).await? {
-                return Ok(Some((stats.index, found)));
+            let cursor = match &mut progress.cursor {
+                Some(cursor) => cursor,
+                cursor @ None => {
+                    let begin = progress
+                        .next
+                        .get(partition as usize)
+                        .copied()
+                        .flatten()
+                        .map_or(*begin, Begin::Offset);
+                    cursor.insert(Box::pin(open(client, topic, partition, begin, end)).await?)
+                }
+            };
+            if let Some(found) = cursor.next(MAX_RUN).await? {
+                return Ok(Some((partition, found)));
             }
-            *cursor = None;
-            left.pop_front();
+            if let Some(next) = progress.next.get_mut(partition as usize) {
+                *next = Some(cursor.position());
+            }
+            progress.cursor = None;
+            progress.left.pop_front();
         }
-        Ok(None)
     }
 }
 
-/// Returns a cursor for one partition. `stats` are from the start of the replay.
+impl Progress {
+    async fn at_start(client: &Client, topic: &str, selected: Option<u32>) -> Result<Self, ClientError> {
+        let topic = client.retry().run(|| client.api.topic(topic, selected)).await.0?;
+        Ok(Self {
+            topic_id: topic.id,
+            left: topic.partition_stats.iter().map(|stats| (stats.index, stats.high_watermark)).collect(),
+            cursor: None,
+            next: vec![None; topic.partitions as usize],
+        })
+    }
+
+    /// Fills `left` with the partitions that have grown, if any do within [`FOLLOW_WAIT`].
+    async fn wait_for_more(
+        &mut self,
+        client: &Client,
+        topic: &str,
+        selected: Option<u32>,
+    ) -> Result<(), ClientError> {
+        let followed = client.retry().run(|| client.api.follow(topic, &self.next, FOLLOW_WAIT)).await.0?;
+        if followed.id != self.topic_id {
+            return Err(refusal(
+                StatusCode::NOT_FOUND,
+                format!("{topic} was deleted, and another topic has its name"),
+            ));
+        }
+        for grown in followed.partitions {
+            let count = self.next.len().max(grown.partition as usize + 1);
+            self.next.resize(count, selected.is_none().then_some(0));
+            if selected.is_none_or(|selected| selected == grown.partition) {
+                self.left.push_back((grown.partition, Some(grown.high_watermark)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a cursor for one partition, up to `end` or else its current end.
 async fn open(
     client: &Client,
     topic: &str,
-    stats: &PartitionStats,
+    partition: u32,
     begin: Begin,
+    end: Option<u64>,
 ) -> Result<Cursor, ClientError> {
     let api = &client.api;
-    // Retention may have deleted messages while earlier partitions were read.
-    let current = client.retry().run(|| current_stats(client, topic, stats.index)).await.0?;
-    let end = end_of(stats).or_else(|| end_of(&current));
-    if let Begin::Offset(offset) = begin
-        && let Some(end) = end.filter(|end| *end < offset)
-    {
-        return Err(ClientError::Refused {
-            status: StatusCode::CONFLICT,
-            message: format!(
-                "offset {offset} lies beyond the end of partition {}, which is {end}",
-                stats.index
-            ),
-            retry_after: None,
-        });
-    }
-    if end > current.high_watermark
-        && let Some(last) = end.and_then(|end| end.checked_sub(1))
-    {
-        client.retry().run(|| api.wait_for_offset(topic, stats.index, last, COMMIT_WAIT)).await.0?;
-    }
-    let first = match begin {
-        Begin::Oldest => current.oldest_offset.unwrap_or(0),
-        Begin::Offset(offset) => offset,
-        Begin::Time(time) => {
-            client.retry().run(|| api.offset_at(topic, stats.index, unix_ms(time))).await.0?
-        }
+    let stored = || client.retry().run(move || stored_offsets(client, topic, partition));
+    let end = match end {
+        Some(end) => end,
+        None => stored().await.0?.end,
     };
-    Ok(Cursor::new(api, client.retry(), topic, stats.index, first..end.unwrap_or(0)))
+    let first = match begin {
+        // Retention may have deleted messages while earlier partitions were read.
+        Begin::Oldest => stored().await.0?.start,
+        Begin::Offset(offset) if offset > end => {
+            let reason =
+                format!("offset {offset} lies beyond the end of partition {partition}, which is {end}");
+            return Err(refusal(StatusCode::CONFLICT, reason));
+        }
+        Begin::Offset(offset) => offset,
+        Begin::Time(time) => client.retry().run(|| api.offset_at(topic, partition, unix_ms(time))).await.0?,
+    };
+    Ok(Cursor::new(api, client.retry(), topic, partition, first..end))
 }
 
-/// Returns the figures of a partition. Fails with 503, as a read would, if the partition has none.
-async fn current_stats(client: &Client, topic: &str, partition: u32) -> Result<PartitionStats, ClientError> {
+/// Returns the offsets that a partition has. Fails with 503, as a read would, if it is unavailable.
+async fn stored_offsets(client: &Client, topic: &str, partition: u32) -> Result<Range<u64>, ClientError> {
     let stats = client.api.topic(topic, Some(partition)).await?.partition_stats.pop();
-    stats.filter(|stats| stats.high_watermark.is_some()).ok_or_else(|| ClientError::Refused {
-        status: StatusCode::SERVICE_UNAVAILABLE,
-        message: format!("partition {partition} of {topic} is unavailable"),
-        retry_after: None,
+    stats.and_then(|stats| Some(stats.oldest_offset.unwrap_or(0)..stats.high_watermark?)).ok_or_else(|| {
+        refusal(StatusCode::SERVICE_UNAVAILABLE, format!("partition {partition} of {topic} is unavailable"))
     })
 }
 
-/// Returns where a partition ends, or `None` if it is unavailable.
-fn end_of(stats: &PartitionStats) -> Option<u64> {
-    // The lag includes accepted messages that are still on their way. A replay right after a flush must have them.
-    let accepted = stats.consumer_offset.zip(stats.lag_messages).map(|(from, lag)| from.saturating_add(lag));
-    Some(stats.high_watermark?.max(accepted.unwrap_or(0)))
+fn refusal(status: StatusCode, message: String) -> ClientError {
+    ClientError::Refused { status, message, retry_after: None }
 }

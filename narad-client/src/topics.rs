@@ -158,7 +158,7 @@ impl Client {
     }
 
     /// Repeats `call` only while no attempt can have been carried out. A repeat would be refused for the first one's work.
-    async fn change<T, F: Future<Output = Result<T, ClientError>>>(
+    pub(crate) async fn change<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         call: impl Fn() -> F,
     ) -> Result<T, Error> {

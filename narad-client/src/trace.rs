@@ -9,7 +9,7 @@ pub(crate) struct Trace {
     pub(crate) state: String,
 }
 
-pub(crate) use self::context::{current, of_message, within};
+pub(crate) use self::context::{current, of_messages, within};
 
 #[cfg(feature = "opentelemetry")]
 mod context {
@@ -33,8 +33,9 @@ mod context {
         })
     }
 
-    /// Returns the sender's context. It is empty if the message has no valid `traceparent`.
-    pub(crate) fn of_message(message: &Message) -> Context {
+    /// Returns the sender's context. It is empty for several messages, and without a valid `traceparent`.
+    pub(crate) fn of_messages(messages: &[Message]) -> Context {
+        let [message] = messages else { return Context::new() };
         remote(message).map_or_else(Context::new, |span| Context::new().with_remote_span_context(span))
     }
 
@@ -66,7 +67,7 @@ mod context {
         None
     }
 
-    pub(crate) fn of_message(_: &Message) -> Context {
+    pub(crate) fn of_messages(_: &[Message]) -> Context {
         Context
     }
 

@@ -83,6 +83,11 @@ impl Cursor {
         Ok(None)
     }
 
+    /// Returns the first offset that was neither returned nor skipped.
+    pub(crate) fn position(&self) -> u64 {
+        self.left.start
+    }
+
     async fn fetch(&mut self, most: u64) -> Result<(), ClientError> {
         let Run { messages, next_offset, is_compacted } = self.read_run(most).await?;
         self.is_compacted = is_compacted;

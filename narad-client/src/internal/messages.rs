@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hyper::{Method, StatusCode, header::ACCEPT};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{
     Client, ClientError, Result,
@@ -76,6 +77,20 @@ pub struct Leased {
     pub since: Instant,
 }
 
+/// The partitions that have changed for a replay.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Followed {
+    /// The id of the topic.
+    pub(crate) id: String,
+    pub(crate) partitions: Vec<PartitionEnd>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct PartitionEnd {
+    pub(crate) partition: u32,
+    pub(crate) high_watermark: u64,
+}
+
 /// The result for one receipt of a batch.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Settled {
@@ -97,6 +112,8 @@ pub enum Settle {
     Untouched,
     /// Like `Release`, but consumers get the messages only after this time.
     ReleaseAfter(Duration),
+    /// Like `ReleaseAfter`. A message that has had its last delivery becomes a dead letter with this reason.
+    Fail(Duration, String),
     /// Move the messages to the dead-letter topic, for this reason.
     Reject(String),
     /// Start the leases anew.
@@ -213,20 +230,13 @@ impl Client {
         message::parse_run(topic, &body).map_err(|reason| self.not_understood(path, reason.into()))
     }
 
-    /// Waits up to `wait` until a partition has reached `offset`.
-    pub(crate) async fn wait_for_offset(
-        &self,
-        topic: &str,
-        partition: u32,
-        offset: u64,
-        wait: Duration,
-    ) -> Result<()> {
+    /// Waits up to `wait` until a partition ends elsewhere than at its offset in `next`. `None` leaves a partition out.
+    pub(crate) async fn follow(&self, topic: &str, next: &[Option<u64>], wait: Duration) -> Result<Followed> {
         let request = self
-            .list_request(topic)?
-            .query(&[("partition", u64::from(partition)), ("offset", offset), ("max", 1)])
-            .query(&[("wait", format!("{}ms", wait.as_millis()))]);
-        let Response { body, path, .. } = self.send(request).await?;
-        message::parse_run(topic, &body).map(drop).map_err(|reason| self.not_understood(path, reason.into()))
+            .request(Method::POST, &["topics", topic, "follow"])?
+            .query(&[("wait", format!("{}ms", wait.as_millis()))])
+            .timeout(self.poll_timeout(wait));
+        self.json(request.json(&json!({ "offsets": next }))).await
     }
 
     /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.
@@ -273,6 +283,10 @@ impl Client {
             Settle::ReleaseAfter(delay) => {
                 request =
                     request.query(&[("extend", "0"), ("retry_after", &format!("{}ms", delay.as_millis()))]);
+            }
+            Settle::Fail(delay, reason) => {
+                let delay = format!("{}ms", delay.as_millis());
+                request = request.query(&[("extend", "0"), ("reason", &reason), ("retry_after", &delay)]);
             }
             Settle::Reject(reason) => request = request.query(&[("reject", "true"), ("reason", &reason)]),
             Settle::Extend => request = request.query(&[("extend", "true")]),

@@ -10,13 +10,13 @@ use super::{Client, ClientError, retry::Retry};
 
 /// Runs `call` with an idempotency key, as [`Retry::run_until`] does. The key is `given`, or else random. Each attempt
 /// gets a client that waits for its answer only for the time that is left.
-pub async fn once<F: Future<Output = Result<(), ClientError>>>(
+pub async fn once<T, F: Future<Output = Result<T, ClientError>>>(
     client: &Client,
     retry: Retry,
     given: Option<&str>,
     stop: impl Future<Output = ()>,
     call: impl Fn(Client, String) -> F,
-) -> (Result<(), ClientError>, u32) {
+) -> (Result<T, ClientError>, u32) {
     let begun = Instant::now();
     let random = Mutex::new(rand::random::<u128>());
     let may_be_stored = AtomicBool::new(false);

@@ -8,7 +8,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     new_message::Prepared,
-    sent::{Failures, Outcome, Sent},
+    sent::{Outcome, Report, Sent},
 };
 use crate::internal::{
     batch::{HEAD_BYTES, fill_head},
@@ -29,7 +29,7 @@ pub(super) struct Batch {
     /// Where each message ends in the body.
     ends: Vec<usize>,
     pub(super) outcome: Outcome,
-    report: oneshot::Sender<Failures>,
+    report: oneshot::Sender<Report>,
 }
 
 /// A batch that a lane has taken.
@@ -38,7 +38,7 @@ pub(super) struct Sealed {
     pub(super) newest: Instant,
     body: Bytes,
     ends: Vec<usize>,
-    pub(super) report: oneshot::Sender<Failures>,
+    pub(super) report: oneshot::Sender<Report>,
 }
 
 impl Batch {

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{batch::Sealed, handle::Shared, lane::Lane, sent::abandoned};
+use super::{
+    batch::Sealed,
+    handle::Shared,
+    lane::Lane,
+    sent::{Part, abandoned, first_failure},
+};
 use crate::{Error, ErrorKind};
 
 pub(super) struct Driver {
@@ -24,9 +29,9 @@ impl Driver {
         while let Some((busy, batch)) = self.next_for(lane) {
             lane = busy;
             let batch = self.in_flight.insert(batch);
-            let failures = lane.send(&self.shared.client, &self.shared.topic, batch).await;
+            let parts = lane.send(&self.shared.client, &self.shared.topic, batch).await;
             if let Some(batch) = self.in_flight.take() {
-                self.finish(batch, failures);
+                self.finish(batch, parts);
             }
         }
         self.busy = None;
@@ -36,24 +41,22 @@ impl Driver {
         self.shared.queue.lock().next_for(lane)
     }
 
-    fn finish(&self, batch: Sealed, failures: Vec<(usize, Error)>) {
-        let first = failures.first().map(|(_, error)| error);
+    fn finish(&self, batch: Sealed, parts: Vec<Part>) {
+        let first = first_failure(&parts);
         // The sender may have dropped its `Sent`, and may not flush for days.
         if let Some(error) = first {
-            tracing::error!(
-                topic = self.shared.topic,
-                count = failures.len(),
-                "messages have failed: {error}"
-            );
+            let count: usize =
+                parts.iter().filter(|part| part.result.is_err()).map(|part| part.messages.len()).sum();
+            tracing::error!(topic = self.shared.topic, count, "messages have failed: {error}");
         }
         self.shared.queue.lock().finish(&batch, first);
-        _ = batch.report.send(failures.into());
+        _ = batch.report.send(parts.into());
         self.shared.finished.notify_waiters();
     }
 
     fn fail(&self, batch: Sealed, error: &Error) {
-        let failures = (0..batch.messages()).map(|index| (index, error.clone())).collect();
-        self.finish(batch, failures);
+        let all = Part { messages: 0..batch.messages(), result: Err(error.clone()) };
+        self.finish(batch, vec![all]);
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     driver::Driver,
     new_message::Prepared,
     queue::{Queue, lane_of},
-    sent::abandoned,
+    sent::{abandoned, first_failure},
 };
 use crate::{Client, Error, ErrorKind};
 
@@ -32,6 +32,7 @@ use crate::{Client, Error, ErrorKind};
 ///     producer.send(NewMessage::new(order).key("customer-1")).await?; // in the buffer
 /// }
 /// producer.send("three").await?.await?; // on the broker's disk
+/// let place = producer.send("four").await?.place().await?; // with its partition and offset
 /// producer.close().await // all are on the broker's disk
 /// # }
 /// ```
@@ -105,8 +106,8 @@ impl Producer {
         // A concurrent flush can take the failure from the queue, so look at the batches too.
         let mut awaited = None;
         for outcome in unfinished {
-            let failures = outcome.await.map_err(|_| abandoned())?;
-            awaited = awaited.or_else(|| failures.first().map(|(_, error)| error.clone()));
+            let parts = outcome.await.map_err(|_| abandoned())?;
+            awaited = awaited.or_else(|| first_failure(&parts).cloned());
         }
         self.shared.queue.lock().failure.take().or(awaited).map_or(Ok(()), Err)
     }

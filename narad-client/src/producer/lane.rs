@@ -9,11 +9,13 @@ use std::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::batch::Sealed;
+use super::{batch::Sealed, sent::Part};
 use crate::{
     Client, Error, ErrorKind,
     internal::{
-        self, ClientError, produce,
+        self, ClientError,
+        batch::Accepted,
+        produce,
         retry::Retry,
         sizes::{MAX_BATCH, Sizes, Went},
     },
@@ -36,9 +38,9 @@ impl Lane {
         Self { index, sizes: Sizes::up_to(MAX_BATCH), outage: None }
     }
 
-    /// Sends `batch`, in parts if need be. Returns the messages that have failed, in their order.
-    pub(super) async fn send(&mut self, client: &Client, topic: &str, batch: &Sealed) -> Vec<(usize, Error)> {
-        let mut failures = Vec::new();
+    /// Sends `batch`, in parts if need be. Returns the outcome of each.
+    pub(super) async fn send(&mut self, client: &Client, topic: &str, batch: &Sealed) -> Vec<Part> {
+        let mut parts = Vec::new();
         let mut first = 0;
         while first < batch.messages() {
             let mut within = client.timeout.min(LONGEST_RETRY);
@@ -48,7 +50,7 @@ impl Lane {
                 within = within.saturating_sub(batch.newest.elapsed());
                 if within.is_zero() && !client.timeout.is_zero() {
                     let error = Error::new(ErrorKind::Unavailable, format!("not sent, after: {cause}"));
-                    failures.extend((first..batch.messages()).map(|index| (index, error.clone())));
+                    parts.push(Part { messages: first..batch.messages(), result: Err(error) });
                     break;
                 }
             }
@@ -70,18 +72,16 @@ impl Lane {
             }
             let is_smooth = result.is_ok() && repeated == 0;
             self.sizes.settled(count, Went::of(is_smooth, body.len(), begun.elapsed(), client.api.timeout));
-            let mut end = first + count;
-            if let Err(error) = result {
-                // A wrong login or a missing topic holds for the other parts too.
-                if !may_be_one_message(&error) && !error.may_pass() && !error.outcome_is_unknown() {
-                    end = batch.messages();
-                }
-                let error = Error::of_write(without_index(error));
-                failures.extend((first..end).map(|index| (index, error.clone())));
-            }
+            // A wrong login or a missing topic holds for the other parts too.
+            let fails_the_rest = result.as_ref().is_err_and(|error| {
+                !may_be_one_message(error) && !error.may_pass() && !error.outcome_is_unknown()
+            });
+            let end = if fails_the_rest { batch.messages() } else { first + count };
+            let result = result.map_err(|error| Error::of_write(without_index(error)));
+            parts.push(Part { messages: first..end, result });
             first = end;
         }
-        failures
+        parts
     }
 }
 
@@ -92,7 +92,7 @@ async fn request(
     messages: usize,
     body: &Bytes,
     within: Duration,
-) -> (Result<(), ClientError>, u32) {
+) -> (Result<Accepted, ClientError>, u32) {
     let begun = SystemTime::now();
     // This is polled when a pause ends. A pause can take far too long if the process or the machine was suspended.
     let key_expired = poll_fn(move |_| match begun.elapsed() {

@@ -15,14 +15,14 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(300);
 const DEFAULT_GRACE: Duration = Duration::from_secs(25);
 
-pub(super) type Handler = Arc<dyn Fn(Message) -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
+pub(super) type Handler = Arc<dyn Fn(Vec<Message>) -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
 
 /// Runs a handler for each message of a topic, several at once, each in a task of its own.
 ///
 /// | the handler | the message |
 /// | --- | --- |
 /// | returns `Ok` | is acked |
-/// | returns an error, or panics | comes again after the [back-off](Self::backoff) |
+/// | returns an error, or panics | comes again after the [back-off](Self::backoff). After its last delivery, the error is the reason of its dead letter |
 /// | returns [`Failure::retry_after`] | comes again after that time |
 /// | returns [`Failure::reject`] | moves to the dead-letter topic |
 ///
@@ -36,6 +36,8 @@ pub struct Worker {
     pub(super) client: Client,
     pub(super) topic: String,
     pub(super) handler: Handler,
+    /// The most messages in one call of the handler.
+    pub(super) size: usize,
     pub(super) group: Group,
     pub(super) concurrency: usize,
     pub(super) lease: Option<Duration>,
@@ -50,12 +52,27 @@ impl Client {
         H: Fn(Message) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
+        let each = move |mut messages: Vec<Message>| handler(messages.pop().unwrap_or_default());
+        self.batch_worker(topic, 1, each).concurrency(DEFAULT_CONCURRENCY)
+    }
+
+    /// Creates a worker that calls `handler` with up to `size` messages that are ready: 1 to 100. It runs one handler at
+    /// a time, unless you set its [`concurrency`](Worker::concurrency).
+    ///
+    /// The outcome counts for all messages of the call. A message that comes again is alone in its call, and only then
+    /// does [`Failure::reject`] move it. So one bad message takes no others to the dead-letter topic.
+    pub fn batch_worker<H, F>(&self, topic: &str, size: usize, handler: H) -> Worker
+    where
+        H: Fn(Vec<Message>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
         Worker {
             client: self.clone(),
             topic: topic.to_owned(),
-            handler: Arc::new(move |message| handler(message).boxed()),
+            handler: Arc::new(move |messages| handler(messages).boxed()),
+            size,
             group: Group::default(),
-            concurrency: DEFAULT_CONCURRENCY,
+            concurrency: 1,
             lease: None,
             backoff: Backoff::new(FIRST_BACKOFF, LONGEST_BACKOFF),
             grace: DEFAULT_GRACE,
@@ -70,7 +87,7 @@ impl Worker {
         Self { group: Group { name: Some(name.to_owned()), start: Some(start.parameter()) }, ..self }
     }
 
-    /// Sets how many handlers run at once: at least 1, and 16 by default.
+    /// Sets how many handlers run at once: at least 1. The default is 16, or 1 for batches.
     pub fn concurrency(self, concurrency: usize) -> Self {
         Self { concurrency, ..self }
     }
@@ -87,8 +104,8 @@ impl Worker {
         Self { backoff: Backoff::new(first, longest), ..self }
     }
 
-    /// Sets how long a stop waits for running handlers: 25 seconds by default. Then it cancels them, and gives their
-    /// messages back.
+    /// Sets how long a stop waits for running handlers: 25 seconds by default. Then it cancels them, waits until
+    /// their values are dropped, and gives their messages back.
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace, ..self }
     }

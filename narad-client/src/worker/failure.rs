@@ -33,10 +33,14 @@ impl Failure {
     ///
     /// If the topic has no dead-letter topic, the message comes again after the longest back-off.
     pub fn reject(reason: impl Display) -> Self {
-        let mut reason = reason.to_string();
-        reason.truncate(reason.floor_char_boundary(MAX_REASON));
-        Self(Cause::Reject(reason))
+        Self(Cause::Reject(as_reason(reason.to_string())))
     }
+}
+
+/// Cuts `text` to the length that a broker takes.
+pub(super) fn as_reason(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(MAX_REASON));
+    text
 }
 
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// The most messages in one answer of the broker.
-const MAX_POLL: usize = 100;
+pub(super) const MAX_POLL: usize = 100;
 /// The worker takes as many messages ahead as it has finished in this time.
 const SOON: Duration = Duration::from_millis(250);
 /// The most messages to take ahead. One answer can arrive while the handlers work on another.
@@ -14,7 +14,7 @@ const MOST_AHEAD: usize = 2 * MAX_POLL;
 
 #[derive(Debug, Default)]
 pub(super) struct Intake {
-    /// When the latest handlers ended.
+    /// When the latest messages were finished.
     finished: VecDeque<Instant>,
 }
 
@@ -26,7 +26,7 @@ impl Intake {
         self.finished.push_back(now);
     }
 
-    /// Returns how many messages to ask for, if any. `free` handlers could start now, and `waiting` messages wait for one.
+    /// Returns how many messages to ask for, if any. `free` messages could begin now, and `waiting` ones wait for a handler.
     pub(super) fn wanted(&mut self, now: Instant, free: usize, waiting: usize) -> Option<usize> {
         while self.finished.front().is_some_and(|ended| now.saturating_duration_since(*ended) > SOON) {
             self.finished.pop_front();

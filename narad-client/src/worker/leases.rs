@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream};
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::{
@@ -23,6 +23,8 @@ use crate::internal::{Client, ClientError, Group, Settle, Settled};
 
 /// The most receipts in one request.
 const MAX_RECEIPTS: usize = 100;
+/// The most requests of a round in flight. Each reason of a failure needs a request of its own.
+const MAX_REQUESTS: usize = 16;
 /// How long to wait before a failed request is repeated.
 const PAUSE: Duration = Duration::from_millis(500);
 /// A busy broker can take this long for an answer. After that, the connection may be dead.
@@ -170,7 +172,7 @@ impl Leases {
         for (how, receipts) in &due {
             requests.extend(receipts.chunks(MAX_RECEIPTS).map(|receipts| self.send(how, receipts)));
         }
-        join_all(requests).await;
+        stream::iter(requests).buffer_unordered(MAX_REQUESTS).collect::<()>().await;
     }
 
     async fn send(&self, how: &Settle, receipts: &[Receipt]) {

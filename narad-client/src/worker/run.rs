@@ -1,10 +1,12 @@
 //! The loop of a worker: takes messages, starts handlers, and stops in order.
 //!
 //! A repeat is a message that was delivered before. It may have crashed a worker, and each crash uses up a delivery of
-//! all that the worker holds. So a repeat begins only while the worker holds no more repeats than it has handlers.
+//! all that the worker holds. So a repeat begins only while the worker holds no more repeats than it has handlers, and it
+//! shares its call with no other message.
 
 use std::{
     collections::{HashMap, VecDeque},
+    iter::{from_fn, once},
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
@@ -23,8 +25,8 @@ use tracing::warn;
 
 use super::{
     Failure, Worker,
-    failure::{Cause, with_causes},
-    intake::Intake,
+    failure::{Cause, as_reason, with_causes},
+    intake::{Intake, MAX_POLL},
     leases::{Leases, Receipt},
 };
 use crate::{
@@ -42,7 +44,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// The worker takes nothing new while this many of its acks are not answered.
 const MOST_UNSETTLED: usize = 1000;
-/// How long a stop waits for an answer of the broker.
+/// How long a stop waits for an answer of the broker, or for a cancelled handler.
 const LAST_ANSWER: Duration = Duration::from_secs(5);
 /// The lengths of a lease that a consume can ask for.
 const SHORTEST_LEASE: Duration = Duration::from_secs(1);
@@ -72,8 +74,9 @@ impl Waiting {
     }
 }
 
+/// A call of the handler. The other fields describe its first message.
 struct Running {
-    receipt: Receipt,
+    receipts: Vec<Receipt>,
     partition: u32,
     offset: u64,
     deliveries: u32,
@@ -87,6 +90,9 @@ pub(super) async fn until(
 ) -> Result<(), Error> {
     if worker.concurrency == 0 {
         return Err(Error::new(ErrorKind::Invalid, "concurrency: at least 1"));
+    }
+    if !(1..=MAX_POLL).contains(&worker.size) {
+        return Err(Error::new(ErrorKind::Invalid, format!("size: from 1 to {MAX_POLL}")));
     }
     if worker.lease.is_some_and(|lease| !(SHORTEST_LEASE..=LONGEST_LEASE).contains(&lease)) {
         return Err(Error::new(ErrorKind::Invalid, "lease: from 1 second to 12 hours"));
@@ -204,8 +210,10 @@ impl<'a> Jobs<'a> {
 
     /// Returns how many messages to ask for, if any.
     fn wanted(&mut self) -> Option<usize> {
-        let unsettled = self.leases.count().saturating_sub(self.running.len() + self.waiting.len());
-        let wanted = self.intake.wanted(Instant::now(), self.free(), self.waiting.len())?;
+        let size = self.worker.size;
+        let unsettled = self.leases.count().saturating_sub(self.running.len() * size + self.waiting.len());
+        let wanted =
+            self.intake.wanted(Instant::now(), self.free().saturating_mul(size), self.waiting.len())?;
         let wanted = if self.expects_repeats { wanted.min(self.room_for_repeats()) } else { wanted };
         (wanted > 0 && unsettled < MOST_UNSETTLED).then_some(wanted)
     }
@@ -235,18 +243,23 @@ impl<'a> Jobs<'a> {
         let concurrency = self.worker.concurrency;
         let may_begin = |next: &mut Waiting| !next.is_repeat() || leases.repeats() <= concurrency;
         while self.free() > 0
-            && let Some(Waiting { receipt, message, .. }) = self.waiting.pop_front_if(may_begin)
+            && let Some(first) = self.waiting.pop_front_if(may_begin)
         {
-            if !self.leases.is_held(&receipt) {
-                continue;
-            }
-            let Message { partition, offset, deliveries, .. } = message;
-            let handler = Arc::clone(&self.worker.handler);
-            let context = trace::of_message(&message);
-            // The handler is called in the task, which also catches a panic before its first await.
-            let task = self.tasks.spawn(trace::within(context, async move { handler(message).await }));
-            self.running.insert(task.id(), Running { receipt, partition, offset, deliveries });
+            let more = if first.is_repeat() { 0 } else { self.worker.size - 1 };
+            let others = from_fn(|| self.waiting.pop_front_if(|next| !next.is_repeat())).take(more);
+            let held = once(first).chain(others).filter(|waiting| leases.is_held(&waiting.receipt));
+            let (receipts, messages) = held.map(|waiting| (waiting.receipt, waiting.message)).unzip();
+            self.start_handler(receipts, messages);
         }
+    }
+
+    fn start_handler(&mut self, receipts: Vec<Receipt>, messages: Vec<Message>) {
+        let Some(&Message { partition, offset, deliveries, .. }) = messages.first() else { return };
+        let handler = Arc::clone(&self.worker.handler);
+        let context = trace::of_messages(&messages);
+        // The handler is called in the task, which also catches a panic before its first await.
+        let task = self.tasks.spawn(trace::within(context, async move { handler(messages).await }));
+        self.running.insert(task.id(), Running { receipts, partition, offset, deliveries });
     }
 
     fn give_back_older_than(&mut self, age: Duration) {
@@ -255,30 +268,32 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    /// Settles the message of a handler that has ended.
+    /// Settles the messages of a handler that has ended.
     fn finish(&mut self, ended: Result<(Id, Result<(), Failure>), JoinError>) {
         let (id, result) = ended.unwrap_or_else(|panic| (panic.id(), Err(panic.to_string().into())));
-        let Some(Running { receipt, partition, offset, deliveries }) = self.running.remove(&id) else {
+        let Some(Running { receipts, partition, offset, deliveries }) = self.running.remove(&id) else {
             return;
         };
-        self.intake.note_finished(Instant::now());
         let how = match result {
             Ok(()) => Settle::Ack,
             Err(Failure(Cause::RetryAfter(delay))) => Settle::ReleaseAfter(delay),
+            // Each message comes again alone, so that only the hopeless one is rejected.
+            Err(Failure(Cause::Reject(reason))) if receipts.len() > 1 => Settle::Fail(Duration::ZERO, reason),
             Err(Failure(Cause::Reject(reason))) => Settle::Reject(reason),
             Err(Failure(Cause::Error(error))) => {
+                let reason = with_causes(&*error);
                 warn!(
                     topic = self.worker.topic,
-                    partition,
-                    offset,
-                    deliveries,
-                    "the handler failed: {}",
-                    with_causes(&*error)
+                    partition, offset, deliveries, "the handler failed: {reason}"
                 );
-                Settle::ReleaseAfter(self.worker.backoff.after(deliveries))
+                Settle::Fail(self.worker.backoff.after(deliveries), as_reason(reason))
             }
         };
-        self.leases.settle(&receipt, how);
+        let now = Instant::now();
+        for receipt in receipts {
+            self.intake.note_finished(now);
+            self.leases.settle(&receipt, how.clone());
+        }
     }
 
     /// Waits for the running handlers. Cancels those that outlast the grace or `hurry`, and gives their messages back.
@@ -294,10 +309,11 @@ impl<'a> Jobs<'a> {
             _ = timeout(grace, all_ended) => {}
             () = hurry => {}
         }
-        self.tasks.abort_all();
-        for (_, Running { receipt, partition, offset, .. }) in self.running.drain() {
+        // A handler cleans up when it is dropped. Another worker must not begin its messages before that.
+        _ = timeout(LAST_ANSWER, self.tasks.shutdown()).await;
+        for (_, Running { receipts, partition, offset, .. }) in self.running.drain() {
             warn!(topic = self.worker.topic, partition, offset, "the handler is cancelled by the stop");
-            self.leases.settle(&receipt, Settle::Release);
+            receipts.iter().for_each(|receipt| self.leases.settle(receipt, Settle::Release));
         }
     }
 }

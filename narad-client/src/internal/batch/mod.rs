@@ -1,9 +1,11 @@
 //! Batches in the binary form of `/v1`.
 
+mod accepted;
 mod read;
 mod request;
 mod write;
 
+pub use accepted::{Accepted, Place};
 pub use read::contents;
 pub(super) use read::head_of_list;
 pub use request::Batch;

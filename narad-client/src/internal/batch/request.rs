@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hyper::{Method, header::CONTENT_TYPE};
 
-use super::BINARY;
+use super::{Accepted, BINARY};
 use crate::internal::{
     Client, Result,
     http::{Request, Success},
@@ -27,9 +27,9 @@ impl Batch {
 impl Client {
     /// Produces a batch, all messages or none. When this returns, they are synced to disk. A repeat with the same
     /// idempotency `key` stores nothing.
-    pub async fn produce_batch(&self, topic: &str, key: &str, batch: &Batch) -> Result<()> {
+    pub async fn produce_batch(&self, topic: &str, key: &str, batch: &Batch) -> Result<Accepted> {
         let answer = self.send(self.batch_request(topic, batch)?.header(IDEMPOTENCY_KEY, key)).await?;
-        self.check_accepted(&answer.body, batch.messages)
+        self.check_accepted(&answer.body, batch.messages).map(|()| Accepted::new(answer.body))
     }
 
     pub(in crate::internal) fn batch_request(&self, topic: &str, batch: &Batch) -> Result<Request> {

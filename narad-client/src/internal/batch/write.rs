@@ -34,10 +34,10 @@ pub fn fill_head(mut body: &mut [u8], count: usize) {
     body.put_i64(-1);
 }
 
-/// Like [`fill_head`], for a batch of one message that must get the offset `expected`.
-pub fn fill_head_of_append(mut body: &mut [u8], expected: u64) {
+/// Like [`fill_head`], for a batch that must begin at the offset `expected`.
+pub fn fill_head_of_append(mut body: &mut [u8], count: usize, expected: u64) {
     body.put_slice(BATCH_MAGIC);
-    body.put_u32(1);
+    body.put_u32(count as u32);
     // No partition reaches the largest offset. A cast could give -1, which expects none.
     body.put_i64(i64::try_from(expected).unwrap_or(i64::MAX));
 }

@@ -44,7 +44,7 @@ impl Envelope {
 /// Returns a batch of one message that must get the offset `expected`.
 pub(crate) fn append_body(target: &Target, expected: u64, payload: &[u8]) -> Bytes {
     let mut body = vec![0; HEAD_BYTES];
-    fill_head_of_append(&mut body, expected);
+    fill_head_of_append(&mut body, 1, expected);
     write_message(target, (!target.is_tombstone).then_some(payload), &mut body);
     body.into()
 }

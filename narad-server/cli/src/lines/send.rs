@@ -137,7 +137,7 @@ impl Publisher<'_> {
                 let batch =
                     &crate::client::batch::Batch::new(payloads.len() as u64, self.envelope.body(payloads));
                 let call = |client: Client, key: String| async move {
-                    client.produce_batch(&target.topic, &key, batch).await
+                    client.produce_batch(&target.topic, &key, batch).await.map(drop)
                 };
                 produce::once(self.client, retry, None, stop, call).await
             }

@@ -1,11 +1,14 @@
 //! Tests of the crate narad-client against a real broker.
 
 mod access;
+mod batch_worker;
 mod foreign_answers;
+mod places;
 mod producer;
 mod replay;
 mod topics;
 mod trace;
+mod upkeep;
 mod worker;
 
 use std::time::Duration;

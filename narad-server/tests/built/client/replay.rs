@@ -2,9 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use narad_client::{ErrorKind, Replay};
+use narad_client::{ErrorKind, Replay, TopicSettings};
+use tokio::time::timeout;
 
-use super::{broker_with, produce, stored, text, until};
+use super::{DEADLINE, broker_with, produce, stored, text, until};
 use crate::proxy::{
     Proxy,
     Step::{LoseAnswer, Refuse},
@@ -37,7 +38,7 @@ async fn a_replay_begins_at_an_offset_or_a_time() {
     assert_eq!(replay().partition(1).offset(9).next().await.unwrap_err().kind(), ErrorKind::Conflict);
     assert_eq!(read(replay().since(between)).await, ["c", "d"]);
     assert_eq!(read(replay().since(UNIX_EPOCH)).await, ["a", "b", "c", "d"]);
-    assert!(between.duration_since(last.timestamp).unwrap() < super::DEADLINE);
+    assert!(between.duration_since(last.timestamp).unwrap() < DEADLINE);
     assert_eq!(replay().offset(1).next().await.unwrap_err().kind(), ErrorKind::Invalid);
     assert_eq!(replay().partition(2).next().await.unwrap_err().kind(), ErrorKind::Invalid);
 }
@@ -73,4 +74,37 @@ async fn a_replay_keeps_its_end_and_begins_each_partition_with_what_is_left() {
     broker.post("/v1/topics/t/trim", r#"{"partition":1,"before":1}"#).await.is(200);
 
     assert_eq!(read(replay).await, ["b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_that_follows_waits_for_all_its_partitions_also_new_ones() {
+    let (broker, client) = broker_with(|topic| topic.partitions(2)).await;
+    produce(&client, &["old"]).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let mut all = proxy.client().replay("t").follow();
+    let mut second = client.replay("t").partition(1).follow();
+    let next = async |replay: &mut Replay| {
+        let next = timeout(DEADLINE, replay.next()).await.unwrap();
+        next.map(|message| text(&message.unwrap()).to_owned()).map_err(|error| error.kind())
+    };
+    let send = async |partition: u32, payload: &'static str| {
+        broker.post(&format!("/v1/topics/t/produce?partition={partition}"), payload).await.is(202);
+    };
+    assert_eq!(next(&mut all).await.unwrap(), "old");
+
+    let later = async {
+        until(async || !proxy.asked("follow").is_empty()).await;
+        send(1, "new").await;
+    };
+    assert_eq!(tokio::join!(next(&mut all), later).0.unwrap(), "new");
+    assert_eq!(next(&mut second).await.unwrap(), "new");
+    client.change_topic("t", TopicSettings::new().partitions(3)).await.unwrap();
+    send(2, "added").await;
+    assert_eq!(next(&mut all).await.unwrap(), "added");
+    send(1, "last").await;
+    assert_eq!(next(&mut second).await.unwrap(), "last");
+
+    client.delete_topic("t").await.unwrap();
+    client.create_topic("t", TopicSettings::new().partitions(3)).await.unwrap();
+    assert_eq!(next(&mut all).await, Err(ErrorKind::NotFound));
 }

@@ -253,11 +253,11 @@ async fn a_handler_that_outlasts_the_grace_is_cancelled_and_its_message_given_ba
     let (broker, client) = broker_with(|topic| topic).await;
     produce(&client, &["endless"]).await;
     let mut working = Working::start(&client, |worker| worker.concurrency(1).grace(Duration::ZERO));
-    let mut job = working.next().await;
+    let job = working.next().await;
 
     working.stop().await;
 
-    timeout(DEADLINE, job.end.closed()).await.unwrap();
+    assert!(job.end.is_closed(), "the worker has returned before its handler was dropped");
     assert_eq!(consume(&broker).await["deliveries"], 2);
 }
 
