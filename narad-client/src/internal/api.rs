@@ -11,7 +11,7 @@ use url::Url;
 use super::{
     ClientError, Secret, TlsFiles,
     http::{self, Connections, Connector, Request, Response, Success},
-    model::{Attach, Children, Directories, Group, Groups, Schemas, Topic, TopicPage},
+    model::{Attach, Children, Directories, Group, Groups, Redrive, Schemas, Topic, TopicPage},
 };
 
 /// The server's address if none is given.
@@ -182,13 +182,12 @@ impl Client {
     }
 
     /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved.
-    pub async fn redrive(&self, topic: &str, to: Option<&str>, max: u64, before: &[u64]) -> Result<u64> {
+    pub async fn redrive(&self, topic: &str, request: &Redrive<'_>) -> Result<u64> {
         #[derive(Deserialize)]
         struct Moved {
             moved: u64,
         }
-        let body = json!({ "to": to, "max": max, "before": before });
-        let request = self.request(Method::POST, &["topics", topic, "redrive"])?.json(&body);
+        let request = self.request(Method::POST, &["topics", topic, "redrive"])?.json(request);
         self.json(request).await.map(|Moved { moved }| moved)
     }
 

@@ -324,3 +324,18 @@ pub struct AccessKey {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<i64>,
 }
+
+/// Which dead letters a redrive moves, and where to.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct Redrive<'a> {
+    /// Another topic for all of them.
+    pub to: Option<&'a str>,
+    /// Only those that died in this group. The empty name stands for the default group.
+    pub group: Option<&'a str>,
+    /// Only those whose reason contains this text.
+    pub reason: Option<&'a str>,
+    /// The most messages to move: 1 to 1000.
+    pub max: u64,
+    /// For each partition, the offset below which messages move.
+    pub before: &'a [u64],
+}

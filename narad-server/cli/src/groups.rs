@@ -6,7 +6,10 @@ use narad_core::internal::count::counted;
 use serde_json::{Value, json};
 
 use crate::{
-    client::{Client, model::PartitionStats},
+    client::{
+        Client,
+        model::{PartitionStats, Redrive},
+    },
     error::CliError,
     output::{Output, table},
     topic_text::time_text,
@@ -14,6 +17,8 @@ use crate::{
 
 /// How many messages to move with one request.
 const STEP: u64 = 100;
+/// The same for a choice of messages. Each request reads again those that stay, so there must be few requests.
+const SELECTIVE_STEP: u64 = 1000;
 
 /// The subcommands for consumer groups and dead letters.
 #[derive(Debug, Subcommand)]
@@ -38,6 +43,12 @@ pub struct RedriveArgs {
     /// Move them to this topic, for all of its consumers
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// Move only those that died in this group; '' is the default group
+    #[arg(long, value_name = "G")]
+    group: Option<String>,
+    /// Move only those whose reason contains this text
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
 }
 
 /// Runs the command.
@@ -86,10 +97,18 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     let waiting: u64 = partitions.iter().filter_map(|stats: &PartitionStats| stats.lag_messages).sum();
     // A message that dies again comes back behind these ends.
     let ends: Vec<u64> = partitions.iter().map(|stats| stats.high_watermark.unwrap_or(u64::MAX)).collect();
+    let is_selective = args.group.is_some() || args.reason.is_some();
+    let request = Redrive {
+        to: args.to.as_deref(),
+        group: args.group.as_deref(),
+        reason: args.reason.as_deref(),
+        max: if is_selective { SELECTIVE_STEP } else { STEP },
+        before: &ends,
+    };
     let progress = progress(waiting);
     let mut moved = 0;
     loop {
-        match client.redrive(&args.topic, args.to.as_deref(), STEP, &ends).await {
+        match client.redrive(&args.topic, &request).await {
             Ok(0) => break,
             Ok(more) => moved += more,
             Err(error) => {
@@ -106,7 +125,9 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     if out.is_json() {
         return Ok(out.object(&json!({ "topic": args.topic, "moved": moved }))?);
     }
-    if moved == 0 && waiting > 0 {
+    if moved == 0 && waiting > 0 && is_selective {
+        out.remark("no message that can move has this group and reason");
+    } else if moved == 0 && waiting > 0 {
         out.remark(
             "what is there stays: a consumer has it, a schema refuses it, its topic or group is gone, or it never died; --to moves the last two",
         );

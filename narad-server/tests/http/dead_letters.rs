@@ -284,3 +284,26 @@ async fn a_message_that_always_fails_is_named_until_it_has_a_dead_letter_topic()
     assert!(!narad.get("/readyz").await.text.contains("t/0"));
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_has_the_reason_of_its_last_nack() {
+    let narad = start().await;
+    narad.put("t", "", "x").await.is(202);
+    let first = narad.take_next("t", "").await;
+    let long = format!("extend=0&reason={}", "x".repeat(1025));
+    for query in ["extend=1&reason=x", "extend=0&untouched=true&reason=x", &long] {
+        assert!(narad.settle("t", &first, query).await.error(400).starts_with("reason"), "{query}");
+    }
+
+    narad.settle("t", &first, "extend=0&reason=first").await.is(204);
+    narad.settle("t", &first, "extend=0&reason=late").await.error(410);
+    let last = json!({"receipt_handles": [narad.take_next("t", "").await["receipt_handle"]]});
+    narad.post("/v1/topics/t/ack?extend=0&retry_after=1h&reason=no+database", last.to_string()).await.is(200);
+
+    let dead = headers(&narad.take_next("dead", "").await);
+    assert_eq!(
+        (&dead["narad-dead-reason"], &dead["narad-dead-deliveries"]),
+        (&json!("no database"), &json!("2"))
+    );
+    narad.stop().await;
+}

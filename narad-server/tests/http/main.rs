@@ -31,6 +31,7 @@ mod encoded;
 mod encrypted_copies;
 mod erase;
 mod expected_offset;
+mod follow;
 mod full_disk;
 mod groups;
 mod headers;

@@ -115,3 +115,34 @@ async fn ms_33_a_message_that_dies_again_keeps_its_first_origin() {
     assert_eq!(narad.take_next("jobs", "group=billing").await["headers"], json!({"narad-group": "billing"}));
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_moves_only_the_chosen_group_and_reason() {
+    let narad = Narad::start().await;
+    narad.create_single("dead", json!({})).await;
+    narad.create_single("t", json!({"dead_letter": "dead", "max_deliveries": 1})).await;
+    // More than one batch of messages that never died lies before the dead letters.
+    let batch = json!({"messages": vec![json!({"payload": "never died"}); 150]});
+    narad.post("/v1/topics/dead/produce/batch", batch.to_string()).await.is(202);
+    for reason in ["timeout+1", "no+user", "timeout+2", "timeout+3"] {
+        narad.put("t", "", reason).await.is(202);
+        for group in ["", "group=g&start=earliest"] {
+            let message = narad.take_next("t", group).await;
+            narad.settle("t", &message, &format!("{group}&extend=0&reason={reason}")).await.is(204);
+        }
+    }
+    narad.reaches("dead", 158).await;
+    let moved = async |body| narad.redrive("dead", body).await.is(200).json()["moved"].clone();
+
+    assert!(narad.redrive("dead", json!({"reason": ""})).await.error(400).starts_with("reason"));
+    assert!(narad.redrive("dead", json!({"group": "a b"})).await.error(400).starts_with("group"));
+    assert_eq!(moved(json!({"group": "other"})).await, 0);
+    assert_eq!(moved(json!({"group": "g", "reason": "timeout", "max": 2})).await, 2);
+    assert_eq!(moved(json!({"group": "g", "reason": "timeout"})).await, 1);
+    assert_eq!(moved(json!({"reason": "user"})).await, 2);
+    assert_eq!(narad.take_next("t", "").await["payload"], "no+user");
+    assert_eq!(moved(json!({"group": "", "to": "t"})).await, 3);
+
+    assert_eq!(narad.take_next("dead", "").await["deliveries"], 1, "a message that stays was not delivered");
+    narad.stop().await;
+}

@@ -33,7 +33,7 @@ pub(super) const DEAD_TOPIC: &str = "narad-dead-topic";
 pub(super) const DEAD_PARTITION: &str = "narad-dead-partition";
 pub(super) const DEAD_OFFSET: &str = "narad-dead-offset";
 const DEAD_DELIVERIES: &str = "narad-dead-deliveries";
-const DEAD_REASON: &str = "narad-dead-reason";
+pub(super) const DEAD_REASON: &str = "narad-dead-reason";
 /// The header with the group in which the message was dead-lettered. Absent for the default group.
 pub(super) const DEAD_GROUP: &str = "narad-dead-group";
 /// The prefix of the headers about the last death of a message.

@@ -19,6 +19,7 @@ mod queues;
 mod quotas;
 mod records;
 mod redrive;
+mod redrive_request;
 mod replay;
 mod room;
 mod settle;
@@ -37,5 +38,6 @@ pub use self::{
     headers::{MAX_HEADER_BYTES, MAX_HEADERS, check_headers},
     publish::Envelope,
     records::{MAX_BATCH_RECORD_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_HEADERS, NewRecord, RecordBatch},
+    redrive_request::Redrive,
     staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
 };

@@ -20,7 +20,7 @@ use narad_queue::{
 use narad_security::{Caller, quotas::Exceeded};
 
 use super::{
-    Messages, Payer,
+    Messages, Payer, Redrive,
     dead_letters::{DEAD_GROUP, DEAD_PARTITION, DEAD_TOPIC, first_death, partition_in, restage},
     encrypted::check_redrive,
     publish::fits_envelope,
@@ -55,13 +55,12 @@ struct Load {
 }
 
 /// A running redrive.
-struct Redrive<'a> {
+struct Running<'a> {
     caller: &'a Caller,
     payer: &'a Payer,
     from: &'a TopicEntry,
     to: Option<Arc<TopicEntry>>,
-    /// Messages that were available before this time have expired.
-    since_ms: Option<i64>,
+    request: &'a Redrive,
     moved: usize,
     /// The origins that could not be found. A second lookup would read the metastore again.
     missing: BTreeSet<String>,
@@ -70,9 +69,8 @@ struct Redrive<'a> {
 }
 
 impl Messages {
-    /// Moves up to `max` messages that wait in the default group of the topic `from`. Each copy is committed before its
-    /// message is settled. Moves only messages that are there now, and that lie below the offset which `before` has for
-    /// their partition.
+    /// Moves the requested messages that wait in the default group of the topic `from`. Each copy is committed before its
+    /// message is settled. Moves only messages that are there now.
     ///
     /// # Errors
     /// `NoTopic` for either topic; the errors of a produce to the target, and `RedriveToCompacted`, if no message was
@@ -80,16 +78,15 @@ impl Messages {
     /// schema of their origin refuses stay without an error.
     pub(crate) fn redrive<'a>(
         &'a self,
-        (caller, payer): (&'a Caller, &'a Payer),
+        caller: &'a Caller,
+        payer: &'a Payer,
         from: &'a str,
-        to: Option<&'a str>,
-        max: usize,
-        before: Option<&'a [Offset]>,
-        since_ms: Option<i64>,
+        request: &'a Redrive,
     ) -> BoxFuture<'a, Result<usize, BrokerError>> {
         Box::pin(async move {
             let entry = self.topics.get(from).await?;
-            let to = match to {
+            request.check()?;
+            let to = match request.to.as_deref() {
                 Some(to) if *to == *entry.topic.name => {
                     return Err(BrokerError::invalid("to", "the messages are in this topic already"));
                 }
@@ -106,17 +103,18 @@ impl Messages {
             if let Some(to) = &to {
                 self.topics.note_copies(&entry.topic, &[Arc::clone(&to.topic.name)]).await?;
             }
-            let mut redrive = Redrive {
+            let mut redrive = Running {
                 caller,
                 payer,
                 from: &entry,
                 to,
-                since_ms,
+                request,
                 moved: 0,
                 missing: BTreeSet::new(),
                 refusal: None,
             };
             let hosted = &entry.hosted;
+            let before = request.before.as_deref();
             let end_of = |partition: PartitionId| async move {
                 let given =
                     before.map_or(Some(Offset::MAX), |before| before.get(partition.0 as usize).copied());
@@ -126,7 +124,7 @@ impl Messages {
                 Ok::<_, BrokerError>(given.map(|given| (partition, end.min(given))))
             };
             let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
-            let outcome = self.redrive_up_to(&mut redrive, ends, max).await;
+            let outcome = self.redrive_up_to(&mut redrive, ends).await;
             // Report a failure only if nothing was moved. The caller repeats the call anyway.
             if redrive.moved > 0 {
                 return Ok(redrive.moved);
@@ -144,25 +142,33 @@ impl Messages {
 
     async fn redrive_up_to(
         &self,
-        redrive: &mut Redrive<'_>,
+        redrive: &mut Running<'_>,
         ends: Vec<(PartitionId, Offset)>,
-        max: usize,
     ) -> Result<(), BrokerError> {
+        let request = redrive.request;
         for (partition, end) in ends {
             let mut next = Offset::ZERO;
             // An empty partition is asked too: that tells retention that the default group is in use.
-            while redrive.moved < max && (next < end || next == Offset::ZERO) {
-                let most = BATCH.min(max - redrive.moved);
+            while redrive.moved < request.max && (next < end || next == Offset::ZERO) {
+                let room = request.max - redrive.moved;
+                // A search for the last few messages must not take a call for each one that it passes.
+                let most = if request.is_selective() { BATCH } else { BATCH.min(room) };
                 let mut waiting = self
                     .shards
                     .at_partition(&redrive.from.topic, partition, Pick { from: next, most })
                     .await?;
                 let Some(last) = waiting.last() else { break };
                 next = last.record.offset.saturating_add(1);
-                let later =
-                    waiting.extract_if(.., |one| one.record.offset >= end).map(|one| one.receipt).collect();
-                self.settle_all(&redrive.from.hosted, later, Settle::Undelivered).await;
-                if let Some(since_ms) = redrive.since_ms {
+                let is_unwanted =
+                    |one: &mut Delivery| one.record.offset >= end || !request.selects(&one.record.headers);
+                let mut staying: Vec<_> =
+                    waiting.extract_if(.., is_unwanted).map(|one| one.receipt).collect();
+                if let Some(first_left) = waiting.get(room) {
+                    next = first_left.record.offset;
+                    staying.extend(waiting.drain(room..).map(|one| one.receipt));
+                }
+                self.settle_all(&redrive.from.hosted, staying, Settle::Undelivered).await;
+                if let Some(since_ms) = request.since_ms {
                     let expired = waiting
                         .extract_if(.., |one| available_at_ms(&one.record) < since_ms)
                         .map(|one| one.receipt)
@@ -178,7 +184,7 @@ impl Messages {
     /// Moves the messages in `waiting` that their destination takes, and releases the others.
     async fn redrive_batch(
         &self,
-        redrive: &mut Redrive<'_>,
+        redrive: &mut Running<'_>,
         waiting: Vec<Delivery>,
     ) -> Result<(), BrokerError> {
         let mut by_topic: BTreeMap<Arc<str>, Load> = BTreeMap::new();
@@ -208,7 +214,7 @@ impl Messages {
     /// Returns the destination of a message, and its copy for there. `None` if the message stays.
     async fn readdress(
         &self,
-        redrive: &mut Redrive<'_>,
+        redrive: &mut Running<'_>,
         record: Record,
     ) -> Option<(Arc<TopicEntry>, Staged)> {
         let (Target { topic, group, partition }, first) = match &redrive.to {
@@ -271,7 +277,7 @@ impl Messages {
     }
 
     /// Moves messages in their order, as far as their topic has room. The leases of the others stay in `load`.
-    async fn store_again(&self, redrive: &mut Redrive<'_>, load: &mut Load) -> Result<(), BrokerError> {
+    async fn store_again(&self, redrive: &mut Running<'_>, load: &mut Load) -> Result<(), BrokerError> {
         let mut most = BATCH;
         while let Some(next) = load.messages.chunks_mut(most).next() {
             let count = next.len();
@@ -300,7 +306,7 @@ impl Messages {
 
     /// Returns where a dead letter came from. `None` if it cannot go back: it was never dead-lettered, its topic or
     /// group is gone, or the caller may not produce there.
-    async fn origin(&self, redrive: &mut Redrive<'_>, headers: &Headers) -> Option<Target> {
+    async fn origin(&self, redrive: &mut Running<'_>, headers: &Headers) -> Option<Target> {
         let text = |name| headers.get(name).and_then(|value| std::str::from_utf8(value).ok());
         let name = text(DEAD_TOPIC).filter(|name| !redrive.missing.contains(*name))?;
         let group = text(DEAD_GROUP).unwrap_or_default();

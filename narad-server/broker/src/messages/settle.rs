@@ -16,7 +16,7 @@ use crate::{
     topics::{TopicEntry, check_group_name},
 };
 
-/// The maximum length of the reason of a reject, in bytes.
+/// The maximum length of the reason of a reject or a nack, in bytes.
 const MAX_REASON: usize = 1024;
 
 impl Messages {
@@ -69,14 +69,14 @@ impl Messages {
 
 fn check(entry: &TopicEntry, (receipt, how): &(Receipt, LeaseChange)) -> Result<(), BrokerError> {
     match how {
-        LeaseChange::Reject(reason) if reason.len() > MAX_REASON => {
+        LeaseChange::Reject(reason) | LeaseChange::Fail(_, reason) if reason.len() > MAX_REASON => {
             Err(BrokerError::invalid("reason", format!("{} bytes; at most {MAX_REASON}", reason.len())))
         }
         LeaseChange::Amend(Amend::Renew(length), _) if *length > LONGEST_LEASE => {
             Err(BrokerError::invalid("visibility", "a lease lasts at most 12 hours"))
         }
         LeaseChange::Amend(..) => entry.hosted.check_partition(receipt.partition).map(drop),
-        LeaseChange::Settle(_) | LeaseChange::Reject(_) => Ok(()),
+        LeaseChange::Settle(_) | LeaseChange::Reject(_) | LeaseChange::Fail(..) => Ok(()),
     }
 }
 
@@ -84,7 +84,7 @@ fn check(entry: &TopicEntry, (receipt, how): &(Receipt, LeaseChange)) -> Result<
 pub(super) fn name_of(how: &LeaseChange) -> &'static str {
     match how {
         LeaseChange::Settle(Settle::Ack) | LeaseChange::Amend(Amend::Ack, _) => "ack",
-        LeaseChange::Settle(Settle::Release { .. }) => "nack",
+        LeaseChange::Settle(Settle::Release { .. }) | LeaseChange::Fail(..) => "nack",
         LeaseChange::Amend(Amend::Renew(length), _) if length.is_zero() => "nack",
         LeaseChange::Settle(Settle::Extend) | LeaseChange::Amend(..) => "extend",
         LeaseChange::Settle(Settle::Undelivered) => "release",

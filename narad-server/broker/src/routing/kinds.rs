@@ -50,6 +50,11 @@ pub(crate) trait TopicCall: Serialize + DeserializeOwned + Clone + Send + Sync +
     const NEEDS_PROOF: bool = true;
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 
+    /// See [`Call::is_waiting`].
+    fn is_waiting(&self) -> bool {
+        false
+    }
+
     /// Returns the partition to which the caller has limited the call. If that has moved, the call follows it.
     fn only(&self) -> Option<PartitionId> {
         None
@@ -92,6 +97,10 @@ impl<C: TopicCall> Call for ForTopic<C> {
     const NAME: &'static str = C::NAME;
     const CAN_REPEAT: bool = C::CAN_REPEAT;
     type Answer = C::Answer;
+
+    fn is_waiting(&self) -> bool {
+        self.1.is_waiting()
+    }
 
     fn partition(&self) -> Option<(&TopicRef, PartitionId)> {
         Some((&self.0, self.1.only()?))

@@ -1,6 +1,6 @@
 //! Consumes and reads messages for one caller.
 
-use std::{pin::pin, sync::OnceLock};
+use std::{pin::pin, sync::OnceLock, time::Duration};
 
 use futures_util::future::BoxFuture;
 use narad_core::{
@@ -20,36 +20,17 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     error::check_time,
-    messages::Way,
-    routing::calls::reads::FindTime,
+    messages::{Redrive, Way},
+    routing::calls::{ends::changed_ends, reads::FindTime},
     shard::{LeaseChange, ReadRun, Replayed, Run},
     topics::ConsumerGroup,
 };
 
-/// Which dead letters a [redrive](Consumer::redrive) moves, and where to.
-#[derive(Debug, Clone)]
-pub struct Redrive {
-    /// Another topic for all of them. `None` moves each back to its origin.
-    pub to: Option<String>,
-    /// The most messages to move.
-    pub max: usize,
-    /// Moves only messages below the offset that this has for their partition. Pass the same ends to each call of a
-    /// series. It then ends even if the messages die again.
-    pub before: Option<Vec<Offset>>,
-    /// For a protocol whose messages expire. A message that was committed and due before this time, in Unix milliseconds,
-    /// is acked without a copy, and is not counted.
-    pub since_ms: Option<i64>,
-}
-
-impl Redrive {
-    /// Moves up to `max` messages back to their origins.
-    pub const fn up_to(max: usize) -> Self {
-        Self { to: None, max, before: None, since_ms: None }
-    }
-}
-
 /// An outcome for each lease of a request, in their order.
 type Outcomes = Vec<Result<(), BrokerError>>;
+
+/// Partitions with their high watermarks.
+type Ends = Vec<(PartitionId, Offset)>;
 
 /// Consumes from one topic. Counts as one consume in flight from its first [`consume`](Self::consume) or
 /// [`read_run`](Self::read_run) until it is dropped.
@@ -160,30 +141,18 @@ impl<'a> Consumer<'a> {
     /// # Errors
     /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`; the errors of a produce to `to`, if no
     /// message was moved.
-    pub async fn redrive(
-        &self,
-        Redrive { to, max, before, since_ms }: Redrive,
-    ) -> Result<usize, BrokerError> {
+    pub async fn redrive(&self, request: Redrive) -> Result<usize, BrokerError> {
         self.take_slot()?;
-        let change = Change::new("topic.redrive", self.topic).with("to", &to);
+        // A reason can quote a message, so the audit log does not get it.
+        let change =
+            Change::new("topic.redrive", self.topic).with("to", &request.to).with("group", &request.group);
         let topic = self.topic.to_owned();
         // An audited change runs to its end. If this one stopped half way, messages would be in both topics.
         let redrive = |session: Session| async move {
-            if let Some(to) = &to {
+            if let Some(to) = &request.to {
                 session.check(Action::Produce, to)?;
             }
-            session
-                .parts
-                .messages
-                .redrive(
-                    (&session.caller, &session.payer()),
-                    &topic,
-                    to.as_deref(),
-                    max,
-                    before.as_deref(),
-                    since_ms,
-                )
-                .await
+            session.parts.messages.redrive(&session.caller, &session.payer(), &topic, &request).await
         };
         self.session.audited(change, redrive).await
     }
@@ -235,6 +204,20 @@ impl<'a> Consumer<'a> {
         self.change_each(receipts, LeaseChange::Settle(how)).await
     }
 
+    /// Gives leases back after a failure, as [`Settle::Release`] does. A message that has had its last delivery becomes a
+    /// dead letter with this `reason`. Returns an outcome for each lease, in their order.
+    ///
+    /// # Errors
+    /// `Invalid` for a reason of more than 1 KiB, and the leases stay.
+    pub async fn fail_each(
+        &self,
+        receipts: &[Receipt],
+        after: Duration,
+        reason: &str,
+    ) -> Result<Outcomes, BrokerError> {
+        self.change_each(receipts, LeaseChange::Fail(after, reason.into())).await
+    }
+
     async fn change_each(&self, receipts: &[Receipt], how: LeaseChange) -> Result<Outcomes, BrokerError> {
         let changes: Vec<_> = receipts.iter().map(|&receipt| (receipt, how.clone())).collect();
         let outcomes =
@@ -266,6 +249,24 @@ impl<'a> Consumer<'a> {
         self.take_slot()?;
         let read = self.session.parts.messages.read_run(self.topic, request);
         self.metered(read, |run| Amount::of(run.records.iter().map(Record::size))).await
+    }
+
+    /// Waits for up to `wait` until a partition does not end at the offset that `known` has for it. Returns the topic,
+    /// and such partitions with their high watermarks. `None` leaves a partition out, and those beyond the list count as 0.
+    ///
+    /// # Errors
+    /// `TooManyInFlight`; `NoTopic`, including when the topic was deleted during the wait; `Unserved`; a partition is away.
+    pub fn wait_for_more(
+        &self,
+        known: Vec<Option<Offset>>,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<(Topic, Ends), BrokerError>> {
+        Box::pin(async move {
+            self.take_slot()?;
+            let entry = self.session.parts.topics.get(self.topic).await?;
+            let ends = changed_ends(&self.session.parts.shards, &entry.topic, known.into(), wait).await?;
+            Ok((entry.record(), ends))
+        })
     }
 
     /// Finds the first message of a partition that was committed at or after `unix_ms`. See

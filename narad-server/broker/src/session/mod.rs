@@ -30,7 +30,7 @@ mod users;
 
 pub use self::{
     caller::Session,
-    consumer::{Consumer, Redrive},
+    consumer::Consumer,
     coordinator::Coordinator,
     leases_here::{Consumed, FailedPartitions},
     owners::OwnerWatch,

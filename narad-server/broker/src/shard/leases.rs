@@ -1,6 +1,6 @@
 //! Leases messages from the queue of a group, and settles the leases.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
@@ -22,6 +22,8 @@ pub(crate) enum LeaseChange {
     Amend(Amend, Proof),
     /// Moves the message to the dead-letter topic at once, with this reason.
     Reject(Arc<str>),
+    /// Gives the message back for this time. After its last delivery, it becomes a dead letter with this reason.
+    Fail(Duration, Arc<str>),
 }
 
 impl LeaseChange {
@@ -99,6 +101,10 @@ impl Shard {
                 LeaseChange::Settle(how) => {
                     self.queues
                         .settle_each(&queue, &receipts, *how, |outcome| outcomes.push(done(outcome)))?;
+                }
+                LeaseChange::Fail(after, reason) => {
+                    let report = |outcome| outcomes.push(done(outcome));
+                    self.queues.fail_each(&queue, &receipts, *after, reason, report)?;
                 }
                 LeaseChange::Amend(how, proof) => {
                     for receipt in receipts {

@@ -14,6 +14,7 @@ mod appends;
 mod bucket;
 mod compaction;
 mod create_times;
+mod ends;
 mod files;
 mod journals;
 mod leases;

@@ -11,6 +11,7 @@ pub(crate) mod cluster;
 pub(crate) mod compaction;
 pub(crate) mod console;
 pub(crate) mod directories;
+pub(crate) mod follow;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod local_partitions;

@@ -27,6 +27,12 @@ pub(crate) struct RedriveBody {
     /// An offset for each partition: only messages below it move. Give the high watermarks from before the first
     /// request, so that a message which dies again is not moved again.
     before: Option<Vec<u64>>,
+    /// Moves only messages that died in this group. The empty name stands for the default group.
+    #[schemars(regex(pattern = "^[A-Za-z0-9._-]{0,64}$"), extend("not" = {"enum": [".", ".."]}))]
+    group: Option<String>,
+    /// Moves only messages whose `narad-dead-reason` contains this text.
+    #[schemars(length(min = 1))]
+    reason: Option<String>,
 }
 
 /// How many messages were moved.
@@ -49,6 +55,8 @@ pub(crate) async fn redrive(
     let offset = |value| Offset::new(value).unwrap_or(Offset::MAX);
     let before = body.before.map(|before| before.into_iter().map(offset).collect());
     let max = usize::try_from(max).unwrap_or(usize::MAX);
-    let moved = consumer.redrive(Redrive { to: body.to.clone(), before, ..Redrive::up_to(max) }).await?;
+    let request =
+        Redrive { to: body.to, before, group: body.group, reason: body.reason, ..Redrive::up_to(max) };
+    let moved = consumer.redrive(request).await?;
     Ok(Json(Moved { moved }))
 }

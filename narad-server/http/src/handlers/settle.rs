@@ -72,6 +72,10 @@ pub(crate) async fn settle(
         (Some(handle), None) => {
             match verb {
                 Verb::Settle(how) => consumer.settle(receipt(handle)?, how).await?,
+                Verb::Fail(after, reason) => {
+                    let outcomes = Box::pin(consumer.fail_each(&[receipt(handle)?], after, reason)).await?;
+                    outcomes.into_iter().collect::<Result<(), _>>()?;
+                }
                 Verb::Reject(reason) => Box::pin(consumer.reject(receipt(handle)?, reason)).await?,
             }
             Ok(StatusCode::NO_CONTENT.into_response())
@@ -93,6 +97,8 @@ pub(crate) async fn settle(
 #[derive(Clone, Copy)]
 enum Verb<'a> {
     Settle(Settle),
+    /// Gives the message back for this time. If that makes it a dead letter, it has this reason.
+    Fail(Duration, &'a str),
     /// Moves the message to the dead-letter topic, for this reason.
     Reject(Option<&'a str>),
 }
@@ -114,8 +120,11 @@ fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
             (None, None) => Ok(Verb::Reject(reason)),
         };
     }
-    if reason.is_some() {
-        return refused("reason: needs reject=true".to_owned());
+    if let Some(reason) = reason {
+        if extend != Some("0") || is_untouched {
+            return refused("reason: needs reject=true, or extend=0 without untouched".to_owned());
+        }
+        return Ok(Verb::Fail(pause.unwrap_or_default(), reason));
     }
     Ok(Verb::Settle(match (extend, pause) {
         (None | Some("false"), None) => Settle::Ack,
@@ -138,6 +147,7 @@ async fn many(consumer: &Consumer<'_>, handles: &[String], verb: Verb<'_>) -> Ve
     let receipts: Vec<Receipt> = parsed.iter().flatten().copied().collect();
     let settled = match verb {
         Verb::Settle(how) => consumer.settle_each(&receipts, how).await,
+        Verb::Fail(after, reason) => consumer.fail_each(&receipts, after, reason).await,
         Verb::Reject(reason) => consumer.reject_each(&receipts, reason).await,
     };
     let mut outcomes = match settled {

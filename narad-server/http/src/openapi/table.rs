@@ -13,8 +13,8 @@ use super::{
 use crate::{
     ACK, App, CONSUME, METRICS, PRODUCE, PRODUCE_BATCH, error,
     handlers::{
-        append, batch, children, compaction, groups, message_json, messages, redrive, replay, schemas,
-        settle, stored, topics, trim,
+        append, batch, children, compaction, follow, groups, message_json, messages, redrive, replay,
+        schemas, settle, stored, topics, trim,
     },
 };
 
@@ -40,6 +40,8 @@ const NUMBER: Kind = Kind::Number(0, u32::MAX as u64);
 /// An offset or a time.
 pub(super) const LONG: Kind = Kind::Number(0, u64::MAX >> 1);
 const PARTITION: Parameter = Parameter::new("partition", NUMBER, "The partition, counted from 0");
+const WAIT: Parameter =
+    Parameter::new("wait", Kind::Duration, "How long to wait for a message, such as `5s`");
 const GROUP: Parameter = Parameter::new("group", Kind::Text, "The consumer group; the default one if absent");
 pub(super) const GET: Operation = Operation {
     path: "",
@@ -303,7 +305,7 @@ static OPERATIONS: &[Operation] = &[
         id: "consume",
         summary: "Lease the next message, or up to `max` messages; with `offset`, read without a lease",
         query: &[
-            Parameter::new("wait", Kind::Duration, "How long to wait for a message, such as `5s`"),
+            WAIT,
             PARTITION,
             Parameter::new(
                 "max",
@@ -352,6 +354,19 @@ static OPERATIONS: &[Operation] = &[
         ..GET
     },
     Operation {
+        path: "/v1/topics/{topic}/follow",
+        handler: || post(follow::follow),
+        id: "follow",
+        summary: "Wait until any partition has messages that a replay has not read",
+        query: &[WAIT],
+        body: Body::Json(|requests| requests.subschema_for::<follow::FollowBody>()),
+        answers: &[Answer {
+            headers: WAIT_CLAMPED,
+            ..Answer::json::<follow::Followed>(200, "The partitions that end elsewhere; none after the wait")
+        }],
+        ..POST
+    },
+    Operation {
         path: ACK,
         handler: || post(settle::settle),
         id: "ack",
@@ -379,7 +394,11 @@ static OPERATIONS: &[Operation] = &[
                 "With `extend=0`: `true` says that no work on the message began, so this delivery does not count",
             ),
             Parameter::new("reject", Kind::Flag, "`true` moves the message to the dead-letter topic"),
-            Parameter::new("reason", Kind::Text, "With `reject`: why, in at most 1024 bytes"),
+            Parameter::new(
+                "reason",
+                Kind::Text,
+                "With `reject` or `extend=0`: the reason that a dead letter gets, in at most 1024 bytes",
+            ),
         ],
         body: Body::OptionalJson(|requests| requests.subschema_for::<settle::AckBody>()),
         answers: &[

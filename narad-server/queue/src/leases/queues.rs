@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use narad_core::{
@@ -136,12 +137,36 @@ impl Queues {
         topic: &QueueTopic,
         receipts: &[Receipt],
         how: Settle,
+        report: impl FnMut(Result<(), QueueError>),
+    ) -> Result<(), QueueError> {
+        self.settle_for(topic, receipts, how, None, report)
+    }
+
+    /// Like [`settle_each`](Self::settle_each) with [`Settle::Release`]. A message that has had its last delivery becomes
+    /// a dead letter with `reason`.
+    pub fn fail_each(
+        &self,
+        topic: &QueueTopic,
+        receipts: &[Receipt],
+        after: Duration,
+        reason: &str,
+        report: impl FnMut(Result<(), QueueError>),
+    ) -> Result<(), QueueError> {
+        self.settle_for(topic, receipts, Settle::Release { after }, Some(reason), report)
+    }
+
+    fn settle_for(
+        &self,
+        topic: &QueueTopic,
+        receipts: &[Receipt],
+        how: Settle,
+        reason: Option<&str>,
         mut report: impl FnMut(Result<(), QueueError>),
     ) -> Result<(), QueueError> {
         let shared = &self.shared;
         // A queue that was not used since the start has no leases in memory.
         let queue = shared.find(topic.id()).ok_or(QueueError::Gone)?;
-        queue.settle(receipts, how, shared, |outcome| report(outcome.map_err(|_| QueueError::Gone)));
+        queue.settle(receipts, how, reason, shared, |outcome| report(outcome.map_err(|_| QueueError::Gone)));
         // Do this after an error too: other leases may have expired.
         shared.assign(&queue);
         Ok(())

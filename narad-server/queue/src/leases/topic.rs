@@ -179,6 +179,7 @@ impl TopicQueue {
         &self,
         receipts: &[Receipt],
         how: Settle,
+        reason: Option<&str>,
         shared: &Shared,
         mut report: impl FnMut(Result<(), LeaseGone>),
     ) {
@@ -193,7 +194,7 @@ impl TopicQueue {
                         Settle::Extend => queue.renew(offset, nonce, now),
                         Settle::Release { after } => {
                             let at = Due::Steady(shared.steady_after(after));
-                            queue.release(offset, nonce, now, (!after.is_zero()).then_some(at))
+                            queue.release(offset, nonce, now, (!after.is_zero()).then_some(at), reason)
                         }
                         Settle::Undelivered => queue.undeliver(offset, nonce, now),
                     });

@@ -111,3 +111,28 @@ async fn ms_22_sub_says_what_its_expired_group_has_lost() {
     assert_eq!(next.json()["payload"], "kept");
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_redrives_by_group_and_reason() {
+    let broker = Narad::start().await;
+    narad(&broker, "topic add dead").await;
+    narad(&broker, "topic add t --dead-letter dead").await;
+    for reason in ["timeout", "invalid"] {
+        narad(&broker, "pub t x").await;
+        let message = broker.get("/v1/topics/t/consume?group=g&start=earliest&wait=10s").await.is(200).json();
+        let handle = message["receipt_handle"].as_str().unwrap();
+        broker
+            .post(
+                &format!("/v1/topics/t/ack?group=g&reject=true&reason={reason}&receipt_handle={handle}"),
+                "",
+            )
+            .await
+            .is(204);
+    }
+
+    let of_other = narad(&broker, "topic redrive dead --group other").await.text();
+    let chosen = narad(&broker, "topic redrive dead --group g --reason time").await.text();
+
+    assert_eq!((&*of_other, &*chosen), ("moved 0 messages\n", "moved 1 message\n"));
+    broker.stop().await;
+}

@@ -7,6 +7,7 @@
 pub(crate) mod changes;
 pub(crate) mod compaction;
 pub(crate) mod default_group;
+pub(crate) mod ends;
 pub(super) mod gather;
 pub(crate) mod keys;
 pub(crate) mod leases;
@@ -32,6 +33,7 @@ pub(super) const ANSWERERS: &[super::Answerer] = &[
     looks::ANSWER,
     changes::ANSWER,
     compaction::ANSWER,
+    ends::ANSWER,
     keys::ANSWER,
     offset_groups::census::ANSWER,
     offset_groups::corrections::ANSWER,

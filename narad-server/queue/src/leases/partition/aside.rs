@@ -13,7 +13,7 @@ use crate::leases::due::{Due, Now};
 pub(super) const EXPIRED: &str = "expired";
 /// Why a message goes to the dead-letter topic: its last consumer has given it back.
 pub(super) const RETURNED: &str = "returned";
-/// Stands for the reason of a reject that must not be stored.
+/// Stands for a consumer's own reason that must not be stored.
 pub(super) const REJECTED: &str = "rejected";
 
 impl PartitionQueue {

@@ -178,16 +178,18 @@ impl PartitionQueue {
         Ok(())
     }
 
-    /// Gives a delivered record back, to be delivered again: at once, or at `not_before`.
+    /// Gives a delivered record back, to be delivered again: at once, or at `not_before`. If this was its last
+    /// delivery, it becomes a dead letter with `reason`.
     pub(in crate::leases) fn release(
         &mut self,
         offset: Offset,
         nonce: u64,
         now: Duration,
         not_before: Option<Due>,
+        reason: Option<&str>,
     ) -> Result<(), LeaseGone> {
         let lease = self.end_lease(offset, nonce, now)?;
-        self.put_back(offset, lease.deliveries, RETURNED, not_before);
+        self.put_back(offset, lease.deliveries, reason.unwrap_or(RETURNED), not_before);
         Ok(())
     }
 

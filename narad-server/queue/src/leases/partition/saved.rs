@@ -70,7 +70,7 @@ impl SavedQueue {
         *self != before
     }
 
-    /// Forgets the reasons that consumers have given for their rejects.
+    /// Forgets the reasons that consumers have given.
     pub(in crate::leases) fn forget_reasons(&mut self) {
         for (_, reason) in &mut self.dead {
             if ![EXPIRED, RETURNED].contains(&&**reason) {

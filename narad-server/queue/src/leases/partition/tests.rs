@@ -53,7 +53,7 @@ fn a_position_keeps_its_acks_when_a_message_is_set_aside() {
     lease_first(&mut queue, 4);
     queue.ack(at(2), 2, NOW).unwrap();
     assert_eq!(queue.position(), position(None, &[2]));
-    queue.release(at(0), 0, NOW, Some(Due::Steady(1))).unwrap();
+    queue.release(at(0), 0, NOW, Some(Due::Steady(1)), None).unwrap();
     queue.ack(at(3), 3, NOW).unwrap();
     let stored = queue.position();
     assert_eq!(stored, position(None, &[2]));
@@ -198,7 +198,7 @@ fn failing_messages_let_more_and_more_others_go_first_and_keep_coming() {
             match failures.get_mut(usize::try_from(offset.get()).unwrap()) {
                 Some(count) => {
                     *count += 1;
-                    queue.release(offset, 7, NOW, with_pause.then_some(Due::Steady(1))).unwrap();
+                    queue.release(offset, 7, NOW, with_pause.then_some(Due::Steady(1)), None).unwrap();
                 }
                 None => queue.ack(offset, 7, NOW).unwrap(),
             }
@@ -214,7 +214,7 @@ fn failing_messages_take_turns_when_there_are_no_others() {
     let mut queue = PartitionQueue::from_start(at(99_998));
     let mut fail = || {
         let offset = lease_one(&mut queue);
-        queue.release(offset, 7, NOW, None).unwrap();
+        queue.release(offset, 7, NOW, None, None).unwrap();
         offset
     };
 

@@ -218,7 +218,7 @@ impl Model {
             Step::GiveBack(n, after) => {
                 if let Some(offset) = self.leased(n) {
                     let until = after.map(|after| self.unix_ms() + after);
-                    self.queue.release(at(offset), 7, now, until.map(Due::Steady)).unwrap();
+                    self.queue.release(at(offset), 7, now, until.map(Due::Steady), None).unwrap();
                     self.release(offset, until.unwrap_or(0));
                 }
             }
