@@ -112,6 +112,10 @@ fn cl_32_any_node_reads_and_changes_the_own_table_of_a_name() {
         assert_eq!(coordinator.table(None).await.unwrap(), changed);
         for node in NODES {
             assert_eq!(cluster.session(node).own_table(&name).await.unwrap(), changed);
+            let mut if_free = set("lock", 6);
+            if_free.only_if("lock", None);
+            let refusal = cluster.session(node).update_own_table(&name, if_free).await.unwrap_err();
+            assert!(matches!(refusal, BrokerError::Table(_)), "{node}: {refusal:?}");
         }
     });
 }

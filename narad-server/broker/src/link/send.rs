@@ -19,8 +19,9 @@ use tokio::{
 use tracing::{Instrument, Span, field::Empty};
 
 use super::{
+    Refusal,
     clocks::Clocks,
-    wire::{self, Header, Ping, Refusal, Reply},
+    wire::{self, Header, Ping, Reply},
 };
 use crate::{
     BrokerError,

@@ -1,13 +1,12 @@
 //! Calls and their answers as bytes. They are MessagePack with named fields, so that a later version can add some.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use narad_core::format::Offset;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::clocks::NodeTime;
-use crate::{BrokerError, ErrorKind};
+use super::{NodeTime, Refusal};
+use crate::BrokerError;
 
 /// What comes before the arguments of a call.
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,78 +44,6 @@ pub(crate) const PING: &str = "ping";
 /// Does nothing. Like each call, it makes the node catch up with the caller's metadata.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Ping {}
-
-/// A [`BrokerError`] on its way. It keeps its variant only if the calling broker looks at that.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Refusal {
-    NoTopic(String),
-    NoGroup { topic: String, group: String },
-    KeyReused(String),
-    LeaseGone,
-    Expired { offset: Offset, oldest: Offset },
-    WrongOffset { expected: Offset, next: Offset },
-    Overloaded,
-    DiskFull,
-    ReplicaAway,
-    Unconfirmed,
-    Missing(String),
-    Waiting(String),
-    Away(String),
-    Moved(u32),
-    Late,
-    InDoubt(String),
-    Other { text: String, kind: ErrorKind, retry_after: Option<Duration> },
-}
-
-impl From<BrokerError> for Refusal {
-    fn from(error: BrokerError) -> Self {
-        match error {
-            BrokerError::NoTopic(topic) => Self::NoTopic(topic),
-            BrokerError::NoGroup { topic, group } => Self::NoGroup { topic: topic.to_string(), group },
-            BrokerError::KeyReused(key) => Self::KeyReused(key),
-            BrokerError::LeaseGone => Self::LeaseGone,
-            BrokerError::Expired { offset, oldest } => Self::Expired { offset, oldest },
-            BrokerError::WrongOffset { expected, next } => Self::WrongOffset { expected, next },
-            BrokerError::Overloaded => Self::Overloaded,
-            BrokerError::DiskFull => Self::DiskFull,
-            BrokerError::ReplicaAway => Self::ReplicaAway,
-            BrokerError::Unconfirmed => Self::Unconfirmed,
-            BrokerError::Missing(topic) => Self::Missing(topic.to_string()),
-            BrokerError::Waiting(text) => Self::Waiting(text),
-            BrokerError::Away(text) => Self::Away(text),
-            BrokerError::Moved(shard) => Self::Moved(shard),
-            BrokerError::InDoubt(text) => Self::InDoubt(text),
-            BrokerError::ShuttingDown => Self::Away("the owner of the shard is closing it".to_owned()),
-            other => {
-                Self::Other { text: other.to_string(), kind: other.kind(), retry_after: other.retry_after() }
-            }
-        }
-    }
-}
-
-impl From<Refusal> for BrokerError {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::NoTopic(topic) => Self::NoTopic(topic),
-            Refusal::NoGroup { topic, group } => Self::NoGroup { topic: topic.into(), group },
-            Refusal::KeyReused(key) => Self::KeyReused(key),
-            Refusal::LeaseGone => Self::LeaseGone,
-            Refusal::Expired { offset, oldest } => Self::Expired { offset, oldest },
-            Refusal::WrongOffset { expected, next } => Self::WrongOffset { expected, next },
-            Refusal::Overloaded => Self::Overloaded,
-            Refusal::DiskFull => Self::DiskFull,
-            Refusal::ReplicaAway => Self::ReplicaAway,
-            Refusal::Unconfirmed => Self::Unconfirmed,
-            Refusal::Missing(topic) => Self::Missing(topic.into()),
-            Refusal::Waiting(text) => Self::Waiting(text),
-            Refusal::Away(text) => Self::Away(text),
-            Refusal::Moved(shard) => Self::Moved(shard),
-            Refusal::Late => Self::Away("the call did not reach the other node in time".to_owned()),
-            Refusal::InDoubt(text) => Self::InDoubt(text),
-            Refusal::Other { text, kind, retry_after } => Self::Remote { text, kind, retry_after },
-        }
-    }
-}
 
 pub(crate) fn request(header: &Header, arguments: &impl Serialize) -> Result<Bytes, BrokerError> {
     let mut bytes = rmp_serde::to_vec_named(header).map_err(unreadable)?;

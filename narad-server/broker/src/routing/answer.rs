@@ -16,7 +16,10 @@ use super::{
 };
 use crate::{
     BrokerError,
-    link::wire::{self, Header, Ping, Refusal, Reply},
+    link::{
+        Refusal,
+        wire::{self, Header, Ping, Reply},
+    },
 };
 
 /// How long a call waits for a shard that this node is opening.

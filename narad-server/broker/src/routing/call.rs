@@ -20,8 +20,8 @@ use crate::{
     BrokerError,
     cluster::{CallError, View},
     link::{
-        Link, NodeTime, Request,
-        wire::{self, Header, Ping, Refusal, Reply},
+        Link, NodeTime, Refusal, Request,
+        wire::{self, Header, Ping, Reply},
     },
     shard::{Hosted, Shard},
 };

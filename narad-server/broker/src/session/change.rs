@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    link::{change_refusal::ChangeRefusal, wire},
+    link::{Refusal, wire},
     parts::Parts,
     routing::{
         Served, TAKEOVER, TopicRef, Upper,
@@ -80,7 +80,7 @@ impl Session {
         let (version, outcome) = shards.ask_leader(wire::write(&(login, &request))?).await?;
         // Also before a refusal: a client that hears of an existing topic looks it up next.
         let reached = shards.reach(version, TAKEOVER).await;
-        let answer = wire::read::<Result<Answer, ChangeRefusal>>(&outcome)??;
+        let answer = wire::read::<Result<Answer, Refusal>>(&outcome)??;
         reached.map_err(|error| BrokerError::InDoubt(format!("the change is made, but {error}")))?;
         // Counters, quotas and root's password file would follow by themselves, but only within a second.
         match request {
@@ -100,7 +100,7 @@ impl Upper for Parts {
     fn run_change(self: Arc<Self>, request: Bytes) -> BoxFuture<'static, Result<Bytes, BrokerError>> {
         Box::pin(async move {
             let (login, request) = wire::read(&request)?;
-            wire::write(&run_as(&self, login, request).await.map_err(ChangeRefusal::from))
+            wire::write(&run_as(&self, login, request).await.map_err(Refusal::from))
         })
     }
 

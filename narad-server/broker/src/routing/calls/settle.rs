@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BrokerError,
-    link::wire::Refusal,
+    link::Refusal,
     routing::{
         At, Routed, Shards, answered, by_partition,
         kinds::{ForPartition, PartitionCall},
