@@ -6,5 +6,5 @@ mod refusals;
 mod shared;
 mod variants;
 
-pub(crate) use self::refusals::check_time;
 pub use self::{kind::ErrorKind, variants::BrokerError};
+pub(crate) use self::{refusals::check_time, variants::without_path};

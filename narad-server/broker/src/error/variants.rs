@@ -2,7 +2,9 @@
 
 use std::{ops::Range, sync::Arc};
 
-use narad_core::{format::Offset, identity::PartitionId, internal::count::counted, plugin::RegistryError};
+use narad_core::{
+    Error, format::Offset, identity::PartitionId, internal::count::counted, plugin::RegistryError,
+};
 use narad_meta::{LinkRefusal, MetaError, TableRefusal};
 
 use super::ErrorKind;
@@ -286,7 +288,7 @@ pub enum BrokerError {
         /// The requested offset.
         offset: Offset,
         /// What is wrong with it.
-        source: narad_core::Error,
+        source: Error,
     },
     /// Too many messages wait for the disk. Retry in a moment.
     #[error("too many messages wait for the disk")]
@@ -308,7 +310,7 @@ pub enum BrokerError {
     ShuttingDown,
     /// The journal failed and recovers by itself. Nothing was kept.
     #[error("the message could not be synced to disk: {0}")]
-    Journal(#[source] narad_core::Error),
+    Journal(#[source] Error),
     /// The topic is deleted, but its directory could not be moved away. Move it by hand before you create a topic of
     /// that name.
     #[error(
@@ -319,11 +321,11 @@ pub enum BrokerError {
         /// The deleted topic.
         topic: Arc<str>,
         /// Why it could not be moved, with the path.
-        source: narad_core::Error,
+        source: Error,
     },
     /// The storage engine failed.
     #[error("storage failed: {0}")]
-    Storage(#[source] narad_core::Error),
+    Storage(#[source] Error),
     /// The metastore failed.
     #[error(transparent)]
     Meta(MetaError),
@@ -393,11 +395,15 @@ pub enum BrokerError {
     CheckFailed(String),
 }
 
-/// Describes `error` without the path of the server's file, which clients must not see.
-fn without_path(error: &narad_core::Error) -> String {
+/// Describes `error` without the paths of the server's files, which clients must not see.
+pub(crate) fn without_path(error: &Error) -> String {
     match error {
-        narad_core::Error::Corrupt { reason, .. } => format!("it is corrupt: {reason}"),
-        other => other.to_string(),
+        Error::Io { op, source, .. } => format!("{op}: {source}"),
+        Error::Poisoned { source } => without_path(source),
+        Error::Corrupt { reason, .. } => format!("it is corrupt: {reason}"),
+        Error::Unusable { reason, .. } => reason.clone(),
+        Error::Locked { .. } => "its directory is locked".to_owned(),
+        error => error.to_string(),
     }
 }
 

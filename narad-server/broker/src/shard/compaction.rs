@@ -95,10 +95,7 @@ impl Shard {
                 });
             }
         };
-        if !hosted.topic.is_beside_bucket() {
-            self.bucket.settled().await?;
-        }
-        Ok(done)
+        self.after_durable_change(hosted).await.map(|()| done)
     }
 
     /// Describes the partitions whose last pass has failed.

@@ -12,7 +12,7 @@ use narad_queue::{
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::{Hosted, Shard, reads, topics::groups::InUse};
+use super::{Hosted, Shard, topics::groups::InUse};
 use crate::{BrokerError, tasks::for_partitions};
 
 /// What a consumer does with a lease.
@@ -52,10 +52,7 @@ impl Shard {
             Some(runs) => Box::pin(self.queues.consume_runs(&queue, request, *runs)).await,
         };
         self.common.note_busy();
-        match consumed {
-            Ok(deliveries) => Ok(deliveries),
-            Err(error) => Err(Box::pin(failed(self, hosted, error)).await),
-        }
+        self.explained(hosted, consumed).await
     }
 
     /// Returns true if a consume that does not wait would get nothing. Leases nothing.
@@ -72,10 +69,7 @@ impl Shard {
         from: Offset,
         most: usize,
     ) -> Result<Vec<Delivery>, BrokerError> {
-        match self.queues.pick(hosted.queue()?, partition, from, most).await {
-            Ok(deliveries) => Ok(deliveries),
-            Err(error) => Err(failed(self, hosted, error).await),
-        }
+        self.explained(hosted, self.queues.pick(hosted.queue()?, partition, from, most).await).await
     }
 
     /// Ends or renews leases, in their order. This is the only way to do that.
@@ -138,14 +132,8 @@ impl Shard {
     pub(crate) async fn purge(&self, hosted: &Hosted, group: Option<&str>) -> Result<(), BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
         self.deliver_old(hosted).await?;
-        match for_partitions(hosted.partitions_here(), |one| {
-            self.queues.settle_below(&queue, one, Offset::MAX)
-        })
-        .await
-        {
-            Ok(_) => Ok(()),
-            Err(error) => Err(failed(self, hosted, error).await),
-        }
+        let settle = |partition| self.queues.settle_below(&queue, partition, Offset::MAX);
+        self.explained(hosted, for_partitions(hosted.partitions_here(), settle).await).await.map(drop)
     }
 
     /// Counts the unsettled messages of the default group, without those committed before `since_ms`.
@@ -159,10 +147,8 @@ impl Shard {
                 Some(since_ms) => self.offset_at(hosted, partition, since_ms).await?.offset,
                 None => Offset::ZERO,
             };
-            match self.queues.backlog(hosted.queue()?, partition, from, since_ms).await {
-                Ok(count) => Ok(count),
-                Err(error) => Err(failed(self, hosted, error).await),
-            }
+            self.explained(hosted, self.queues.backlog(hosted.queue()?, partition, from, since_ms).await)
+                .await
         };
         let counts = for_partitions(hosted.partitions_here(), count).await?;
         Ok(counts.into_iter().fold(Backlog::default(), |sum, one| sum + one))
@@ -181,17 +167,6 @@ impl Shard {
     /// Waits until consumes are stopped.
     pub(crate) async fn consumes_stopped(&self) {
         self.queues.closed().await;
-    }
-}
-
-pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: QueueError) -> BrokerError {
-    match error {
-        QueueError::Storage(error) => reads::failed(shard, hosted, error).await,
-        QueueError::Gone => match shard.catalog.same(&hosted.topic).await {
-            Err(deleted @ BrokerError::NoTopic(_)) => deleted,
-            _ => error.into(),
-        },
-        error => error.into(),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Reads partitions without leases: messages by offset, and offsets by time.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use narad_core::{
     Error,
     format::{Offset, Record},
@@ -9,8 +10,8 @@ use narad_core::{
     log::{Log, OffsetAt, Salvaged},
     store::TopicSpec,
 };
-use narad_meta::GroupStart;
-use narad_queue::partitions::with_open_log;
+use narad_meta::{GroupStart, Topic};
+use narad_queue::{leases::QueueError, partitions::with_open_log};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Hosted, Shard};
@@ -140,26 +141,38 @@ impl Shard {
         unix_ms: i64,
     ) -> Result<OffsetAt, BrokerError> {
         hosted.check_partition(partition)?;
-        match with_log(self, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await {
-            Ok(found) => Ok(found),
-            Err(error) => Err(failed(self, hosted, error).await),
-        }
+        let found = with_log(self, hosted.spec()?, partition, |log| log.offset_at_async(unix_ms)).await;
+        self.explained(hosted, found).await
     }
 
-    /// Returns the high watermark of a partition.
-    pub(crate) async fn end(&self, hosted: &Hosted, partition: PartitionId) -> Result<Offset, BrokerError> {
-        match self.store.log_async(hosted.spec()?, partition).await {
-            Ok(log) => Ok(log.high_watermark()),
+    /// Returns the offsets from a partition's oldest one to its high watermark.
+    pub(crate) async fn offsets(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<Range<Offset>, BrokerError> {
+        let log = self.explained(hosted, self.store.log_async(hosted.spec()?, partition).await).await?;
+        Ok(log.oldest_offset()..log.high_watermark())
+    }
+
+    /// Returns `outcome`, with its error as [`failed`] gives it.
+    pub(super) async fn explained<T>(
+        &self,
+        hosted: &Hosted,
+        outcome: Result<T, impl Into<QueueError>>,
+    ) -> Result<T, BrokerError> {
+        match outcome {
+            Ok(value) => Ok(value),
             Err(error) => Err(failed(self, hosted, error).await),
         }
     }
 
     /// Returns the end of each partition. Every message that is acknowledged after this returns lies at or after it.
     pub(crate) async fn ends(&self, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
-        let offsets = for_partitions(hosted.partitions_here(), |one| self.end(hosted, one)).await?;
+        let offsets = for_partitions(hosted.partitions_here(), |one| self.offsets(hosted, one)).await?;
         // A message can be in its partition before it is acknowledged.
         timeout(WRITES_WAIT, hosted.state.writes.settled()).await.map_err(|_| BrokerError::Overloaded)?;
-        Ok(offsets.into())
+        Ok(offsets.iter().map(|kept| kept.end).collect())
     }
 
     /// Returns where a new group begins in each partition.
@@ -208,13 +221,23 @@ pub(super) async fn with_log<T, F: Future<Output = Result<T, Error>>>(
     with_open_log(|_| shard.store.log_async(spec, partition), move |log| read(&log)).await?
 }
 
-/// Turns a failure of storage into the caller's error: `NoTopic` if the topic was deleted meanwhile.
-pub(super) async fn failed(shard: &Shard, hosted: &Hosted, error: Error) -> BrokerError {
-    match shard.meta.topic(&hosted.topic.name).await {
-        Ok(current) if current.as_ref().is_none_or(|topic| topic.id != hosted.topic.id) => {
-            BrokerError::NoTopic(hosted.topic.name.to_string())
+/// Turns a failure of a log or a queue into the caller's error: `NoTopic` if the topic was deleted meanwhile.
+pub(super) fn failed<'a>(
+    shard: &'a Shard,
+    hosted: &'a Hosted,
+    error: impl Into<QueueError>,
+) -> BoxFuture<'a, BrokerError> {
+    let error = error.into();
+    Box::pin(async move {
+        let Topic { name, id, .. } = &*hosted.topic;
+        if matches!(error, QueueError::Storage(_) | QueueError::Gone)
+            && shard.meta.topic(name).await.is_ok_and(|now| now.is_none_or(|now| now.id != *id))
+        {
+            return BrokerError::NoTopic(name.to_string());
         }
-        _ if matches!(error, Error::Missing { .. }) => BrokerError::Missing(Arc::clone(&hosted.topic.name)),
-        _ => error.into(),
-    }
+        match error {
+            QueueError::Storage(Error::Missing { .. }) => BrokerError::Missing(Arc::clone(name)),
+            error => error.into(),
+        }
+    })
 }

@@ -7,11 +7,7 @@ use narad_meta::expects_default_group;
 use narad_queue::{Sought, has_default_group, seek, sync_positions};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Hosted, Shard,
-    leases::{failed, queue_of},
-    reads,
-};
+use super::{Hosted, Shard, leases::queue_of};
 use crate::{
     BrokerError,
     tasks::{for_partitions, within},
@@ -72,10 +68,7 @@ impl Shard {
         let queue = &*queue;
         let seek_one = |partition| async move {
             let to = self.offset_of(hosted, partition, request.to).await?;
-            match seek(&self.queues, queue, partition, to, request.is_dry_run).await {
-                Ok(sought) => Ok(sought),
-                Err(error) => Err(failed(self, hosted, error).await),
-            }
+            self.explained(hosted, seek(&self.queues, queue, partition, to, request.is_dry_run).await).await
         };
         let sought = for_partitions(partitions, seek_one).await?;
         if !request.is_dry_run {
@@ -102,10 +95,8 @@ impl Shard {
 
     /// Makes the positions of a topic's groups survive a power loss.
     pub(super) async fn sync_positions(&self, hosted: &Hosted) -> Result<(), BrokerError> {
-        match within(self.patience(), sync_positions(&self.queues, hosted.spec()?)).await? {
-            Ok(()) => Ok(()),
-            Err(error) => Err(reads::failed(self, hosted, error).await),
-        }
+        let synced = within(self.patience(), sync_positions(&self.queues, hosted.spec()?)).await?;
+        self.explained(hosted, synced).await
     }
 
     /// Returns the offset of `to`. For the two ends it lies outside the partition, and the queue finds the nearest one.

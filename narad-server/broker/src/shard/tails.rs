@@ -67,10 +67,8 @@ impl Shard {
             let seen = (log.subscribe(), bounds(log));
             std::future::ready(if log.is_closed() { Err(Error::Closed) } else { Ok(seen) })
         };
-        let (subscription, kept) = match with_log(self, spec, partition, look).await {
-            Ok(seen) => seen,
-            Err(error) => return Err(failed(self, hosted, error).await),
-        };
+        let (subscription, kept) =
+            self.explained(hosted, with_log(self, spec, partition, look).await).await?;
         let shard = Arc::clone(self);
         let news = async move {
             tokio::select! {

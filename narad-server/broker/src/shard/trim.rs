@@ -1,12 +1,10 @@
 //! Deletes messages on request: those of a partition below an offset, or all of a topic.
 
-use std::ops::Range;
-
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use narad_meta::expects_default_group;
 use narad_queue::{has_default_group, leases::QueueError, partitions::with_open_log};
 
-use super::{Hosted, Shard, leases, reads::failed, topics::waiting};
+use super::{Hosted, Shard, reads::failed, topics::waiting};
 use crate::{
     BrokerError,
     tasks::{for_partitions, within},
@@ -66,18 +64,6 @@ impl Shard {
         if hosted.topic.is_beside_bucket() { Ok(()) } else { self.bucket.settled().await }
     }
 
-    /// Returns the offsets from a partition's oldest one to its high watermark.
-    pub(super) async fn offsets(
-        &self,
-        hosted: &Hosted,
-        partition: PartitionId,
-    ) -> Result<Range<Offset>, BrokerError> {
-        match self.store.log_async(hosted.spec()?, partition).await {
-            Ok(log) => Ok(log.oldest_offset()..log.high_watermark()),
-            Err(error) => Err(failed(self, hosted, error).await),
-        }
-    }
-
     /// Settles the messages below `end` in each group. So their leases end, and they do not count as lost to retention.
     async fn settle_for_all(
         &self,
@@ -96,7 +82,7 @@ impl Shard {
             match self.queues.settle_below(group, partition, end).await {
                 // The group was deleted meanwhile.
                 Ok(()) | Err(QueueError::Gone) => {}
-                Err(error) => return Err(leases::failed(self, hosted, error).await),
+                Err(error) => return Err(failed(self, hosted, error).await),
             }
         }
         Ok(())

@@ -150,7 +150,7 @@ impl PartitionCall for EndOf {
         topic: &Arc<Hosted>,
         partition: PartitionId,
     ) -> Result<Self::Answer, BrokerError> {
-        at.shard().end(topic, partition).await
+        Ok(at.shard().offsets(topic, partition).await?.end)
     }
 }
 

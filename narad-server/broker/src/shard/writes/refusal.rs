@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use narad_core::{Error, identity::PartitionId, log::Log};
 
-use crate::{BrokerError, shard::Hosted};
+use crate::{BrokerError, error::without_path, shard::Hosted};
 
 /// Returns the error of a write that is not tried again.
 pub(super) fn refuse(hosted: &Hosted, error: Error) -> BrokerError {
@@ -49,18 +49,6 @@ pub(super) fn not_now(hosted: &Hosted, partition: Option<PartitionId>, error: &E
     BrokerError::Waiting(format!(
         "{part} of topic {} takes no messages now: {}",
         hosted.topic.name,
-        cause(error)
+        without_path(error)
     ))
-}
-
-/// Describes `error` without the paths of the server's files, which clients must not see.
-fn cause(error: &Error) -> String {
-    match error {
-        Error::Io { op, source, .. } => format!("{op}: {source}"),
-        Error::Poisoned { source } => cause(source),
-        Error::Corrupt { reason, .. } => format!("it is corrupt: {reason}"),
-        Error::Unusable { reason, .. } => reason.clone(),
-        Error::Locked { .. } => "its directory is locked".to_owned(),
-        error => error.to_string(),
-    }
 }
