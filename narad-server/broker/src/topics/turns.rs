@@ -1,10 +1,7 @@
 //! Picks the partition for messages without a key: each in turn. A refused request gives its turn back.
 //!
 //! While many producers send single messages at once, they stay with a partition for a moment. Their messages then
-//! share its fsync, and the cost of a message does not grow with the number of partitions.
-//!
-//! A long stream of messages stays too. An fsync also writes a file's modification time if that has changed, which
-//! happens once in a few milliseconds. If each message went to another file, almost every fsync would pay for that.
+//! share the work for it, such as a call to its node, and their cost does not grow with the number of partitions.
 
 use std::{
     collections::VecDeque,
@@ -19,10 +16,6 @@ use parking_lot::Mutex;
 const CROWD: usize = 8;
 /// How long a crowd stays with a partition, and how long it counts after it was last seen.
 const STAY: Duration = Duration::from_millis(20);
-/// So many single messages without a pause count as a crowd too.
-const STREAM: u32 = 1000;
-/// The pause that ends a stream.
-const PAUSE: Duration = Duration::from_millis(250);
 
 /// Whose turn it is among the partitions of a topic.
 #[derive(Debug, Default)]
@@ -43,9 +36,6 @@ struct State {
     /// When the current turn ends for a crowd, by the monotonic clock.
     ends_at: Duration,
     crowded_until: Duration,
-    /// How many single messages have come since the last pause.
-    in_a_row: u32,
-    last_at: Duration,
 }
 
 /// The turn of a request.
@@ -95,10 +85,7 @@ impl Turns {
         if moves_on {
             state.ends_at = now.saturating_add(STAY);
         }
-        let has_paused = now.saturating_sub(state.last_at) >= PAUSE;
-        state.in_a_row = if has_paused { 1 } else { state.in_a_row.saturating_add(1) };
-        state.last_at = now;
-        if state.in_a_row >= STREAM || self.producers.load(Ordering::Relaxed) >= CROWD {
+        if self.producers.load(Ordering::Relaxed) >= CROWD {
             state.crowded_until = now.saturating_add(STAY);
         }
         let is_shared = !moves_on || now < state.crowded_until;
@@ -176,16 +163,5 @@ mod tests {
         turns.give_back(refused);
 
         assert_eq!([accepted, at(200)].map(|turn| turn.partition(4).0), [0, 1]);
-    }
-
-    #[test]
-    fn a_long_stream_stays_with_each_partition_until_it_pauses() {
-        let turns = Turns::default();
-        let at = |ms| turns.for_one(Duration::from_millis(ms)).partition(10).0;
-        assert!((0..STREAM).all(|number| at(0) == number % 10));
-
-        assert_eq!([0, 19, 20, 21, 270, 270].map(at), [9, 9, 0, 0, 1, 1]);
-
-        assert_eq!([520, 520, 520].map(at), [2, 3, 4]);
     }
 }
