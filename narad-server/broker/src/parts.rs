@@ -14,7 +14,6 @@ use crate::{
     node::Node,
     observe::{AuditLog, Observer},
     routing::{Shards, calls::offset_groups::upkeep::expire_offset_groups},
-    settings::BrokerSettings,
     tasks::keep_a_blocking_thread,
     topics::Topics,
     users::Users,
@@ -50,13 +49,11 @@ impl std::fmt::Debug for Parts {
 
 impl Parts {
     /// Builds the other parts on the open shards, and starts these.
-    pub(crate) fn on(
-        node: Arc<Node>,
-        runtime: Runtime,
-        settings: BrokerSettings,
-    ) -> BoxFuture<'static, Result<Self, BrokerError>> {
+    pub(crate) fn on(node: Arc<Node>) -> BoxFuture<'static, Result<Self, BrokerError>> {
         Box::pin(async move {
             let shards = Arc::clone(&node.shards);
+            let runtime = shards.runtime.clone();
+            let settings = shards.common.settings.clone();
             let users = match Users::open(&runtime, Arc::clone(&shards), &settings).await {
                 Ok(users) => users,
                 Err(error) => {

@@ -47,9 +47,7 @@ impl<'a> Opening<'a> {
         settings: impl Into<BrokerSettings>,
     ) -> Result<Broker, BrokerError> {
         let common = common(registry, settings.into(), self.adjust);
-        let settings = common.settings.clone();
-        let node = Node::open(runtime.clone(), common, self.open_disk).await?;
-        Parts::on(node, runtime, settings).await.map(broker)
+        Parts::on(Node::open(runtime, common, self.open_disk).await?).await.map(broker)
     }
 
     /// Opens a node of `cluster`. It has no shards until the returned host gets some.
@@ -63,10 +61,10 @@ impl<'a> Opening<'a> {
         settings: BrokerSettings,
         cluster: Arc<dyn Cluster>,
     ) -> Result<(Broker, ShardHost), BrokerError> {
-        let common = common(registry, settings.clone(), self.adjust);
-        let node = Node::open_in_cluster(runtime.clone(), common, cluster).await?;
+        let common = common(registry, settings, self.adjust);
+        let node = Node::open_in_cluster(runtime, common, cluster).await?;
         let host = ShardHost(Arc::clone(&node));
-        Ok((broker(Parts::on(node, runtime, settings).await?), host))
+        Ok((broker(Parts::on(node).await?), host))
     }
 }
 

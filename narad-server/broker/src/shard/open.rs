@@ -68,14 +68,12 @@ impl Common {
     ) -> Arc<Self> {
         let mut options = store_options(&settings.storage);
         adjust(&mut options);
-        Arc::new(Self {
-            settings,
-            others: Others::default(),
-            thread_lender: OnceLock::new(),
-            first_messages: Arc::default(),
-            registry: Arc::new(registry),
-            options,
-        })
+        Self::with(Arc::new(registry), settings, options)
+    }
+
+    fn with(registry: Arc<Registry>, settings: BrokerSettings, options: StoreOptions) -> Arc<Self> {
+        let (others, thread_lender, first_messages) = Default::default();
+        Arc::new(Self { settings, others, thread_lender, first_messages, registry, options })
     }
 
     /// Returns the same plugins and settings for a shard of a backup in `data_dir`. It sends no notifications.
@@ -83,14 +81,7 @@ impl Common {
         let mut settings = self.settings.clone();
         settings.storage.data_dir = data_dir;
         settings.storage.wake = "silent".into();
-        Arc::new(Self {
-            settings,
-            others: Others::default(),
-            thread_lender: OnceLock::new(),
-            first_messages: Arc::default(),
-            registry: Arc::clone(&self.registry),
-            options: self.options.clone(),
-        })
+        Self::with(Arc::clone(&self.registry), settings, self.options.clone())
     }
 
     /// Notes that a consumer is about to get an answer, so its next request may follow soon.
@@ -289,11 +280,16 @@ impl Shard {
     /// The final state could not be written to disk. No acknowledged message is lost by that.
     pub(crate) async fn close(&self, deadline: Duration) -> Result<(), BrokerError> {
         self.stop_consumes();
+        self.stop_copies(deadline).await;
+        self.close_with(self.metastore()).await
+    }
+
+    /// Closes the store, and `metastore` if there is one. Consumes and copies must have stopped.
+    pub(super) async fn close_with(&self, metastore: Option<&RedbMetaStore>) -> Result<(), BrokerError> {
         let close = async {
-            self.stop_copies(deadline).await;
             self.stop_deliveries().await;
             group_expiry::store_uses(self).await;
-            close_files(self.metastore(), self.store.clone()).await
+            close_files(metastore, self.store.clone()).await
         };
         self.in_a_hurry(pin!(close)).await
     }
@@ -305,7 +301,7 @@ impl Shard {
 }
 
 /// Closes the metadata, then the store. After that, the next process can use the directory.
-pub(super) async fn close_files(metastore: Option<&RedbMetaStore>, store: Store) -> Result<(), BrokerError> {
+async fn close_files(metastore: Option<&RedbMetaStore>, store: Store) -> Result<(), BrokerError> {
     if let Some(metastore) = metastore {
         metastore.close().await;
     }
@@ -362,7 +358,18 @@ fn open_files(
             refuse_unfinished_restore(&**runtime.disk(), &store)?;
             refuse_lost_metadata(&**runtime.disk(), &store, was_served)?;
         }
-        start_store(runtime, store.clone(), metadata, last_run, unreported)
+        let old = OldMessages::read(runtime, &store)?;
+        // Which topics have children is unknown until the metadata are open.
+        store.set_followers(Arc::new(fanout::NotKnownYet));
+        store.start()?;
+        let (metadata, metastore) = match metadata {
+            Some(metadata) => (metadata, None),
+            None => {
+                let own = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
+                (Arc::clone(&own) as Arc<dyn MetaStore>, Some(own))
+            }
+        };
+        Ok(Files { store: store.clone(), metadata, metastore, last_run, unreported, old })
     };
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
     start().inspect_err(|_| warn_if_unclean(store.close()))
@@ -381,31 +388,6 @@ fn with_journal(runtime: &Runtime, mut options: StoreOptions, sync: Arc<dyn Sync
     journal.answer_with =
         Some(Arc::new(move |answer: Box<dyn FnOnce() + Send>| drop(tokio.spawn(async move { answer() }))));
     options
-}
-
-fn start_store(
-    runtime: &Runtime,
-    store: Store,
-    metadata: Option<Arc<dyn MetaStore>>,
-    last_run: LastRun,
-    unreported: Unreported,
-) -> Result<Files, BrokerError> {
-    let old = OldMessages::read(runtime, &store)?;
-    // Which topics have children is unknown until the metadata are open.
-    store.set_followers(Arc::new(fanout::NotKnownYet));
-    store.start()?;
-    if let Some(metadata) = metadata {
-        return Ok(Files { store, metadata, metastore: None, last_run, unreported, old });
-    }
-    let metastore = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
-    Ok(Files {
-        store,
-        metadata: Arc::<RedbMetaStore>::clone(&metastore),
-        metastore: Some(metastore),
-        last_run,
-        unreported,
-        old,
-    })
 }
 
 /// Logs that the store of a failed start did not close cleanly. The caller returns the error of the start itself.
@@ -445,16 +427,12 @@ fn refuse_lost_metadata(disk: &dyn Disk, store: &Store, was_served: bool) -> Res
 /// Returns true if a broker has left messages. Unless the directory `was_served` before, its topics wait for an adoption.
 fn has_messages(disk: &dyn Disk, store: &Store, was_served: bool) -> Result<bool, narad_core::Error> {
     for dir in store.old_produce_logs()? {
-        if holds_files(disk, &dir)? {
+        let entries =
+            if_there(disk.list(&dir)).map_err(|error| narad_core::Error::io("list", &dir, error))?;
+        if entries.is_some_and(|entries| !entries.is_empty()) {
             return Ok(true);
         }
     }
     let has_entries = store.journals().iter().any(|journal| !journal.waiting().is_empty());
     Ok(has_entries || (was_served && !store.directories()?.is_empty()))
-}
-
-/// Returns true if `dir` has entries.
-fn holds_files(disk: &dyn Disk, dir: &Path) -> Result<bool, narad_core::Error> {
-    let entries = if_there(disk.list(dir)).map_err(|error| narad_core::Error::io("list", dir, error))?;
-    Ok(entries.is_some_and(|entries| !entries.is_empty()))
 }

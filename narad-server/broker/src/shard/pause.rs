@@ -2,11 +2,11 @@
 //!
 //! A shard never gains or loses a partition while it is open. So no queue, cursor or journal has to follow a move.
 
-use std::{pin::pin, sync::Arc};
+use std::sync::Arc;
 
 use narad_core::identity::PartitionId;
 
-use super::{Hosted, Shard, ShardFiles, open::close_files, topics::group_expiry};
+use super::{Hosted, Shard, ShardFiles};
 use crate::{BrokerError, tasks::blocking};
 
 impl Shard {
@@ -37,12 +37,7 @@ impl Shard {
     pub(crate) async fn close_partitions(&self) -> Result<(), BrokerError> {
         // This also saves the leases of consumes that were still reading when the pause began.
         self.stop_consumes();
-        let close = async {
-            self.stop_deliveries().await;
-            group_expiry::store_uses(self).await;
-            close_files(None, self.store.clone()).await
-        };
-        self.in_a_hurry(pin!(close)).await
+        self.close_with(None).await
     }
 
     /// Waits until the bucket has all files, and proves that no other node had taken the shard over before this call.

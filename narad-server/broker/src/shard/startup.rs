@@ -20,7 +20,8 @@ const KEYS_PATIENCE: Duration = Duration::from_secs(1);
 /// The progress and the duration of the startup.
 #[derive(Debug)]
 pub(super) struct Startup {
-    progress: Mutex<Progress>,
+    /// See [`failures`](Self::failures).
+    progress: Mutex<Result<Vec<OpenFailure>, String>>,
     runtime: Runtime,
     began: Duration,
     took: OnceLock<Duration>,
@@ -30,7 +31,8 @@ impl Startup {
     /// Begins the startup now.
     pub(super) fn begin(runtime: &Runtime) -> Self {
         let began = runtime.clock().monotonic();
-        Self { progress: Mutex::default(), runtime: runtime.clone(), began, took: OnceLock::new() }
+        let progress = Mutex::new(Err("partitions are being opened".to_owned()));
+        Self { progress, runtime: runtime.clone(), began, took: OnceLock::new() }
     }
 
     /// Returns how long it took until every partition was open or found to be damaged; `None` until then.
@@ -40,15 +42,11 @@ impl Startup {
 
     /// Returns the partitions that could not be opened. While the startup runs, returns what it does as the error.
     pub(super) fn failures(&self) -> Result<Vec<OpenFailure>, String> {
-        match &*self.progress.lock() {
-            Progress::Opening => Err("partitions are being opened".to_owned()),
-            Progress::Waiting(error) => Err(error.clone()),
-            Progress::Done(failures) => Ok(failures.clone()),
-        }
+        self.progress.lock().clone()
     }
 
-    fn end(&self, progress: Progress) {
-        *self.progress.lock() = progress;
+    fn end(&self, failures: Vec<OpenFailure>) {
+        *self.progress.lock() = Ok(failures);
         let took = *self.took.get_or_init(|| self.runtime.clock().monotonic().saturating_sub(self.began));
         let (mut opened, mut scanned, mut cut, mut gaps) = (0u64, 0u64, 0u64, 0u64);
         for log in self.runtime.metrics().logs() {
@@ -67,15 +65,6 @@ impl Startup {
     }
 }
 
-#[derive(Debug, Default)]
-enum Progress {
-    #[default]
-    Opening,
-    /// The metastore could not be read. The startup tries again.
-    Waiting(String),
-    Done(Vec<OpenFailure>),
-}
-
 /// Opens every partition in the background. Gives up when the shard is closed or dropped.
 pub(super) fn open_partitions(shard: &Arc<Shard>) {
     let shard = Arc::downgrade(shard);
@@ -92,14 +81,14 @@ pub(super) fn open_partitions(shard: &Arc<Shard>) {
                     journals::deliver_waiting(&shard).await;
                     let check = tokio::spawn(note_logs::end_all_lost_keys(Arc::clone(&shard)));
                     _ = tokio::time::timeout(KEYS_PATIENCE, check).await;
-                    shard.startup.end(Progress::Done(failures));
+                    shard.startup.end(failures);
                     // A topic may be unserved only because of a missing codec that it no longer needs.
                     return former_codecs::forget_unused(&shard).await;
                 }
                 Err(BrokerError::ShuttingDown) => return,
                 Err(error) => {
                     tracing::error!(%error, "the partitions could not be opened; trying again");
-                    *shard.startup.progress.lock() = Progress::Waiting(error.to_string());
+                    *shard.startup.progress.lock() = Err(error.to_string());
                 }
             }
             drop(shard);
