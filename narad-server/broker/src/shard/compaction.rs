@@ -53,7 +53,7 @@ impl Hosted {
 impl Shard {
     /// Checks that this program can build a policy. It may access files or addresses only if an admin asks.
     pub(crate) async fn check_compaction(&self, policy: Value, by_admin: bool) -> Result<(), BrokerError> {
-        let plugins = Arc::clone(self.catalog.plugins());
+        let plugins = Arc::clone(&self.catalog.plugins);
         blocking(move || plugins.check_compaction(&policy, by_admin)).await?
     }
 

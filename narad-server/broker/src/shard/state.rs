@@ -75,7 +75,7 @@ impl Shard {
         current: TopicSettings,
         by_admin: bool,
     ) -> Result<GivenSettings, BrokerError> {
-        let plugins = Arc::clone(self.catalog.plugins());
+        let plugins = Arc::clone(&self.catalog.plugins);
         // Plugins may read files.
         blocking(move || plugins.check(given, &current, by_admin)).await?
     }

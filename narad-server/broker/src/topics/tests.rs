@@ -22,7 +22,7 @@ async fn a_request_from_before_a_change_opens_logs_with_the_new_settings() {
     let before = broker.0.topics.get("t").await.unwrap();
     session.update_topic(&topic, edit(json!({"codec": "zstd"}))).await.unwrap();
 
-    broker.0.shards.home.end(&before.hosted, PartitionId(0)).await.unwrap();
+    broker.0.shards.home.offsets(&before.hosted, PartitionId(0)).await.unwrap();
 
     let zeros = Message { payload: vec![0; 100_000].into(), ..Message::default() };
     session.producer("t").unwrap().append(PartitionId(0), vec![zeros]).await.unwrap();
@@ -41,7 +41,7 @@ async fn a_request_for_a_deleted_topic_leaves_its_successor_alone() {
     let message = Message { payload: "x".into(), ..Message::default() };
     session.producer("t").unwrap().append(PartitionId(0), vec![message]).await.unwrap();
 
-    broker.0.shards.home.end(&before.hosted, PartitionId(0)).await.unwrap_err();
+    broker.0.shards.home.offsets(&before.hosted, PartitionId(0)).await.unwrap_err();
 
     let leased = session.consumer("t").unwrap().consume(Consume { max: 1, ..Consume::default() }).await;
     assert_eq!(leased.unwrap().len(), 1);

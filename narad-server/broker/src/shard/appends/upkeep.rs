@@ -44,11 +44,11 @@ pub(in crate::shard) fn before_deleting(catalog: &Catalog, log: &Log, end: Offse
     let hosted = identity.incarnation.and_then(|id| catalog.cached(&identity.name, id));
     let Some(hosted) = hosted else { return Ok(()) };
     let are_forgotten = || {
-        let now_ms = catalog.runtime().clock().unix_ms();
+        let now_ms = catalog.runtime.clock().unix_ms();
         let last = log.segments().into_iter().find(|segment| segment.end >= end);
         last.is_some_and(|last| now_ms.saturating_sub(last.last_write_ms) >= KEPT_MS)
     };
-    match sum_up(catalog.runtime(), &hosted, log, end) {
+    match sum_up(&catalog.runtime, &hosted, log, end) {
         Err(error) if error.is_disk_full() || are_forgotten() => Ok(()),
         outcome => outcome,
     }

@@ -63,7 +63,7 @@ impl Catalog {
     /// Loads the partition history from the topic's record and the shard's own facts. Call it before any file of the topic is opened.
     pub(in crate::shard) async fn recall(&self, topic: &Topic, is_known: bool) -> Arc<TopicHistory> {
         // No log is opened under a name that the store refuses.
-        let Ok(history) = self.store().history(&topic.name, topic.id) else { return Arc::default() };
+        let Ok(history) = self.store.history(&topic.name, topic.id) else { return Arc::default() };
         let partitions =
             (0..topic.settings.partitions).map(PartitionId).filter(|&one| self.is_here(topic, one));
         history
@@ -76,7 +76,7 @@ impl Catalog {
             None => {
                 // The topic was adopted, or comes from an earlier release and is not known to be unused: see
                 // `upgrade.rs`. If it has no files, they were lost.
-                let (store, name) = (self.store().clone(), Arc::clone(&topic.name));
+                let (store, name) = (self.store.clone(), Arc::clone(&topic.name));
                 if matches!(blocking(move || store.has_files(&name)).await, Ok(Ok(false))) {
                     let had_messages = PartitionHistory::default().reaching(Offset::ZERO);
                     history.learn(partitions.map(|partition| (partition, had_messages)));
@@ -94,13 +94,13 @@ impl Catalog {
         partition: PartitionId,
         log: &Log,
     ) -> Result<(), Error> {
-        let history = self.store().history(&spec.name, spec.incarnation)?;
+        let history = self.store.history(&spec.name, spec.incarnation)?;
         let (known, next) = (history.of(partition), log.next_offset());
         if known.covers(next) {
             return Ok(());
         }
-        let (store, traced) = (self.store().clone(), Arc::clone(spec));
-        self.runtime().run_blocking(&spec.name, move || store.leave_trace(&traced, partition)).await?;
+        let (store, traced) = (self.store.clone(), Arc::clone(spec));
+        self.runtime.run_blocking(&spec.name, move || store.leave_trace(&traced, partition)).await?;
         let partitions = vec![(partition, known.reaching(next))];
         // Only the leader's limit outlasts a lost disk. It assumes the first one, but must hear of each later one.
         let is_first = known.limit.is_none() && known.reaching(known.start).covers(next);
@@ -121,13 +121,13 @@ impl Catalog {
     /// Waits until the bucket has the directories of all partitions with a history. Call it before the metadata get one.
     /// They lie in another log of the bucket. If they were ahead, the partition would count as lost after a takeover.
     async fn traces_settled(&self) -> Result<(), BrokerError> {
-        if self.role.number() == Some(0) { Ok(()) } else { Bucket::of(self.runtime()).settled().await }
+        if self.role.number() == Some(0) { Ok(()) } else { Bucket::of(&self.runtime).settled().await }
     }
 
     /// Stores the histories of `learned` in the metadata.
     pub(super) async fn remember(&self, learned: Vec<Learned>) -> Result<(), BrokerError> {
         self.traces_settled().await?;
-        Ok(self.first_messages.remember(learned, &**self.meta()).await?)
+        Ok(self.first_messages.remember(learned, &*self.meta).await?)
     }
 
     /// Records which partitions had messages at startup. Topic records from earlier versions lack this information.
@@ -142,7 +142,7 @@ impl Catalog {
             }
             for partition in spec.partitions_here() {
                 let known = entry.history.of(partition);
-                let next = self.store().open_stats(spec, partition).and_then(|stats| stats.next);
+                let next = self.store.open_stats(spec, partition).and_then(|stats| stats.next);
                 if let Some(next) = next.filter(|&next| next > known.start) {
                     entry.history.learn([(partition, known.reaching(next))]);
                 }

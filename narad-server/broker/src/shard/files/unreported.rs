@@ -167,12 +167,12 @@ impl Catalog {
 
     /// Returns the topic of a fact, unless it is certain that it was deleted.
     async fn subject(&self, fact: &Fact) -> Result<Option<Topic>, BrokerError> {
-        let found = self.meta().topic(&fact.topic).await?;
+        let found = self.meta.topic(&fact.topic).await?;
         if found.as_ref().is_some_and(|topic| fact.is_about(topic)) {
             return Ok(found);
         }
         self.confirm_metadata().await?;
-        Ok(self.meta().topic(&fact.topic).await?.filter(|topic| fact.is_about(topic)))
+        Ok(self.meta.topic(&fact.topic).await?.filter(|topic| fact.is_about(topic)))
     }
 }
 

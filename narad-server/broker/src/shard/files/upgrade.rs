@@ -20,9 +20,6 @@ use narad_meta::{Learned, Topic};
 
 use crate::{BrokerError, shard::topics::catalog::Catalog, tasks::blocking};
 
-/// Topics that are read at a time.
-const PAGE: usize = 1000;
-
 /// What a data directory shows of its last run. The names of the files are those of the releases.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) struct LastRun {
@@ -95,9 +92,9 @@ impl Catalog {
     }
 
     async fn try_to_recognize_unused_topics(&self, mut last_run: LastRun) -> Result<bool, BrokerError> {
-        let (mut topics, has_histories) = self.without_history().await?;
-        last_run.is_later_release |= has_histories;
-        topics.retain(|topic| !last_run.may_have_adopted(topic));
+        let mut topics = self.meta.all_topics().await?;
+        last_run.is_later_release |= topics.iter().any(|topic| topic.history.is_some());
+        topics.retain(|topic| topic.history.is_none() && !last_run.may_have_adopted(topic));
         let count = topics.len();
         let (absent, mut present) = self.by_directory(topics).await?;
         let is_final = absent.len() + present.len() == count;
@@ -134,25 +131,13 @@ impl Catalog {
         Ok(is_final)
     }
 
-    /// Returns the topics without a history, and true if there are others.
-    async fn without_history(&self) -> Result<(Vec<Topic>, bool), BrokerError> {
-        let (mut topics, mut after, mut has_histories) = (Vec::new(), None::<Arc<str>>, false);
-        loop {
-            let page = self.meta().topics(after.as_deref(), PAGE).await?;
-            let Some(last) = page.last() else { return Ok((topics, has_histories)) };
-            after = Some(Arc::clone(&last.name));
-            has_histories |= page.iter().any(|topic| topic.history.is_some());
-            topics.extend(page.into_iter().filter(|topic| topic.history.is_none()));
-        }
-    }
-
     /// Returns the topics without a directory, and those with files. An empty directory is in neither list: it can be the
     /// mount point of a disk that is not mounted.
     async fn by_directory(&self, topics: Vec<Topic>) -> Result<(Vec<Topic>, Vec<Topic>), BrokerError> {
         if topics.is_empty() {
             return Ok(Default::default());
         }
-        let (disk, store) = (Arc::clone(self.runtime().disk()), self.store().clone());
+        let (disk, store) = (Arc::clone(self.runtime.disk()), self.store.clone());
         blocking(move || {
             let (absent, mut others): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| {
                 let entry = disk.metadata(&store.topic_dir(&topic.name));
@@ -168,7 +153,7 @@ impl Catalog {
     async fn got_no_copy(&self, child: &Topic) -> Result<bool, BrokerError> {
         let Some(link) = child.parent.clone() else { return Ok(true) };
         let spec = Arc::clone(self.topic(&link.name).await?.spec()?);
-        let (store, child) = (self.store().clone(), Arc::clone(&child.name));
+        let (store, child) = (self.store.clone(), Arc::clone(&child.name));
         blocking(move || {
             if !store.has_files(&spec.name)? {
                 return Ok(false);
@@ -205,7 +190,7 @@ impl Catalog {
             });
         }
         if !learned.is_empty() {
-            self.meta().remember(learned).await?;
+            self.meta.remember(learned).await?;
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ async fn forget_those_of(shard: &Shard, topic: &Topic) -> Result<Option<Arc<Host
     let spec = TopicSpec::new(Arc::clone(&topic.name), topic.id, topic.settings.partitions, codec);
     let store = shard.store.clone();
     let Some(used) = blocking(move || store.codecs_in_use(&spec)).await?? else { return Ok(None) };
-    let names = catalog.plugins().unused_codecs(topic, &used);
+    let names = catalog.plugins.unused_codecs(topic, &used);
     if names.is_empty() {
         return Ok(None);
     }

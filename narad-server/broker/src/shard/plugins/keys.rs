@@ -101,7 +101,7 @@ impl Shard {
         let name = TopicName::new("probe").map_err(|error| BrokerError::TopicName(error.to_string()))?;
         let mut topic = Topic::new(name, Incarnation::new(0), TopicSettings::default(), 0);
         (topic.settings.codec, topic.settings.partitions) = (codec, 0);
-        let plugins = Arc::clone(self.catalog.plugins());
+        let plugins = Arc::clone(&self.catalog.plugins);
         let built = blocking(move || plugins.spec(&topic, None)).await?;
         built.map_err(|error| BrokerError::invalid("codec", error.to_string()))
     }
@@ -122,7 +122,7 @@ impl Shard {
         let Some(mut changed) = topic.cloned() else { return Ok(()) };
         changed.settings.codec = codec.cloned();
         let formers = std::mem::take(&mut changed.former_codecs);
-        let plugins = Arc::clone(self.catalog.plugins());
+        let plugins = Arc::clone(&self.catalog.plugins);
         let today =
             self.catalog.cached(&changed.name, changed.id).and_then(|hosted| hosted.spec().ok().cloned());
         let check = move |store: &Store, spec: &TopicSpec| {
@@ -151,10 +151,10 @@ impl Shard {
     /// # Errors
     /// `Invalid` names the key.
     fn check_keys_of_others(&self, codec: Option<&Value>) -> Result<(), BrokerError> {
-        let codec = codec.unwrap_or(self.catalog.plugins().default_codec());
+        let codec = codec.unwrap_or(self.catalog.plugins.default_codec());
         let mut wrong = None;
         let has_served = self.catalog.any(|entry| {
-            if self.catalog.plugins().codec_of(&entry.topic) != codec {
+            if self.catalog.plugins.codec_of(&entry.topic) != codec {
                 return false;
             }
             match entry.queue() {

@@ -39,7 +39,7 @@ impl Shard {
         if !old.codec.encrypts() && hosted.topic.former_codecs.is_empty() {
             return Ok(true);
         }
-        let (plugins, topic) = (Arc::clone(self.catalog.plugins()), Arc::clone(&hosted.topic));
+        let (plugins, topic) = (Arc::clone(&self.catalog.plugins), Arc::clone(&hosted.topic));
         let spec = blocking(move || with_new_codecs(&plugins, &topic, &old)).await??;
         let is_replaced = self.catalog.replace_spec(hosted, spec);
         if is_replaced {

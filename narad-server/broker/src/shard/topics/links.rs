@@ -7,7 +7,7 @@ use narad_core::identity::Incarnation;
 use narad_meta::{Changed, Link, MetaError, ParentLink, Topic};
 use narad_queue::{fanout, set_links_of};
 
-use crate::shard::{Seen, Shard};
+use crate::shard::{Metadata, Seen, Shard};
 
 /// What the fan-out of a shard has got.
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl Links {
             former.extend(self.parents.remove(name));
             if let Some(parent) = shard.meta.topic(name).await?.filter(|topic| !topic.children.is_empty()) {
                 self.parents.insert(Arc::clone(name), parent.id);
-                links.extend(links_of(shard, &parent).await?);
+                links.extend(links_of(&shard.meta, &parent).await?);
             }
         }
         set_links_of(&shard.fanout, &former, links).await;
@@ -57,10 +57,10 @@ impl Links {
 }
 
 /// Returns the links to the children of `parent`, except those that have ended since it was read.
-async fn links_of(shard: &Shard, parent: &Topic) -> Result<Vec<fanout::Link>, MetaError> {
+pub(super) async fn links_of(meta: &Metadata, parent: &Topic) -> Result<Vec<fanout::Link>, MetaError> {
     let mut links = Vec::new();
     for named in &parent.children {
-        if let Some(child) = shard.meta.topic(&named.name).await?
+        if let Some(child) = meta.topic(&named.name).await?
             && let Some(link) = child.parent.filter(|link| link.id == parent.id)
         {
             links.push(to_copy_along(link, parent.settings.partitions, child.name, child.id));

@@ -41,14 +41,12 @@ impl Needs {
 /// store has decided without knowing that.
 fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: PartitionId) -> bool {
     let is_news = |spec: &&Arc<TopicSpec>| {
-        expects_default_group(&entry.topic) && catalog.store().has_consumers(spec) != Some(true)
+        expects_default_group(&entry.topic) && catalog.store.has_consumers(spec) != Some(true)
     };
     let Some(spec) = entry.spec().ok().filter(is_news).cloned() else { return false };
-    let store = catalog.store().clone();
+    let store = catalog.store.clone();
     // In another thread, because it takes a lock of the store. The store retries after a failure.
-    drop(
-        catalog.runtime().run_blocking(&entry.topic.name, move || _ = store.note_consumers(&spec, partition)),
-    );
+    drop(catalog.runtime.run_blocking(&entry.topic.name, move || _ = store.note_consumers(&spec, partition)));
     true
 }
 
@@ -101,7 +99,7 @@ impl Followers for Needs {
         if catalog.may_be_behind() || catch_up_with_default_group(&catalog, &entry, expired.partition) {
             return Some(Offset::ZERO);
         }
-        let for_children = self.hold_for_children(&entry, expired, catalog.runtime().clock().unix_ms());
+        let for_children = self.hold_for_children(&entry, expired, catalog.runtime.clock().unix_ms());
         let groups = catalog.readers.groups.of(expired.incarnation);
         let not_due = first_not_due(&catalog, &entry.topic, &groups, expired);
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();

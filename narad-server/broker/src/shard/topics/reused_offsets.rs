@@ -7,11 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, store::TopicSpec};
 use narad_meta::{TableChange, Topic, TopicChange};
-use narad_queue::fanout;
 use tokio::time::timeout;
 
 use super::{
     catalog::{Catalog, unavailable},
+    links::links_of,
     readers::Reader,
 };
 use crate::{
@@ -35,7 +35,7 @@ impl Catalog {
     /// Raises [`lost_ends`] if a log of the topic was opened without its newest messages.
     pub(in crate::shard) async fn count_lost_end(&self, entry: &Hosted) -> Result<(), BrokerError> {
         let (topic, Ok(spec)) = (&entry.topic, entry.spec()) else { return Ok(()) };
-        let mut logs = spec.partitions_here().filter_map(|one| self.store().open_stats(spec, one));
+        let mut logs = spec.partitions_here().filter_map(|one| self.store.open_stats(spec, one));
         if logs.any(|stats| stats.lost_at_open > 0) {
             self.end_keys(topic).await?;
         }
@@ -46,7 +46,7 @@ impl Catalog {
     pub(in crate::shard) async fn end_keys(&self, topic: &Topic) -> Result<(), BrokerError> {
         let mut table = TableChange::default();
         table.set(LOST_ENDS, Some(lost_ends(topic).wrapping_add(1).to_string()));
-        let changed = self.meta().update_table(&topic.name, topic.id, table, TopicChange::default()).await?;
+        let changed = self.meta.update_table(&topic.name, topic.id, table, TopicChange::default()).await?;
         let changed = changed.map_err(|refusal| BrokerError::invalid("table", refusal.to_string()))?;
         let version = changed.version;
         self.adopt(changed, version).await?;
@@ -73,7 +73,9 @@ impl Catalog {
             for reader in self.readers.of(entry.topic.id) {
                 match reader {
                     Reader::Group(group) => groups.push(group.queue().clone()),
-                    Reader::Children => children = self.links_of(&entry).await?,
+                    Reader::Children => {
+                        children = links_of(&self.meta, &entry.topic).await.map_err(unavailable)?
+                    }
                     Reader::OffsetGroups => {
                         let has_lost = log.stats().lost_at_open > 0;
                         self.cut_offset_groups(&entry, partition, end, has_lost)
@@ -82,14 +84,14 @@ impl Catalog {
                     }
                 }
             }
-            let (store, queues) = (self.store().clone(), Arc::clone(&self.readers.queues));
+            let (store, queues) = (self.store.clone(), Arc::clone(&self.readers.queues));
             let topic = Arc::clone(spec);
             let work = move || {
                 let children = children.iter().map(|link| link.cut(&store, &topic, partition, end));
                 children.fold(queues.cut(&topic, partition, end, &groups), Result::and)
             };
             let mut pauses = PAUSES_MS.into_iter();
-            while let Err(error) = self.runtime().run_blocking(&spec.name, work.clone()).await {
+            while let Err(error) = self.runtime.run_blocking(&spec.name, work.clone()).await {
                 // Files that can never be read must not stop a topic that has never shown a loss.
                 let is_unreadable = matches!(error, Error::Io { op: "read" | "stat", .. });
                 if !is_unreadable || lost_ends(&entry.topic) > 0 || log.stats().lost_at_open > 0 {
@@ -111,7 +113,7 @@ impl Catalog {
     pub(in crate::shard) async fn cut_offset_groups_at_start(&self, entry: &Hosted) {
         let Ok(spec) = entry.spec() else { return };
         for partition in spec.partitions_here() {
-            if let Some(stats) = self.store().open_stats(spec, partition)
+            if let Some(stats) = self.store.open_stats(spec, partition)
                 && let Some(end) = stats.high_watermark
                 && let Err(error) =
                     self.cut_offset_groups(entry, partition, end, stats.lost_at_open > 0).await
@@ -139,7 +141,7 @@ impl Catalog {
             let others = &self.common.others;
             let has_started = *others.has_started.borrow();
             if !has_started {
-                if self.meta().coordinators().await.is_ok_and(|picks| picks.is_empty()) {
+                if self.meta.coordinators().await.is_ok_and(|picks| picks.is_empty()) {
                     return Ok(());
                 }
                 let mut has_started = others.has_started.subscribe();
@@ -149,25 +151,5 @@ impl Catalog {
             others.get()?.cut(cut).await
         };
         state.offset_groups_cut.get_or_try_init(cut).await.copied()
-    }
-
-    /// Returns the links to the children of a topic. Only a child's record has the offsets at which it was attached.
-    async fn links_of(&self, parent: &Hosted) -> Result<Vec<fanout::Link>, Error> {
-        let (topic, mut links) = (&parent.topic, Vec::new());
-        for child in &topic.children {
-            let link =
-                self.meta().topic(&child.name).await.map_err(unavailable)?.and_then(|child| child.parent);
-            links.push(fanout::Link {
-                parent: Arc::clone(&topic.name),
-                parent_id: topic.id,
-                parent_partitions: topic.settings.partitions,
-                child: Arc::clone(&child.name),
-                child_id: child.id,
-                epoch: child.epoch,
-                delay_ms: child.delay_ms,
-                starts: link.map(|link| link.offsets).unwrap_or_default(),
-            });
-        }
-        Ok(links)
     }
 }

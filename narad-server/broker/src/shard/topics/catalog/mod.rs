@@ -44,13 +44,13 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(in crate::shard) struct Catalog {
-    runtime: Runtime,
+    pub(in crate::shard) runtime: Runtime,
     pub(in crate::shard) role: Role,
     pub(in crate::shard) common: Arc<Common>,
-    meta: Metadata,
+    pub(in crate::shard) meta: Metadata,
     version: watch::Receiver<u64>,
-    store: Store,
-    plugins: Arc<Plugins>,
+    pub(in crate::shard) store: Store,
+    pub(in crate::shard) plugins: Arc<Plugins>,
     entries: DashMap<Arc<str>, Arc<Hosted>, RandomState>,
     /// The keys of `entries`, by the id of their topic.
     names: DashMap<Incarnation, Arc<str>, RandomState>,
@@ -90,18 +90,6 @@ impl Catalog {
             unreported,
             old,
         }
-    }
-
-    pub(in crate::shard) fn meta(&self) -> &Metadata {
-        &self.meta
-    }
-
-    pub(in crate::shard) fn store(&self) -> &Store {
-        &self.store
-    }
-
-    pub(in crate::shard) fn runtime(&self) -> &Runtime {
-        &self.runtime
     }
 
     /// Returns true if a partition of `topic` lies in this shard.
@@ -348,10 +336,6 @@ impl Catalog {
 
     pub(in crate::shard) fn get(&self, name: &str) -> Option<Arc<Hosted>> {
         self.entries.get(name).map(|entry| Arc::clone(&entry))
-    }
-
-    pub(in crate::shard) fn plugins(&self) -> &Arc<Plugins> {
-        &self.plugins
     }
 
     /// Returns the unserved topics, sorted by name, each with the reason. Retries building their plugins if a retry is
