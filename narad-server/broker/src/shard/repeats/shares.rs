@@ -211,7 +211,7 @@ impl Shard {
                 .push_to(&mut batch, &Headers::default());
         }
         if !batch.is_empty() {
-            let log = note_logs::for_commit(self, false).await?;
+            let log = note_logs::for_commit(&self.catalog, false).await?;
             within(self.bucket.patience(), log.commit_async(batch)).await??;
         }
         Ok(())

@@ -171,7 +171,7 @@ impl<'a> Write<'a> {
             }
             let notes = match self.first_runs() {
                 [] => None,
-                _ => Some(Box::pin(note_logs::for_commit(shard, self.is_local)).await?),
+                _ => Some(Box::pin(note_logs::for_commit(&shard.catalog, self.is_local)).await?),
             };
             let commit = self.commit_to(&logs, notes.as_ref());
             let span = commit_span(hosted, staged);

@@ -46,10 +46,7 @@ impl Partitions for Catalog {
 
     async fn partition(&self, topic: &str, id: Incarnation, partition: PartitionId) -> Lookup<Log> {
         if id == note_logs::ID {
-            let opened = async {
-                let log = note_logs::open_for_commit(&self.runtime, &self.store, topic).await?;
-                self.old.deliver(&note_logs::spec(topic), partition, &log).await.map(|()| log)
-            };
+            let opened = note_logs::for_commit(self, topic == note_logs::LOCAL_NOTES);
             return opened.await.map_or_else(Lookup::Unavailable, Lookup::Here);
         }
         let spec = match Partitions::topic(self, topic, id).await {
