@@ -211,7 +211,8 @@ impl Backups {
     /// Writes all shards to `target`. Also returns for how long they were paused.
     fn write(&self, job: &Job, target: &BackupDir, reserve: u64) -> io::Result<(Manifest, Duration)> {
         let about = || {
-            let topics = self.shards.topics().iter().map(|hosted| hosted.topic.name.to_string()).collect();
+            let topics =
+                self.shards.home.topics().iter().map(|hosted| hosted.topic.name.to_string()).collect();
             Manifest::new(self.runtime.clock().unix_ms(), topics)
         };
         let Some(snapshot) = calls::snapshots::only_snapshot(&self.shards).transpose()? else {

@@ -151,7 +151,7 @@ impl Messages {
             let pause = next_due.map(|due_at| due_at.saturating_sub(self.clock.monotonic()));
             tokio::select! {
                 biased;
-                () = self.shards.consumes_stopped() => break,
+                () = self.shards.home.consumes_stopped() => break,
                 (news, ..) = select_all(news) => is_last = news == News::Stopped,
                 () = sleep_until(until) => break,
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}

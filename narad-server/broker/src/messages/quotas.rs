@@ -118,7 +118,7 @@ impl Messages {
             }
             if let (Some(owner), Some(name)) = (&owner, &entry.topic.owner) {
                 let measure = async {
-                    let mut topics = self.shards.topics();
+                    let mut topics = self.shards.home.topics();
                     topics.retain(|hosted| hosted.topic.owner.as_ref() == Some(name));
                     calls::reports::stored_bytes(&self.shards, topics).await
                 };

@@ -174,7 +174,7 @@ impl Messages {
             Err(refusal) => return Err(refusal),
         };
         let Here { shard, hosted, running } = here;
-        if !self.shards.is_home(&shard) {
+        if !Arc::ptr_eq(&shard, &self.shards.home) {
             // The quotas have told only the home shard that these records use its room.
             hosted.use_room(records.as_deref().unwrap_or_default());
         }

@@ -314,7 +314,7 @@ impl Messages {
             redrive.missing.insert(name.to_owned());
             return None;
         };
-        let has_group = group.is_empty() || self.shards.group(&topic.hosted, group).is_some();
+        let has_group = group.is_empty() || self.shards.home.group(&topic.hosted, group).is_some();
         let is_possible = has_group && redrive.caller.may(Action::Produce, name);
         let partition = text(DEAD_PARTITION).and_then(|number| number.parse().ok()).map(PartitionId);
         is_possible.then(|| Target { topic, group: Some(group.to_owned()), partition })

@@ -29,7 +29,7 @@ use crate::{
 /// All shards of a broker.
 pub(crate) struct Shards {
     /// Looks topics up and stages messages. It is shard 0 of a single broker, and has no partitions on a node.
-    /// The layers above `node` use `home.rs` instead.
+    /// Other shards check the messages again when they arrive, and count a delay on their own clock.
     pub(crate) home: Arc<Shard>,
     pub(crate) meta: Metadata,
     pub(crate) meta_version: watch::Receiver<u64>,

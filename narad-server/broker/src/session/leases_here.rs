@@ -233,7 +233,7 @@ impl Consumer<'_> {
     /// `TopicName`, `NoTopic`.
     pub async fn has_group(&self, name: &str) -> Result<bool, BrokerError> {
         let parts = &self.session.parts;
-        Ok(parts.shards.group(&parts.topics.get(self.topic).await?.hosted, name).is_some())
+        Ok(parts.shards.home.group(&parts.topics.get(self.topic).await?.hosted, name).is_some())
     }
 }
 

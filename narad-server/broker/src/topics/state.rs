@@ -108,7 +108,7 @@ impl Topics {
     /// `TopicName` when no topic can have that name, `NoTopic` when none has it.
     pub(crate) async fn get(&self, name: &str) -> Result<Arc<TopicEntry>, BrokerError> {
         if let Some(entry) = self.entries.get(name)
-            && self.shards.is_current(&entry.hosted)
+            && self.shards.home.is_current(&entry.hosted)
         {
             return Ok(Arc::clone(&entry));
         }
@@ -131,7 +131,7 @@ impl Topics {
 
     /// Returns every known topic, sorted by name: those found at the start and those used since.
     pub(crate) fn all(&self) -> Vec<Arc<TopicEntry>> {
-        self.shards.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
+        self.shards.home.topics().into_iter().map(|hosted| self.entry_of(hosted)).collect()
     }
 
     /// Drops the counters and the compiled schema of a deleted topic.
