@@ -7,6 +7,7 @@ use std::{
 };
 
 use narad_core::clock::Clock;
+use narad_core::internal::metrics::Histogram;
 use narad_queue::{
     leases::{Consume, Delivery, Runs},
     spans,
@@ -22,7 +23,7 @@ use super::{
 use crate::{
     BrokerError,
     routing::calls,
-    topics::{Outcome, TopicEntry, TopicLife},
+    topics::{TopicEntry, TopicLife},
 };
 
 /// The shortest lease that a consumer can ask for.
@@ -41,23 +42,22 @@ pub(crate) enum Way<'a> {
 
 /// A running consume. Its duration is recorded when it is dropped, even if the client has left.
 struct Waiting<'a> {
-    life: &'a TopicLife,
     clock: &'a dyn Clock,
     since: Duration,
     /// `None` if there is nothing to record.
-    outcome: Option<Outcome>,
+    outcome: Option<&'a Histogram>,
 }
 
 impl<'a> Waiting<'a> {
     fn begin(life: &'a TopicLife, clock: &'a dyn Clock) -> Self {
-        Self { life, clock, since: clock.monotonic(), outcome: Some(Outcome::Cancelled) }
+        Self { clock, since: clock.monotonic(), outcome: Some(&life.waits.cancelled) }
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         if let Some(outcome) = self.outcome {
-            self.life.waits.of(outcome).observe(self.clock.monotonic().saturating_sub(self.since));
+            outcome.observe(self.clock.monotonic().saturating_sub(self.since));
         }
     }
 }
@@ -122,12 +122,12 @@ impl Messages {
             }
         };
         wait.outcome = match &consumed {
-            Ok(deliveries) if !deliveries.is_empty() => Some(Outcome::Hit),
-            Ok(_) if request.wait.is_zero() => Some(Outcome::NoWait),
-            Ok(_) => Some(Outcome::Timeout),
+            Ok(deliveries) if !deliveries.is_empty() => Some(&entry.life.waits.hit),
+            Ok(_) if request.wait.is_zero() => Some(&entry.life.waits.no_wait),
+            Ok(_) => Some(&entry.life.waits.timeout),
             // The session creates the group, and consumes again.
             Err(BrokerError::NoGroup { .. }) => None,
-            Err(_) => Some(Outcome::Cancelled),
+            Err(_) => Some(&entry.life.waits.cancelled),
         };
         drop(wait);
         let mut deliveries = consumed?;

@@ -25,7 +25,7 @@ use crate::{
         {self},
     },
     shard::{Gauges, PartitionGauges},
-    topics::{Outcome, TopicEntry},
+    topics::TopicEntry,
 };
 
 /// The `topic` label of the journal. No topic can have this name.
@@ -146,9 +146,9 @@ fn topic(entry: &TopicEntry, out: &mut Families) {
     for (reason, count) in life.rejections() {
         out.add(metric_names::PRODUCE_REJECTIONS, &Labels::new([("topic", name), ("reason", reason)]), count);
     }
-    for outcome in Outcome::ALL {
-        if let Some(waits) = life.waits.of(outcome).snapshot() {
-            let labels = Labels::new([("topic", name), ("outcome", outcome.label())]);
+    for (outcome, waits) in life.waits.labelled() {
+        if let Some(waits) = waits.snapshot() {
+            let labels = Labels::new([("topic", name), ("outcome", outcome)]);
             out.add(metric_names::CONSUME_WAIT, &labels, waits);
         }
     }

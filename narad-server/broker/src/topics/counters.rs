@@ -48,52 +48,31 @@ impl PartitionCounters {
     }
 }
 
-/// How a consume ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// It returned messages.
-    Hit,
-    /// It waited, and no message came.
-    Timeout,
-    /// The client left, or the consume failed.
-    Cancelled,
-    /// There was no message, and the client did not want to wait.
-    NoWait,
-}
-
-impl Outcome {
-    pub(crate) const ALL: [Self; 4] = [Self::Hit, Self::Timeout, Self::Cancelled, Self::NoWait];
-
-    /// Returns the outcome as a metric label.
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::Hit => "hit",
-            Self::Timeout => "timeout",
-            Self::Cancelled => "cancelled",
-            Self::NoWait => "no_wait",
-        }
-    }
-}
-
-/// How long consumes took, by outcome.
+/// How long consumes took, by how they ended.
 #[derive(Debug)]
-pub(crate) struct Waits([Histogram; 4]);
+pub(crate) struct Waits {
+    /// It returned messages.
+    pub(crate) hit: Histogram,
+    /// It waited, and no message came.
+    pub(crate) timeout: Histogram,
+    /// The client left, or the consume failed.
+    pub(crate) cancelled: Histogram,
+    /// There was no message, and the client did not want to wait.
+    pub(crate) no_wait: Histogram,
+}
 
 impl Default for Waits {
     fn default() -> Self {
-        Self([const { Histogram::new(WAIT_BOUNDS) }; 4])
+        let [hit, timeout, cancelled, no_wait] = [const { Histogram::new(WAIT_BOUNDS) }; 4];
+        Self { hit, timeout, cancelled, no_wait }
     }
 }
 
 impl Waits {
-    pub(crate) fn of(&self, outcome: Outcome) -> &Histogram {
-        let [hit, timeout, cancelled, no_wait] = &self.0;
-        match outcome {
-            Outcome::Hit => hit,
-            Outcome::Timeout => timeout,
-            Outcome::Cancelled => cancelled,
-            Outcome::NoWait => no_wait,
-        }
+    /// Returns each histogram with its metric label.
+    pub(crate) fn labelled(&self) -> [(&'static str, &Histogram); 4] {
+        let Self { hit, timeout, cancelled, no_wait } = self;
+        [("hit", hit), ("timeout", timeout), ("cancelled", cancelled), ("no_wait", no_wait)]
     }
 }
 

@@ -26,7 +26,7 @@ mod tests;
 mod turns;
 
 pub(crate) use self::{
-    counters::{Outcome, TopicLife},
+    counters::TopicLife,
     encryption::name_for,
     groups::check_group_name,
     planned::Planned,
