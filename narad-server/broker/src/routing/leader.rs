@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
+use narad_meta::{TableChange, Topic, TopicChange};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::OwnedRwLockWriteGuard,
@@ -15,7 +16,7 @@ use tokio::{
 
 use super::{
     Shards,
-    call::{At, Call, RETRY, TAKEOVER},
+    call::{At, Call, RETRY, TAKEOVER, TopicRef},
     holds::{Held, Lock},
     metadata::{Change, SPREAD},
     served::Served,
@@ -98,6 +99,17 @@ impl Shards {
     ) -> Result<T, BrokerError> {
         let (shards, work) = (Arc::clone(self), work.boxed());
         self.meta.change(async move { shards.then_spread(work).await }).await
+    }
+
+    /// Makes a change of the broker's own keys in a topic's table, as a [note](Self::note).
+    pub(crate) async fn note_in_table(
+        self: &Arc<Self>,
+        topic: &Topic,
+        table: TableChange,
+    ) -> Result<Topic, BrokerError> {
+        let (meta, TopicRef { name, id }) = (self.meta.clone(), TopicRef::of(topic));
+        self.note(async move { Ok(meta.update_table(&name, id, table, TopicChange::default()).await??) })
+            .await
     }
 
     /// Runs `work`, and waits briefly until the other nodes have the metadata of this one.

@@ -11,10 +11,10 @@ use std::{
 use futures_util::future::BoxFuture;
 use narad_backup::TopicRecord;
 use narad_core::identity::Incarnation;
-use narad_meta::{TableChange, Topic, TopicChange};
+use narad_meta::{TableChange, Topic};
 
 use super::{TopicEntry, Topics};
-use crate::{BrokerError, routing::TopicRef};
+use crate::BrokerError;
 
 /// The key of such a topic in the table is this and its id.
 const COPIED: &str = "narad.copied.";
@@ -99,11 +99,7 @@ impl Topics {
             if table.is_empty() {
                 return Ok(());
             }
-            let meta = self.meta.clone();
-            let TopicRef { name, id } = TopicRef::of(topic);
-            let store =
-                async move { Ok(meta.update_table(&name, id, table, TopicChange::default()).await??) };
-            self.shards.note(store).await.map(drop)
+            self.shards.note_in_table(topic, table).await.map(drop)
         })
     }
 

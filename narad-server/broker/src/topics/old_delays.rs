@@ -13,14 +13,14 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use narad_core::format::Record;
-use narad_meta::{COMPACTION, TableChange, TopicChange};
+use narad_meta::{COMPACTION, TableChange};
 use narad_queue::headers::DELIVER_AT;
 use tokio::time::{Instant, timeout_at};
 
 use super::{TopicEntry, Topics};
 use crate::{
     BrokerError,
-    routing::{TopicRef, calls},
+    routing::calls,
     shard::{Hosted, ReadRun},
 };
 
@@ -97,11 +97,8 @@ impl Topics {
         let mut table = TableChange::default();
         table.only_if(COMPACTION, hosted.topic.table.get(COMPACTION).cloned());
         table.set(DELAYED_UNTIL, Some(until_ms.to_string()));
-        let meta = self.meta.clone();
-        let TopicRef { name, id } = TopicRef::of(&hosted.topic);
-        let store = async move { Ok(meta.update_table(&name, id, table, TopicChange::default()).await?) };
         // After a failure, the next process searches again.
-        _ = self.shards.note(store).await;
+        _ = self.shards.note_in_table(&hosted.topic, table).await;
         Ok(until_ms)
     }
 }

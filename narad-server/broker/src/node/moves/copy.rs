@@ -8,10 +8,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-use super::{
-    pause::on_files,
-    source::{CHUNK, Hash, Listing, ReadFile, hash},
-};
+use super::source::{CHUNK, Hash, Listing, ReadFile, hash};
 use crate::{
     BrokerError,
     routing::{HAND_OVER, Shards, TopicRef},
@@ -90,7 +87,7 @@ impl Copy {
         }
         self.known = files.iter().filter_map(|file| self.known.remove_entry(&file.name)).collect();
         let staging = self.staging.clone();
-        on_files(&self.files, move |own| own.keep_only(&staging, &files)).await?;
+        self.files.run("move", move |own| own.keep_only(&staging, &files)).await?;
         Ok(fetched)
     }
 
@@ -113,14 +110,15 @@ impl Copy {
                 fetched += len;
                 let (staging, name, syncs) =
                     (self.staging.clone(), file.name.clone(), fetched - synced >= SYNC_BYTES);
-                on_files(&self.files, move |files| {
-                    if hash(&bytes) != stated {
-                        return Err(std::io::Error::other(format!("{name} was damaged on its way")));
-                    }
-                    files.write(&staging, &name, at, &bytes)?;
-                    if syncs { files.complete(&staging, &name, None) } else { Ok(()) }
-                })
-                .await?;
+                self.files
+                    .run("move", move |files| {
+                        if hash(&bytes) != stated {
+                            return Err(std::io::Error::other(format!("{name} was damaged on its way")));
+                        }
+                        files.write(&staging, &name, at, &bytes)?;
+                        if syncs { files.complete(&staging, &name, None) } else { Ok(()) }
+                    })
+                    .await?;
                 copied.chunks.insert(at, (stated, len));
                 synced = if syncs { fetched } else { synced };
                 if !is_final && len == CHUNK {
@@ -135,7 +133,7 @@ impl Copy {
         copied.chunks.retain(|&start, _| start < at);
         if fetched > 0 || copied.listed.as_ref().is_none_or(|(before, _)| before.len != at) {
             let (staging, name) = (self.staging.clone(), file.name.clone());
-            on_files(&self.files, move |files| files.complete(&staging, &name, Some(at))).await?;
+            self.files.run("move", move |files| files.complete(&staging, &name, Some(at))).await?;
         }
         Ok((at, fetched))
     }

@@ -1,6 +1,6 @@
 //! Pauses a shard for a switch, and opens shards only after their switches have ended.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use narad_meta::{MetaError, MoveState, MoveStep, Topic};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,6 @@ use crate::{
     BrokerError,
     routing::{COPIES_WAIT, HAND_OVER, RETRY, Served, Shards, Tenure, TopicRef},
     shard::{Metadata, ShardFiles},
-    tasks::blocking,
 };
 
 /// The pause before a shard that could not be opened again is tried once more.
@@ -57,15 +56,6 @@ impl Attempt {
 
 pub(super) fn ended() -> BrokerError {
     BrokerError::ClusterRefuses("this attempt of the move has ended".to_owned())
-}
-
-/// Runs `work` on the files of a shard, off the executor.
-pub(super) async fn on_files<T: Send + 'static>(
-    files: &ShardFiles,
-    work: impl FnOnce(&ShardFiles) -> io::Result<T> + Send + 'static,
-) -> Result<T, BrokerError> {
-    let (root, files) = (files.root.clone(), files.clone());
-    Ok(blocking(move || work(&files)).await?.map_err(|error| narad_core::Error::io("move", root, error))?)
 }
 
 /// Runs `work`, unless the shard leaves this node first.
@@ -182,7 +172,7 @@ async fn set_aside_old_copies(files: &ShardFiles, topics: Vec<Topic>, shard: u32
     let work = move |files: &ShardFiles| {
         topics.iter().try_for_each(|topic| files.set_aside_old_copies(topic, shard))
     };
-    if let Err(error) = on_files(files, work).await {
+    if let Err(error) = files.run("move", work).await {
         tracing::warn!(shard, %error, "the old copy of a partition that has moved stays for now");
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::{sync::oneshot, time::timeout};
 
-use super::pause::{Attempt, Pause, ended, on_files, served_in, while_owned};
+use super::pause::{Attempt, Pause, ended, served_in, while_owned};
 use crate::{
     BrokerError,
     routing::{At, Call, HAND_OVER, TopicRef},
@@ -35,7 +35,7 @@ pub(in crate::node) struct Listing {
 
 async fn list(at: &At, topic: &TopicRef, partition: PartitionId) -> Result<Listing, BrokerError> {
     let name = Arc::clone(&topic.name);
-    let files = on_files(&at.shard().files(), move |files| files.list(&name, partition)).await?;
+    let files = at.shard().files().run("move", move |files| files.list(&name, partition)).await?;
     Ok(Listing { tenure: at.served.tenure.id, files })
 }
 
@@ -76,12 +76,14 @@ impl Call for ReadFile {
         if self.tenure != at.served.tenure.id {
             return Err(BrokerError::ClusterRefuses("the source has changed its owner".to_owned()));
         }
-        on_files(&at.shard().files(), move |files| {
-            let bytes = files.read(&self.topic.name, &self.name, self.at, CHUNK)?;
-            let hash = hash(&bytes);
-            Ok((self.known != Some(hash)).then(|| (bytes.into(), hash)))
-        })
-        .await
+        at.shard()
+            .files()
+            .run("move", move |files| {
+                let bytes = files.read(&self.topic.name, &self.name, self.at, CHUNK)?;
+                let hash = hash(&bytes);
+                Ok((self.known != Some(hash)).then(|| (bytes.into(), hash)))
+            })
+            .await
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     copy::Copy,
-    pause::{Attempt, Pause, ended, on_files, served_in, while_owned},
+    pause::{Attempt, Pause, ended, served_in, while_owned},
     source::{CHUNK, Freeze, Frozen, LONGEST_PAUSE, ListFiles, ReadKeys},
 };
 use crate::{
@@ -86,10 +86,9 @@ impl Target {
         self.tried.retain(|name, _| own.iter().any(|(_, one)| name_of(one) == *name));
         let kept = self.tried.values().filter_map(|tried| tried.copy.as_ref());
         let kept: Vec<String> = kept.map(|copy| copy.staging.clone()).collect();
-        on_files(&self.files, move |files| {
-            files.remove_leftovers(|name| kept.iter().any(|kept| kept == name))
-        })
-        .await?;
+        self.files
+            .run("move", move |files| files.remove_leftovers(|name| kept.iter().any(|kept| kept == name)))
+            .await?;
 
         let has_room = all().filter(|(_, one)| one.state.is_running()).count() < MAX_RUNNING_MOVES;
         let is_due = |one: &Move| {
@@ -182,7 +181,7 @@ impl Job<'_> {
         }
         // A move that is sure to fail pauses nothing.
         let (staging, topic) = (copy.staging.clone(), Arc::clone(&self.hosted));
-        on_files(&copy.files, move |files| files.new_plugin_files(&staging, &topic)).await?;
+        copy.files.run("move", move |files| files.new_plugin_files(&staging, &topic)).await?;
         self.copy_keys(Bookmark::default(), false).await
     }
 
@@ -240,7 +239,7 @@ impl Job<'_> {
         served.shard.discard_waiting(|log| log.incarnation == id && log.partition == partition).await?;
         served.shard.close_partitions().await?;
         let (Copy { files, staging, .. }, topic) = (copy.take().ok_or_else(ended)?, Arc::clone(&self.hosted));
-        on_files(&files, move |files| files.install(&staging, &topic, partition)).await?;
+        files.run("move", move |files| files.install(&staging, &topic, partition)).await?;
         // A node that takes the shard over from now on has the files.
         served.shard.seal().await?;
         let finish = MoveStep::Finish { attempt: self.attempt.number, has_default_group };

@@ -116,12 +116,12 @@ pub(super) async fn separate(
         separated.is_plain &= is_plain;
         separated.unserved = separated.unserved.or(hosted.check_served().err());
         if shard != 0 {
-            on_files(files, move |files| files.take_partitions(&own, &hosted)).await?;
+            files.run("restore", move |files| files.take_partitions(&own, &hosted)).await?;
         }
     }
     let scope = Scope::of(&topic);
     for shard in coordinators {
-        match on_files(&files_of(files, shard), TableFile::read).await {
+        match files_of(files, shard).run("restore", TableFile::read).await {
             Ok(contents) => {
                 let of_topic = contents.tables.into_iter().filter(|((_, other), _)| *other == scope);
                 let groups = of_topic.map(|((name, _), table)| (name, Positions(table).within(&ends)));
@@ -143,24 +143,13 @@ pub(super) async fn separate(
         if_there(TopicRecord::remove(&**disk, &dir))?;
         record.write(&**disk, &dir)
     };
-    on_files(files, write).await.map(|()| separated)
+    files.run("restore", write).await.map(|()| separated)
 }
 
 /// Returns the directory of a shard in the data directory `files`.
 fn files_of(files: &ShardFiles, shard: u32) -> ShardFiles {
     let role = if shard == 0 { Role::First } else { Role::Numbered(shard) };
     ShardFiles { root: role.dir(&files.root), ..files.clone() }
-}
-
-/// Runs `work` on the files of a restore, off the executor.
-pub(super) async fn on_files<T: Send + 'static>(
-    files: &ShardFiles,
-    work: impl FnOnce(&ShardFiles) -> io::Result<T> + Send + 'static,
-) -> Result<T, BrokerError> {
-    let (root, files) = (files.root.clone(), files.clone());
-    Ok(blocking(move || work(&files))
-        .await?
-        .map_err(|error| narad_core::Error::io("restore", root, error))?)
 }
 
 async fn open_metadata(files: &ShardFiles) -> Result<RedbMetaStore, BrokerError> {
@@ -200,19 +189,20 @@ fn alone_in(shard: u32, topic: &Topic, record: &TopicRecord) -> Topic {
 
 /// Gives a shard new metadata, which have only `topic`.
 async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerError> {
-    on_files(files, |files| {
-        // The commit notes of an old produce log count, whichever run of a machine wrote them: see `Scratch`.
-        if files.disk.replica().is_some() {
-            let ingress = files.root.join("ingress");
-            let entries = if_there(files.disk.list(&ingress))?.unwrap_or_default();
-            for log in entries.iter().filter(|entry| entry.kind == FileKind::Directory) {
-                if_there(files.disk.remove_file(&ingress.join(&log.name).join("committed-boot")))?;
+    files
+        .run("restore", |files| {
+            // The commit notes of an old produce log count, whichever run of a machine wrote them: see `Scratch`.
+            if files.disk.replica().is_some() {
+                let ingress = files.root.join("ingress");
+                let entries = if_there(files.disk.list(&ingress))?.unwrap_or_default();
+                for log in entries.iter().filter(|entry| entry.kind == FileKind::Directory) {
+                    if_there(files.disk.remove_file(&ingress.join(&log.name).join("committed-boot")))?;
+                }
             }
-        }
-        files.remove_all(&files.root.join("meta"))?;
-        files.disk.create_dir_all_durable(&files.root.join("meta"))
-    })
-    .await?;
+            files.remove_all(&files.root.join("meta"))?;
+            files.disk.create_dir_all_durable(&files.root.join("meta"))
+        })
+        .await?;
     let meta = open_metadata(files).await?;
     let created = meta.create_topic(topic).await;
     meta.close().await;

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use super::{
     directories::{delete_files, is_deleted},
     scratch::Scratch,
-    separate::{Separated, is_needed_for, on_files, separate},
+    separate::{Separated, is_needed_for, separate},
 };
 use crate::{
     BrokerError,
@@ -60,7 +60,7 @@ impl Shard {
             return Ok(false);
         }
         let dir = self.store.topic_dir(name);
-        on_files(&self.files(), move |files| Ok(TopicRecord::read(&*files.disk, &dir)?.is_some())).await
+        self.files().run("restore", move |files| Ok(TopicRecord::read(&*files.disk, &dir)?.is_some())).await
     }
 
     /// Copies a topic out of a backup, checks it, and prepares its directory. Call [`discard`](Self::discard) in the end.
@@ -100,7 +100,7 @@ impl Shard {
         }
         let id = if source.is_copy { Incarnation::new(rand::random()) } else { id };
         let dir = files.root.join("topics").join(&source.topic);
-        let record = on_files(&files, move |files| {
+        let record = files.run("restore", move |files| {
             mark_directory(&*files.disk, &dir, id).map_err(io::Error::other)?;
             TopicRecord::read(&*files.disk, &dir)
         });
@@ -113,7 +113,7 @@ impl Shard {
         blocking(move || store.quarantine(&name)).await??;
         let (files, to) = (self.staging(&source.name), self.store.topic_dir(&source.name));
         let from = files.root.join("topics").join(&source.topic);
-        on_files(&files, move |files| files.rename(&from, &to)).await
+        files.run("restore", move |files| files.rename(&from, &to)).await
     }
 
     /// Removes the directory of a restored topic, unless the metastore has got the topic. No topic may be created meanwhile.
@@ -136,13 +136,13 @@ impl Shard {
         if self.awaits_adoption(name).await? {
             return Ok(());
         }
-        on_files(&self.staging(name), |files| files.remove_all(&files.root)).await
+        self.staging(name).run("restore", |files| files.remove_all(&files.root)).await
     }
 
     /// Removes what interrupted restores have left. Call it before the shard is served.
     pub(in crate::shard) async fn undo_restores(&self) -> Result<(), BrokerError> {
         let list = |files: &ShardFiles| if_there(files.disk.list(&files.root.join("topics")));
-        for entry in on_files(&self.files(), list).await?.unwrap_or_default() {
+        for entry in self.files().run("restore", list).await?.unwrap_or_default() {
             if let Some(name) = entry.name.to_str().and_then(|name| name.strip_prefix(&prefix())) {
                 self.uninstall(name).await?;
                 self.discard(name).await?;

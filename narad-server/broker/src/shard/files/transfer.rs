@@ -1,7 +1,7 @@
 //! The files of a partition that moves: the source lists and reads them, and the target collects and installs them.
 //!
 //! The target collects them in `moves/new-…`, which the store never looks at. An old copy is renamed to `moves/old-…`
-//! and removed later. Nothing here may change `topics/` while the shard is served. All calls block.
+//! and removed later. Nothing here may change `topics/` while the shard is served. All calls but `run` block.
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +19,7 @@ use narad_core::{
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
 
-use crate::shard::Hosted;
+use crate::{BrokerError, shard::Hosted, tasks::blocking};
 
 /// Names in a topic's directory: see `store/layout.rs` of narad-core.
 const MARKER: &str = "incarnation";
@@ -214,6 +214,17 @@ fn decrypted(hosted: &Hosted, path: &str, stored: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl ShardFiles {
+    /// Runs `work` on the files, off the executor. An error names the operation `op`.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        op: &'static str,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, BrokerError> {
+        let files = self.clone();
+        let outcome = blocking(move || work(&files)).await?;
+        Ok(outcome.map_err(|error| narad_core::Error::io(op, &self.root, error))?)
+    }
+
     fn moves_dir(&self) -> PathBuf {
         self.root.join("moves")
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use narad_meta::{TableChange, TableRefusal, Topic, TopicChange};
+use narad_meta::{TableChange, TableRefusal, Topic};
 use narad_queue::partitioner;
 use parking_lot::{Mutex, Once};
 use tokio::time::{Instant, sleep, timeout};
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     BrokerError,
     keys::{FIRST_KEYS, Homes, Key, Keyed, PLACEMENT, Placement, Spread, is_strict},
-    routing::{RETRY, TAKEOVER, TopicRef},
+    routing::{RETRY, TAKEOVER},
     tasks::run_to_completion,
     topics::{TopicEntry, Topics},
 };
@@ -196,13 +196,9 @@ impl Topics {
     ) -> Result<bool, BrokerError> {
         let mut table = TableChange::default();
         table.only_if(PLACEMENT, topic.table.get(PLACEMENT).cloned()).set(PLACEMENT, placement.stored());
-        let meta = self.meta.clone();
-        let TopicRef { name, id } = TopicRef::of(topic);
-        let store = async move { Ok(meta.update_table(&name, id, table, TopicChange::default()).await?) };
-        match self.shards.note(store).await? {
-            Ok(_) => Ok(true),
-            Err(TableRefusal::Changed(_)) => Ok(false),
-            Err(refusal) => Err(refusal.into()),
+        match self.shards.note_in_table(topic, table).await {
+            Err(BrokerError::Table(TableRefusal::Changed(_))) => Ok(false),
+            stored => stored.map(|_| true),
         }
     }
 }
