@@ -8,13 +8,14 @@ use narad_core::{
     format::Offset,
     internal::trace::{int, is_untraced},
 };
+use opentelemetry::trace::SpanContext;
 use tracing::{
     Span,
     field::{Empty, display},
 };
 
 use crate::trace_context::incoming;
-pub use crate::trace_context::{current, link, remote, traceparent};
+pub use crate::trace_context::{context_of, current, link, remote, traceparent};
 
 /// An operation on messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,9 +64,15 @@ pub fn messaging(operation: Operation, topic: &str) -> Span {
 
 /// Like [`messaging`], with the operation's own `name` and a consumer group.
 pub fn of_group(operation: Operation, name: &str, topic: &str, group: Option<&str>) -> Span {
-    if is_untraced() {
-        return Span::none();
-    }
+    if is_untraced() { Span::none() } else { create(operation, name, topic, group) }
+}
+
+/// Creates the span of a send in the trace of `sender`, or in a new one. It is disabled unless that trace is sampled.
+pub fn send_of(sender: Option<SpanContext>, topic: &str) -> Span {
+    incoming(sender, || create(Operation::Send, Operation::Send.name(), topic, None))
+}
+
+fn create(operation: Operation, name: &str, topic: &str, group: Option<&str>) -> Span {
     tracing::debug_span!(
         "messaging",
         otel.name = format_args!("{} {topic}", operation.name()),

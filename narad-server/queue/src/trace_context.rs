@@ -41,9 +41,14 @@ pub fn current() -> Option<SpanContext> {
     })
 }
 
+/// Returns the trace context of a span. It is not valid outside a trace.
+pub fn context_of(span: &Span) -> SpanContext {
+    span.context().span().span_context().clone()
+}
+
 /// Returns the current span as a `traceparent`, for a call to another node. `None` outside a trace.
 pub fn traceparent() -> Option<String> {
-    let span = Span::current().context().span().span_context().clone();
+    let span = context_of(&Span::current());
     span.is_valid()
         .then(|| format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), span.trace_flags().to_u8()))
 }

@@ -14,6 +14,7 @@ mod own_subscriber;
 mod probe;
 #[path = "../../../examples/otel/src/receiver.rs"]
 mod receiver;
+mod senders;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod slow_causes;

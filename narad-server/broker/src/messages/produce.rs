@@ -4,19 +4,15 @@
 use std::{ops::Range, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use narad_core::{format::Offset, identity::PartitionId};
-use narad_queue::{
-    headers::DELIVER_AT,
-    spans::{self, Operation},
-};
+use narad_core::{format::Offset, identity::PartitionId, internal::trace::Scope};
+use narad_queue::{headers::DELIVER_AT, spans};
 use smallvec::SmallVec;
-use tracing::Instrument;
 
 use super::{
     Message, MessageList, Messages, Payer,
     check::{Fits, fits_produce},
     quotas::wait_for_original,
-    traced,
+    traced::{self, Lead},
 };
 use crate::{
     BrokerError,
@@ -45,12 +41,14 @@ impl Messages {
         let entry = self.topics.get(topic).await?;
         let homes = self.topics.place_keys(&entry, &*messages.as_mut()).await?;
         let _producing = entry.life.turns.producing();
+        let lead = Lead::of(messages.as_mut());
         let (mut staged, turn) = self.stage(&entry, messages, &homes, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         self.admit(&entry, &mut staged, payer).await.inspect_err(refused)?;
         write(
             &entry,
             staged,
+            lead,
             |staged| calls::writes::produce(&self.shards, &entry.hosted, staged, first_run),
             |_| true,
         )
@@ -105,6 +103,7 @@ impl Messages {
             messages.iter().map(|message| message.partition(&homes, partitions, || turn)).collect();
         let used =
             key.shares(&entry.topic, asked.iter().copied().zip(messages.iter().map(|message| &*message.key)));
+        let lead = Lead::of(&messages);
         let (admitted, staged) = match self.stage(entry, messages, &homes, Some(turn)) {
             Ok((mut staged, _)) => {
                 (self.try_admit(entry, &mut staged, payer, Some(fits_produce)).await, staged)
@@ -123,7 +122,7 @@ impl Messages {
         }
         admitted.inspect_err(|refusal| self.note_refusal(entry, &staged, refusal))?;
         let _admitted = entry.life.admitted.begin();
-        self.write_to_shards(entry, staged, Some(key), Origin::Producer).await
+        self.write_to_shards(entry, staged, Some(key), Origin::Producer, lead).await
     }
 
     async fn write_to_shards(
@@ -132,9 +131,10 @@ impl Messages {
         staged: Vec<Staged>,
         key: Option<&IdempotencyKey>,
         origin: Origin,
+        lead: Lead,
     ) -> Result<Vec<Place>, BrokerError> {
         let store = |staged| calls::writes::store(&self.shards, &entry.hosted, staged, key, origin);
-        write(entry, staged, store, |stored: &Stored| stored.is_new).await.map(|stored| stored.places)
+        write(entry, staged, lead, store, |stored: &Stored| stored.is_new).await.map(|stored| stored.places)
     }
 
     /// Like [`produce`](Self::produce) for one partition, which the messages never leave. Returns their offsets.
@@ -160,10 +160,11 @@ impl Messages {
         let count = messages.len() as u64;
         messages.iter_mut().for_each(|message| message.partition = Some(partition));
         let homes = self.topics.place_keys(&entry, &messages).await?;
+        let lead = Lead::of(&messages);
         let (mut staged, _) = self.stage(&entry, messages, &homes, None)?;
         self.admit(&entry, &mut staged, payer).await?;
         let append = |staged| calls::writes::append(&self.shards, &entry.hosted, staged, expected);
-        let first = write(&entry, staged, append, |_| true).await?;
+        let first = write(&entry, staged, lead, append, |_| true).await?;
         Ok(first..first.saturating_add(count))
     }
 
@@ -224,7 +225,7 @@ impl Messages {
         entry: &TopicEntry,
         copies: Vec<Staged>,
     ) -> Result<(), BrokerError> {
-        self.write_to_shards(entry, copies, None, Origin::Topic).await.map(drop)
+        self.write_to_shards(entry, copies, None, Origin::Topic, Lead::Request).await.map(drop)
     }
 }
 
@@ -243,14 +244,15 @@ fn holds_up_offset_group(entry: &TopicEntry) -> BrokerError {
 pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
     entry: &TopicEntry,
     staged: Vec<Staged>,
+    lead: Lead,
     call: impl FnOnce(Vec<Staged>) -> F,
     is_new: fn(&T) -> bool,
 ) -> Result<T, BrokerError> {
     let sizes: SmallVec<[_; 1]> =
         staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
-    let span = spans::messaging(Operation::Send, &entry.topic.name);
+    let span = traced::sending(&entry.topic.name, staged.iter().map(|one| &one.headers), lead);
     spans::messages(&span, staged.iter().map(|one| (one.partition.0, one.payload.len())));
-    let written = pin!(call(staged)).instrument(span.clone()).await.inspect_err(|error| {
+    let written = Scope::of_request(span.clone()).run(pin!(call(staged))).await.inspect_err(|error| {
         traced::failed(&span, error);
         if let Some(reason) = reason(error) {
             entry.life.reject(reason, sizes.len() as u64);

@@ -9,6 +9,7 @@ use super::{
     headers::check_name,
     produce::write,
     quotas::{count_refusal, wait_for_original},
+    traced::Lead,
 };
 use crate::{
     BrokerError,
@@ -180,6 +181,7 @@ impl Messages {
             write(
                 entry,
                 staged,
+                Lead::Request,
                 |staged| calls::writes::append(&self.shards, &entry.hosted, staged, None),
                 |_| true,
             )
@@ -187,6 +189,6 @@ impl Messages {
             return Ok(vec![None; names.len()]);
         }
         let store = |staged| calls::queues::store_once(&self.shards, &entry.hosted, staged, names);
-        Box::pin(write(entry, staged, store, |marks| marks.contains(&None))).await
+        Box::pin(write(entry, staged, Lead::Request, store, |marks| marks.contains(&None))).await
     }
 }

@@ -8,17 +8,17 @@ use narad_core::{
     identity::PartitionId,
     internal::trace::{Scope, step},
 };
-use narad_queue::{
-    headers::OF_FRONT_END,
-    spans::{self, Operation},
-};
+use narad_queue::{headers::OF_FRONT_END, spans};
 use narad_security::quotas::Exceeded;
 use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
 use super::{
-    MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Messages, Payer, headers::check_name, produce::reason,
-    staging::check_takes_produce, traced,
+    MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Messages, Payer,
+    headers::check_name,
+    produce::reason,
+    staging::check_takes_produce,
+    traced::{self, Lead},
 };
 use crate::{
     BrokerError,
@@ -84,14 +84,13 @@ pub(crate) struct Answer {
     entry: Arc<TopicEntry>,
     flow: Flow,
     span: Span,
-    /// Keeps the span of the request open.
-    _request: Scope,
 }
 
 impl Answer {
     /// Waits for the outcome of the batch, and counts it.
     pub(crate) async fn stored(&mut self) -> Result<Appended, BrokerError> {
-        let outcome = (&mut self.placed).await;
+        // A span ends when it is left for the last time.
+        let outcome = (&mut self.placed).instrument(self.span.clone()).await;
         let Self { entry, flow, span, .. } = self;
         match &outcome {
             Ok(appended) if appended.is_repeat => {}
@@ -117,15 +116,14 @@ impl Messages {
         payer: &Payer,
     ) -> Result<(Answer, Duration), BrokerError> {
         let entry = self.topics.get(topic).await?;
-        let request = traced::request_scope("append", batch.records.first().map(|first| &first.headers));
-        let span = request.call(|| spans::messaging(Operation::Send, &entry.topic.name));
-        traced::link_senders(&span, batch.records.iter().skip(1).map(|record| &record.headers));
+        let headers = batch.records.iter().map(|record| &record.headers);
+        let span = traced::sending(&entry.topic.name, headers, Lead::Sender);
         let placed = {
             let place = pin!(self.place(&entry, batch, payer, &span));
-            request.clone().run(place.instrument(span.clone())).await
+            Scope::of_request(span.clone()).run(place).await
         };
         let (placed, flow, throttled) = placed.inspect_err(|error| traced::failed(&span, error))?;
-        Ok((Answer { placed, entry, flow, span, _request: request }, throttled))
+        Ok((Answer { placed, entry, flow, span }, throttled))
     }
 
     async fn place(

@@ -4,7 +4,7 @@ use crate::shard::Staged;
 use bytes::Bytes;
 use narad_core::{format::Headers, log::Compacted};
 
-use super::{MAX_KEY_BYTES, Message, Messages, produce::write};
+use super::{MAX_KEY_BYTES, Message, Messages, produce::write, traced::Lead};
 use crate::{BrokerError, routing::calls, tasks::for_partitions, topics::TopicEntry};
 
 impl Message {
@@ -39,6 +39,7 @@ impl Messages {
             write(
                 entry,
                 vec![tombstone],
+                Lead::Request,
                 |staged| calls::writes::append(&self.shards, hosted, staged, None),
                 |_| true,
             )

@@ -1,4 +1,4 @@
-//! The spans of consumers' calls, and the errors of all calls with messages.
+//! The spans of calls with messages: their traces, links and errors.
 
 use narad_core::{
     format::Headers,
@@ -10,9 +10,9 @@ use narad_queue::{
     spans,
     spans::Operation,
 };
-use tracing::Span;
+use tracing::{Level, Span, level_filters::LevelFilter};
 
-use super::{headers::trace_context, settle::name_of};
+use super::{Message, headers::trace_context, settle::name_of};
 use crate::{
     BrokerError, ErrorKind,
     shard::{LeaseChange, LeaseOutcomes},
@@ -22,14 +22,32 @@ use crate::{
 /// The most links of a span for a batch of records.
 const MAX_LINKS: usize = 128;
 
-/// Returns the scope of a request whose protocol has no trace context but that in the `headers` of a record. Without
-/// one, the request stays in the trace of its front end, or begins its own.
-pub(crate) fn request_scope(name: &str, headers: Option<&Headers>) -> Scope {
-    let parent = headers.and_then(trace_context).and_then(|(parent, state)| spans::remote(parent, state));
-    if parent.is_none() && (is_traced() || is_untraced()) {
+/// Which trace the span of a send belongs to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lead {
+    /// That of the request, which has named a trace or is the broker's own work.
+    Request,
+    /// The first sampled one of its messages, if they have any. The request's span then links to the send.
+    Sender,
+}
+
+impl Lead {
+    /// Returns the lead of a request with these messages.
+    pub(super) fn of(messages: &[Message]) -> Self {
+        if messages.first().is_some_and(|first| first.trace.is_empty()) {
+            Self::Sender
+        } else {
+            Self::Request
+        }
+    }
+}
+
+/// Returns the scope of a request. It stays in the trace of its front end, or begins its own.
+pub(crate) fn request_scope(name: &str) -> Scope {
+    if is_traced() || is_untraced() {
         return Scope::current();
     }
-    Scope::of_request(incoming(parent, || {
+    Scope::of_request(incoming(None, || {
         tracing::debug_span!(
             parent: None,
             "request",
@@ -37,6 +55,35 @@ pub(crate) fn request_scope(name: &str, headers: Option<&Headers>) -> Scope {
             otel.kind = "server",
         )
     }))
+}
+
+/// Creates the span of a send. It links to the senders in the `headers` of its messages, except those of its own trace.
+pub(super) fn sending<'h>(topic: &str, headers: impl Iterator<Item = &'h Headers>, lead: Lead) -> Span {
+    if LevelFilter::current() < Level::DEBUG {
+        return Span::none();
+    }
+    // Many messages of a batch often have one sender.
+    let mut last = None;
+    let senders = headers.filter_map(trace_context).filter(|sender| last.replace(*sender) != Some(*sender));
+    let senders: Vec<_> = senders.filter_map(|(parent, state)| spans::remote(parent, state)).collect();
+    let request = Span::current();
+    let first = senders.iter().find(|sender| lead == Lead::Sender && sender.is_sampled());
+    let first = first.filter(|first| first.trace_id() != spans::context_of(&request).trace_id());
+    let continued = first.map(|first| spans::send_of(Some(first.clone()), topic));
+    let span = match continued.filter(|span| !span.is_disabled()) {
+        Some(span) => {
+            spans::link(&request, spans::context_of(&span));
+            span
+        }
+        None if is_traced() || is_untraced() => spans::messaging(Operation::Send, topic),
+        None => spans::send_of(None, topic),
+    };
+    if !span.is_disabled() && !senders.is_empty() {
+        let own = spans::context_of(&span).trace_id();
+        let others = senders.into_iter().filter(|sender| sender.trace_id() != own);
+        others.take(MAX_LINKS).for_each(|sender| spans::link(&span, sender));
+    }
+    span
 }
 
 /// Links a span to the traces that the `headers` of its records name.

@@ -119,7 +119,7 @@ impl Session {
             let mut held = Held::default();
             let reserve = |bytes| self.parts.response_memory.cover(&mut held, bytes, &identity);
             let read = Box::pin(async { Ok(self.parts.messages.read_here(requests, limits, reserve).await) });
-            let read = request_scope("read", None).run(read);
+            let read = request_scope("read").run(read);
             let Some(consumer) = partitions.iter().find_map(|one| self.consumer(one.topic).ok()) else {
                 return read.await;
             };
