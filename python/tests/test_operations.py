@@ -10,10 +10,10 @@ from relay import Answer, Relay, Request
 import narad
 
 
-def reject_all(broker: brokers.Broker, topic: str) -> None:
+def reject_all(broker: brokers.Broker, topic: str, reason: str = "any") -> None:
     while answer := brokers.request(broker.port, "GET", f"/v1/topics/{topic}/consume?max=100"):
         handles = [message["receipt_handle"] for message in answer["messages"]]
-        brokers.request(broker.port, "POST", f"/v1/topics/{topic}/ack?reject=true", {"receipt_handles": handles})
+        brokers.request(broker.port, "POST", f"/v1/topics/{topic}/ack?reject=true&reason={reason}", {"receipt_handles": handles})
 
 
 def test_an_append_stores_all_at_the_expected_offset_or_nothing(client: narad.Client, topic: str) -> None:
@@ -83,3 +83,15 @@ def test_a_redrive_ends_although_messages_die_again(
 
     assert (relayed.redrive(dead), stored(client, topic)) == (2, [1] * 4)
     assert (client.redrive(dead, to=other), stored(client, other)) == (2, [1] * 2)
+
+
+def test_a_redrive_chooses_by_group_and_reason(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
+    dead = f"{topic}-dead"
+    client.create_topic(dead, partitions=1)
+    client.change_topic(topic, dead_letter=dead)
+    for reason in ("timeout", "invalid"):
+        fill(client, topic, [reason == "timeout"])
+        reject_all(broker, topic, reason)
+
+    assert client.redrive(dead, group="billing") == 0
+    assert (client.redrive(dead, group="", reason="time"), stored(client, topic)) == (1, [True, False, True])

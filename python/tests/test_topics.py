@@ -98,6 +98,21 @@ def test_a_replay_ends_although_messages_keep_coming(client: narad.Client, topic
     assert len(copied) == 3
 
 
+def test_a_replay_that_follows_one_partition_leaves_out_the_others(client: narad.Client, name: str) -> None:
+    client.create_topic(name, partitions=2)
+    producer = client.producer(name)
+    producer.send("old", partition=1).result()
+    messages = client.replay(name, partition=1, follow=True)
+    assert next(messages).payload == b"old"
+
+    client.change_topic(name, partitions=3)
+    for partition in (0, 2, 1):
+        producer.send(partition, partition=partition).result()
+    assert next(messages).json() == 1
+    producer.send("new", partition=1)
+    assert next(messages).payload == b"new"
+
+
 @pytest.mark.parametrize("partitions", [1, 3])
 def test_a_replay_that_follows_waits_for_more(
     relay: Relay, relayed: narad.Client, client: narad.Client, name: str, partitions: int
@@ -111,7 +126,7 @@ def test_a_replay_that_follows_waits_for_more(
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
         relay.requests.clear()
         waiting = thread.submit(next, messages)
-        until(lambda: len(relay.requests) >= 2)
+        until(lambda: any("/follow" in request.path for request in relay.requests))
         producer.send("new", partition=partitions - 1)
         assert waiting.result(60).payload == b"new"
     client.change_topic(name, partitions=4)

@@ -134,9 +134,9 @@ class AsyncClient:
         """Deletes all messages of a topic, and returns their number. `dry_run` only counts."""
         return await _operations.purge(self._http, topic, dry_run)
 
-    async def redrive(self, topic: str, *, to: str | None = None) -> int:
+    async def redrive(self, topic: str, *, to: str | None = None, group: str | None = None, reason: str | None = None) -> int:
         """Moves dead letters back, as `Client.redrive` does."""
-        return await _operations.redrive(self._http, topic, to)
+        return await _operations.redrive(self._http, topic, to, group, reason)
 
     def producer(self, topic: str, *, buffer_bytes: int = 8 << 20) -> AsyncProducer:
         """Returns a producer that holds about `buffer_bytes` of messages that wait for the broker."""

@@ -167,12 +167,13 @@ class Client:
         """Deletes all messages of a topic, and returns their number. `dry_run` only counts."""
         return self._thread.run(lambda: _operations.purge(self._http, topic, dry_run))
 
-    def redrive(self, topic: str, *, to: str | None = None) -> int:
+    def redrive(self, topic: str, *, to: str | None = None, group: str | None = None, reason: str | None = None) -> int:
         """Moves the dead letters that `topic` has now back to where they died, or to the topic `to`. Returns their number.
 
+        `group` chooses those that died in a group, where "" is the default one. `reason` chooses those whose reason contains it.
         After an error, some may have moved. The number is too low if an answer was lost.
         """
-        return self._thread.run(lambda: _operations.redrive(self._http, topic, to))
+        return self._thread.run(lambda: _operations.redrive(self._http, topic, to, group, reason))
 
     def producer(self, topic: str, *, buffer_bytes: int = 8 << 20) -> Producer:
         """Returns a producer that holds about `buffer_bytes` of messages that wait for the broker."""

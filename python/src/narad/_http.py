@@ -117,10 +117,12 @@ class Http:
         success: tuple[int, ...] = (200,),
         with_key: bool = False,
         decisive: tuple[int, ...] = (),
+        is_read: bool = False,
     ) -> bytes:
         """Repeats a request until it has an answer, for the client's timeout. `with_key` gives it an idempotency key.
 
         A refusal says nothing about an earlier try that got no answer, unless its status is among `decisive`.
+        `is_read` marks a POST that changes nothing.
         """
         timeout = self.timeout
         deadline, pauses, may_be_done = now() + timeout, Pauses(), False
@@ -136,7 +138,7 @@ class Http:
                     raise OutcomeUnknown(f"{method} /v1/{path} got no answer, and its repeat has failed: {error}") from error
                 raise
             except Transient as failure:
-                may_be_done |= failure.may_be_done and method != "GET"
+                may_be_done |= failure.may_be_done and method != "GET" and not is_read
                 if with_key and failure.status == 503 and not may_be_done:
                     # In a cluster, this key picks the partition of messages without a key. Another can avoid one that is away.
                     headers["Idempotency-Key"] = uuid.uuid4().hex

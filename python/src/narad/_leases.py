@@ -7,15 +7,13 @@ from collections.abc import Callable
 from ._errors import NaradError
 from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, is_transient, json_body, log, now, topic_path
 from ._message import Message
-from ._wire import milliseconds, read_object, read_results
+from ._wire import milliseconds, read_results
 
 # What to do with a lease, as the query of a request.
 Verb = tuple[tuple[str, str], ...]
 ACK: Verb = ()
 RENEW: Verb = (("extend", "true"),)
 UNTOUCHED: Verb = (("extend", "0"), ("untouched", "true"))
-# No request has this verb. It becomes a retry, or a reject if the delivery was the last.
-_FAILED: Verb = (("failed", ""),)
 # The broker's limits for a request.
 BATCH = 100
 REASON_BYTES = 1024
@@ -27,8 +25,17 @@ def retry(seconds: float) -> Verb:
     return (("extend", "0"), ("retry_after", milliseconds(seconds)))
 
 
+def fail(seconds: float, reason: str) -> Verb:
+    """Like `retry`. After the last delivery, the message becomes a dead letter with this reason."""
+    return (*retry(seconds), ("reason", _shortened(reason)))
+
+
 def reject(reason: str) -> Verb:
-    return (("reject", "true"), ("reason", reason.encode(errors="replace")[:REASON_BYTES].decode(errors="ignore") or "rejected"))
+    return (("reject", "true"), ("reason", _shortened(reason) or "rejected"))
+
+
+def _shortened(reason: str) -> str:
+    return reason.encode(errors="replace")[:REASON_BYTES].decode(errors="ignore")
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -40,8 +47,6 @@ class Job:
     taken_at: float
     is_lost: bool = False
     is_decided: bool = False
-    # After an error of its handler: the seconds until the next delivery, and the error.
-    failure: tuple[float, str] = (0, "")
 
     @property
     def is_repeat(self) -> bool:
@@ -56,7 +61,6 @@ class Leases:
 
     def __init__(self, http: Http, topic: str, group: Query, max_backoff: float) -> None:
         self._http, self._path, self._group = http, topic_path(topic, "ack"), group
-        self._topic_path = topic_path(topic)
         self._max_backoff = max_backoff
         self.held = set[Job]()
         self._outcomes = dict[Verb, list[Job]]()
@@ -68,11 +72,6 @@ class Leases:
         if not job.is_decided and not job.is_lost:
             self._note(job, verb)
         job.is_decided = True
-
-    def fail(self, job: Job, backoff: float, reason: str) -> None:
-        """Like `settle` with a retry. After the last delivery, the message becomes a dead letter with this reason."""
-        job.failure = (backoff, reason)
-        self.settle(job, _FAILED)
 
     def _note(self, job: Job, verb: Verb) -> None:
         self._outcomes.setdefault(verb, []).append(job)
@@ -117,21 +116,7 @@ class Leases:
                 begun = [requests.create_task(self._settle(verb, batch)) for verb, jobs in outcomes.items() for batch in _batches(jobs)]
                 await asyncio.wait(begun, timeout=GATHER)
 
-    async def _retry_or_reject(self, jobs: list[Job]) -> None:
-        """Only a reject can have a reason. The topic is read each time, because its limit can change while a worker runs."""
-        try:
-            topic = read_object(await self._http.once("GET", self._topic_path, {"partition": 0}, None, timeout=FIRST_SETTLE_TIMEOUT))
-        except (Transient, NaradError):
-            topic = {}
-        limit = topic.get("max_deliveries", 0) if topic.get("dead_letter") else 0
-        for job in jobs:
-            backoff, reason = job.failure
-            self._note(job, reject(reason) if 0 < limit <= job.message.deliveries else retry(backoff))
-
     async def _settle(self, verb: Verb, jobs: list[Job]) -> None:
-        if verb is _FAILED:
-            await self._retry_or_reject(jobs)
-            return
         pauses = Pauses()
         jobs, failure = await self._send(verb, jobs, FIRST_SETTLE_TIMEOUT)
         while failure:

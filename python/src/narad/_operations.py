@@ -43,12 +43,12 @@ async def purge(http: Http, topic: str, dry_run: bool) -> int:
     return int(read_object(answer, "deleted_messages")["deleted_messages"])
 
 
-async def redrive(http: Http, topic: str, to: str | None) -> int:
+async def redrive(http: Http, topic: str, to: str | None, group: str | None, reason: str | None) -> int:
     """Moves only the dead letters that are there now, so that it ends although messages die again."""
     partitions = (await _topics.get(http, topic))["partition_stats"]
     if away := [stats["index"] for stats in partitions if "high_watermark" not in stats]:
         raise Unavailable(f"{topic}/{away[0]} is unavailable")
-    body = json_body({"before": [stats["high_watermark"] for stats in partitions]} | ({} if to is None else {"to": to}))
+    body = json_body({"before": [stats["high_watermark"] for stats in partitions], "to": to, "group": group, "reason": reason})
     total = 0
     while moved := read_object(await http.request("POST", topic_path(topic, "redrive"), None, body), "moved")["moved"]:
         total += moved

@@ -7,12 +7,13 @@ from typing import Any, Self
 
 from . import _topics
 from ._errors import MessagesMissing, Refused, Unavailable
-from ._http import Http, Query, now, topic_path
+from ._http import Http, Query, json_body, now, topic_path
 from ._message import Message
 from ._wire import read_messages, read_object, unix_ms
 
 RUN = 1000
-# How often a replay that follows several partitions looks for new messages, in seconds. For one, the broker waits instead.
+WAIT = "1s"
+# The shortest time between two waits for new messages, in seconds. A broker that stops does not wait.
 LOOK_AGAIN = 0.1
 
 
@@ -29,6 +30,7 @@ class Replay:
         self._since_ms = None if since is None else unix_ms("since", since)
         self._follow = follow
         self._topic_id: str | None = None
+        self._partitions = 0
         # A round reads each partition up to the end that it had when the round began. These are the stats of those that are left.
         self._left = collections.deque[dict[str, Any]]()
         # The next offset in each partition.
@@ -40,24 +42,32 @@ class Replay:
         while not self.fetched:
             if self._left:
                 await self._step()
-            elif self._topic_id is None or self._follow:
-                await self._begin_round()
+            elif self._topic_id is None:
+                await self._begin()
+            elif self._follow:
+                await self._wait_for_more()
             else:
                 return
 
-    async def _begin_round(self) -> None:
+    async def _begin(self) -> None:
         topic = await _topics.get(self._http, self._topic, **self._selected)
-        if self._topic_id not in (None, topic["id"]):
+        self._topic_id, self._partitions = topic["id"], topic["partitions"]
+        self._left += topic["partition_stats"]
+
+    async def _wait_for_more(self) -> None:
+        asked_at = now()
+        # Partitions without an offset are those that were not selected.
+        body = json_body({"offsets": [self._at.get(partition) for partition in range(self._partitions)]})
+        answer = await self._http.request("POST", topic_path(self._topic, "follow"), {"wait": WAIT}, body, is_read=True)
+        news = read_object(answer, "id", "partitions")
+        if news["id"] != self._topic_id:
             raise Refused(404, f"the topic {self._topic} was deleted, and another has its name")
-        self._topic_id = topic["id"]
-        partitions = topic["partition_stats"]
-        self._left += [stats for stats in partitions if "high_watermark" not in stats or self._at.get(stats["index"]) != _end(stats)]
-        if self._follow and not self._left:
-            asked_at = now()
-            if len(partitions) == 1:
-                await self._read(partitions[0]["index"], RUN)
-            if not self.fetched:
-                await asyncio.sleep(asked_at + LOOK_AGAIN - now())
+        for end in news["partitions"]:
+            self._partitions = max(self._partitions, end["partition"] + 1)
+            if self._selected.get("partition") in (None, end["partition"]):
+                self._left.append({"index": end["partition"], "high_watermark": end["high_watermark"]})
+        if not self._left:
+            await asyncio.sleep(asked_at + LOOK_AGAIN - now())
 
     async def _step(self) -> None:
         partition = self._left[0]["index"]
@@ -89,7 +99,7 @@ class Replay:
     async def _read(self, partition: int, most: int) -> bool:
         """Adds one run of messages to `fetched`. Returns false if the partition has no more."""
         at = self._at[partition]
-        query: Query = {"partition": partition, "offset": at, "max": most, "wait": "1s"}
+        query: Query = {"partition": partition, "offset": at, "max": most, "wait": WAIT}
         answer = await self._http.request("GET", topic_path(self._topic, "consume"), query)
         messages, rest = read_messages(self._topic, answer)
         is_compacted = rest["compacted"]

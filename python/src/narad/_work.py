@@ -15,7 +15,7 @@ from typing import Literal
 
 from ._errors import LONGEST_LEASE, Reject, Retry, check_range
 from ._http import TRY_TIMEOUT, Http, Pauses, Query, Transient, log, now, topic_path
-from ._leases import ACK, BATCH, UNTOUCHED, Job, Leases, Verb, reject, retry
+from ._leases import ACK, BATCH, UNTOUCHED, Job, Leases, Verb, fail, reject, retry
 from ._pools import Call, Pool, Report, WrongHandler
 from ._wire import milliseconds, read_messages, read_object, unix_ms
 
@@ -265,9 +265,7 @@ class Work:
             backoff = self._backoff(deliveries)
             jobs = str(call[0]) if len(call) == 1 else f"{len(call)} messages from {call[0]} on"
             log.error("the handler has failed on %s, delivery %d; retry in %g s", jobs, deliveries, backoff, exc_info=error)
-            reason = "".join(traceback.format_exception_only(error)).strip()
-            for job in call:
-                self._leases.fail(job, backoff, reason)
+            self._settle(call, fail(backoff, "".join(traceback.format_exception_only(error)).strip()))
 
 
 def _calls(jobs: list[Job], size: int) -> list[Call]:
