@@ -106,23 +106,32 @@ def acks(page: Browser, broker: Broker) -> None:
     page.update()
     page.until(lambda: page.fact("Default group") == "not acked", "the open message does not follow")
     page.click(".messages li:nth-child(1) summary")
-    page.until(lambda: page.texts(".message dd")[1] == "unknown: behind offset 0, which is not acked", "an ack out of order is denied")
+    page.until(lambda: page.texts(".message dd")[1] == "acked or skipped", "an ack out of order is not shown")
 
 
 def dead_letters(page: Browser, broker: Broker) -> None:
     broker.topic("mails-dead", [])
     broker.topic("mails", [{"payload": number} for number in range(3)], dead_letter="mails-dead")
     for taken in broker.request("GET", "/v1/topics/mails/consume?max=3&wait=5s")["messages"]:
-        broker.request("POST", f"/v1/topics/mails/ack?receipt_handle={taken['receipt_handle']}&reject=true&reason=broken")
+        broker.request("POST", f"/v1/topics/mails/ack?receipt_handle={taken['receipt_handle']}&reject=true&reason=error+{taken['payload']}")
 
     with page.without_timers():
         page.go("topics/mails-dead/messages", "mails-dead")
         page.sees("This topic has dead letters")
+        page.button("Only some of them")
+        page.write({"Reason contains": "error 0"})
+        page.control("The default group").click()
         page.picture("dead-letters")
         page.button("Redrive…")
-        page.sees("This moves up to 3 dead letters back.")
+        page.sees('This moves up to 3 dead letters back: only those of the default group whose reason contains "error 0".')
         assert broker.lag("mails-dead") == 3, "the letters are moved before the answer"
         page.button("Redrive")
-        page.sees("3 dead letters moved.")
+        page.sees("1 dead letter moved.")
+        page.write({"Reason contains": ""})
+        page.control("The default group").click()
+        page.button("Redrive…")
+        page.sees("This moves up to 2 dead letters back.")
+        page.button("Redrive")
+        page.sees("2 dead letters moved.")
         page.until(lambda: "This topic has dead letters" not in page.text(), "the banner stays")
     assert (broker.lag("mails-dead"), broker.lag("mails")) == (0, 3)

@@ -52,16 +52,29 @@ def users(page: Browser, broker: Broker) -> None:
 
 
 def few_grants(page: Browser, broker: Broker) -> None:
-    """The page names the user, also if the name is long. When the user is deleted, no dialog stays open."""
+    """The page names the user, and offers only what its grants allow. When the user is deleted, no dialog stays open."""
     name = "n" * 64
     broker.topic("shared", [])
-    broker.request("POST", "/v1/users", {"username": name, "password": "a password", "grants": [{"action": "consume", "patterns": ["shared"]}]})
+    broker.topic("inbox", [])
+    grants = [{"action": "consume", "patterns": ["sha*"]}, {"action": "produce", "patterns": ["inbox"]}]
+    broker.request("POST", "/v1/users", {"username": name, "password": "a password", "grants": grants})
     page.button("Sign out")
     page.sign_in(name, "a password")
     assert page.texts("#who") == [name]
     page.picture("few-grants")
 
-    page.button("shared")
+    assert "New topic" not in page.text()
+    for topic, tab in [("inbox", "Produce"), ("shared", "Messages")]:
+        page.go(f"topics/{topic}", topic)
+        page.sees("Partition 0")
+        assert page.texts(".tabs a") == ["Overview", tab, "Settings"]
+    page.go("topics/shared/settings", "shared")
+    assert page.texts("main button, main :enabled:not(option)") == [], "a topic of another user can be changed"
+    page.go("topics/shared/produce", "This does not work")
+    page.sees("You have no grant to produce shared.")
+    page.check()
+
+    page.go("topics/shared", "shared")
     page.labelled("Move the default group")
     broker.request("DELETE", f"/v1/users/{name}")
     page.update()
@@ -81,10 +94,12 @@ def token(page: Browser, broker: Broker) -> None:
     page.write({"Token": token})
     page.button("Sign in with the token")
     page.sees("1 topic")
-    assert "secret" not in page.text()
+    assert "secret" not in page.text() and page.texts("#who") == ["bob"]
     page.button("Users")
     page.sees("Only admins see the users.")
-    page.check(expected="403")
+    page.button("Your password and tokens")
+    page.sees("Current password")
+    assert "Create a token" not in page.text()
 
 
 def sign_out(page: Browser, broker: Broker) -> None:

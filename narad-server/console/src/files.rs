@@ -34,8 +34,9 @@ files! {
     "text/html; charset=utf-8": "index.html";
     "text/css; charset=utf-8": "style.css";
     "image/svg+xml": "icon.svg";
-    "text/javascript; charset=utf-8": "activity.js" "advice.js" "api.js" "app.js" "dom.js" "format.js" "messages.js" "nodes.js"
-        "plot.js" "produce.js" "reader.js" "seek.js" "settings.js" "tokens.js" "topic.js" "topics.js" "user.js" "users.js";
+    "text/javascript; charset=utf-8": "activity.js" "advice.js" "api.js" "app.js" "dom.js" "format.js" "me.js" "messages.js"
+        "nodes.js" "plot.js" "produce.js" "reader.js" "seek.js" "settings.js" "tokens.js" "topic.js" "topics.js"
+        "user.js" "users.js";
 }
 
 #[cfg(test)]

@@ -14,12 +14,9 @@ export const FOREIGN = "The answer is not the broker's. A proxy may have sent it
 
 export const isSignedIn = () => stored() !== null
 
-/** Returns the name of the user that has signed in with a password, if there is one. */
-export const user = () => stored()?.user
-
 export function signIn(name, password) {
   const bytes = new TextEncoder().encode(`${name}:${password}`)
-  store({ user: name, authorization: `Basic ${toBase64(bytes)}` })
+  store({ authorization: `Basic ${toBase64(bytes)}` })
 }
 
 export const signInWithToken = (token) => store({ authorization: `Bearer ${token.trim()}` })

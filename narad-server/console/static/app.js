@@ -2,8 +2,9 @@
 
 import { forget } from "./activity.js"
 import { health, healthPage } from "./advice.js"
-import { get, isSignedIn, signIn, signInWithToken, signOut, user } from "./api.js"
+import { isSignedIn, signIn, signInWithToken, signOut } from "./api.js"
 import { field, fill, form, h, setText } from "./dom.js"
+import { askForMe, me } from "./me.js"
 import { messagesPage } from "./messages.js"
 import { nodesPage } from "./nodes.js"
 import { producePage } from "./produce.js"
@@ -41,7 +42,7 @@ function leave() {
   page = {}
   for (const dialog of document.querySelectorAll("dialog")) dialog.close()
   out.hidden = !isSignedIn()
-  setText(who, user() ?? "")
+  if (out.hidden) setText(who, "")
 }
 
 /** Shows a page. `moves` is true if the user went there, and the focus goes along. */
@@ -56,10 +57,15 @@ async function open(moves) {
   let built
   try {
     if (!build) throw new Error("There is no such page.")
+    await askForMe()
+    if (own !== turn) return
+    setText(who, me.username ?? "")
     built = await build(...pattern.exec(address).slice(1).map(decodeURIComponent))
   } catch (error) {
     if (error.status === 401) return
     built = { title: "This does not work", view: h("p", { class: "error" }, error.message) }
+    // The page opens by itself once the broker is back.
+    if (error.status === 0 || error.status >= 500) built.update = () => void setTimeout(() => own === turn && open(false), INTERVAL)
   }
   if (own !== turn) return built.leave?.()
   page = built
@@ -100,7 +106,7 @@ function askToSignIn() {
     if (token) signInWithToken(token)
     else signIn(name, password)
     forget()
-    await get("v1/cluster/members")
+    await askForMe()
     await open(true)
   }
   const secret = (name, attributes) => h("input", { name, type: "password", required: true, ...attributes })

@@ -3,6 +3,7 @@
 import { get, post } from "./api.js"
 import { confirm, field, fill, form, h, notify, select } from "./dom.js"
 import { bytes, count, counted, time } from "./format.js"
+import { may, need } from "./me.js"
 import { contains, keyOf, messages, textOf } from "./reader.js"
 import { definitions, sum, tabs } from "./topic.js"
 
@@ -12,16 +13,13 @@ const PAGE = 50
 /** For how many groups a message shows its state. Each costs a request. */
 const GROUPS = 20
 
-/** Says what each group has done with a message. The broker tells only the oldest offset that a group has not acked. */
+/** Says what each group has done with a message. */
 async function states(name, { partition, offset }) {
   const path = ["v1", "topics", name]
-  const [topic, { groups, offset_groups = [] }] = await Promise.all([get(path, { query: { partition } }), get([...path, "groups"])])
-  const state = ({ partition_stats: [{ consumer_offset: oldest }] }) => {
-    if (oldest === undefined) return "unknown"
-    if (offset > oldest) return `unknown: behind offset ${oldest}, which is not acked`
-    return offset < oldest ? "acked or skipped" : "not acked"
-  }
-  const named = groups.slice(0, GROUPS).map(async ({ name: group }) => [`Group ${group}`, state(await get(path, { query: { partition, group } }))])
+  const describe = (group) => get(path, { query: { partition, offset, group } })
+  const [topic, { groups, offset_groups = [] }] = await Promise.all([describe(), get([...path, "groups"])])
+  const state = ({ partition_stats: [{ acked }] }) => (acked ? "acked or skipped" : "not acked")
+  const named = groups.slice(0, GROUPS).map(async ({ name: group }) => [`Group ${group}`, state(await describe(group))])
   const committed = offset_groups.map((group) =>
     [`Group ${group.name}`, offset < group.partitions.find((one) => one.partition === partition)?.offset ? "committed" : "not committed"])
   return definitions([
@@ -56,6 +54,7 @@ function item(name, message) {
 }
 
 export function messagesPage(name) {
+  need("consume", name)
   const [list, status, letters] = [h("ol", { class: "messages" }), h("p", { class: "muted", role: "status" }), redrive(name)]
   const more = h("button", { hidden: true, onclick: () => next() }, "Show more")
   const stop = h("button", { hidden: true, onclick: () => reading.abort() }, "Stop")
@@ -117,7 +116,7 @@ export function messagesPage(name) {
   const update = async () => {
     await Promise.all([...list.children].map((shown) => shown.update()))
     // Letters that were moved back stay in the list, so only the lag says if any wait.
-    letters.hidden = !hasLetters || sum(await get(["v1", "topics", name]), "lag_messages") === 0
+    letters.hidden = !hasLetters || !may("produce") || sum(await get(["v1", "topics", name]), "lag_messages") === 0
   }
   const view = h("div", {}, tabs(name, "messages"), letters, search, status, list, h("div", { class: "actions" }, more, stop))
   return { title: name, view, update, leave: () => reading.abort() }
@@ -133,18 +132,24 @@ function redrive(name) {
       if (!moved) break
       total += moved
     }
-    notify(total === 0 ? "No dead letter could be moved. Consumers may have leased them." : `${counted(total, "dead letter")} moved.`)
+    notify(total === 0 ? "No dead letter could be moved. None matches, or consumers have leased them." : `${counted(total, "dead letter")} moved.`)
   }
-  const send = async ({ to }) => {
+  const send = async ({ to, group, isDefault, reason }) => {
     const topic = await get(path)
     const waiting = topic.partition_stats.reduce((all, { lag_messages }) => all + (lag_messages ?? 0), 0)
     // A letter that fails again comes back here, so the redrive ends with those that are counted now.
     const before = topic.partition_stats.map(({ high_watermark }) => high_watermark ?? 0)
-    const text = `This moves up to ${counted(waiting, "dead letter")} ${to ? `to ${to}` : "back"}.`
-    return () => confirm(`Redrive ${name}?`, text, "Redrive", () => move({ to: to || undefined, before }))
+    const request = { to: to || undefined, group: isDefault ? "" : group || undefined, reason: reason || undefined, before }
+    const only = [isDefault ? "of the default group" : group && `of the group ${group}`, reason && `whose reason contains "${reason}"`].filter(Boolean)
+    const text = `This moves up to ${counted(waiting, "dead letter")} ${to ? `to ${to}` : "back"}${only.length > 0 ? `: only those ${only.join(" ")}` : ""}.`
+    return () => confirm(`Redrive ${name}?`, text, "Redrive", () => move(request))
   }
+  const group = h("input", { name: "group", autocomplete: "off", placeholder: "any" })
+  const isDefault = h("input", { name: "isDefault", type: "checkbox", onchange: () => (group.disabled = isDefault.checked) })
   return form({ class: "callout" }, send, "Redrive…",
     h("h2", {}, "This topic has dead letters"),
     h("p", {}, "When the cause is repaired, move them back. Each goes to the topic that it comes from, and to the group that failed to process it."),
+    h("details", {}, h("summary", {}, "Only some of them"),
+      field("Reason contains", h("input", { name: "reason", autocomplete: "off" })), field("Group", group), field("The default group", isDefault)),
     h("details", {}, h("summary", {}, "Another topic"), field("Topic", h("input", { name: "to", autocomplete: "off" }), "All of them go there.")))
 }

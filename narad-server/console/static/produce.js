@@ -2,6 +2,7 @@
 
 import { FOREIGN, Failure, get, post, toBase64 } from "./api.js"
 import { field, form, h, notify } from "./dom.js"
+import { may, need } from "./me.js"
 import { link, tabs } from "./topic.js"
 
 /** Reads lines like `name: value`. */
@@ -17,6 +18,7 @@ function headersOf(text) {
 }
 
 export async function producePage(name) {
+  need("produce", name)
   const path = ["v1", "topics", name]
   const { compaction } = await get(path, { query: { partition: 0 } })
   const send = async ({ payload, key, partition, headers, tombstone }) => {
@@ -42,6 +44,6 @@ export async function producePage(name) {
     h("details", {}, h("summary", {}, "More"),
       field("Partition", h("input", { name: "partition", type: "number", min: 0 }), "Instead of the one that the key chooses."),
       field("Headers", h("textarea", { name: "headers", rows: 3, spellcheck: "false" }), "One on each line, such as language: en")))
-  const seen = h("p", {}, h("a", { href: link(name, "messages") }, "See the messages"))
+  const seen = may("consume", name) && h("p", {}, h("a", { href: link(name, "messages") }, "See the messages"))
   return { title: name, view: h("div", {}, tabs(name, "produce"), view, seen) }
 }

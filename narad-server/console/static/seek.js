@@ -1,6 +1,6 @@
 // Moves a consumer group, and purges a topic. Each first asks the broker for a dry run, and then the user with its numbers.
 
-import { post } from "./api.js"
+import { get, post } from "./api.js"
 import { ask, confirm, field, h, notify, select } from "./dom.js"
 import { counted } from "./format.js"
 
@@ -19,8 +19,8 @@ function requestOf(group, { place, time, offset, partition }) {
   return { ...request, offset: Number(offset) }
 }
 
-/** The broker counts offsets, and so also the messages that compaction has removed. */
-const messages = (topic, number) => `${topic.compaction && number > 0 ? "at most " : ""}${counted(number, "message")}`
+/** A seek counts offsets, and so also the messages that compaction has removed. */
+const messages = (topic, number, isExact = !topic.compaction) => `${!isExact && number > 0 ? "at most " : ""}${counted(number, "message")}`
 
 const effect = (topic, sought) => `skips ${messages(topic, sought.skipped_messages)} and gets ${messages(topic, sought.repeated_messages)} again`
 
@@ -51,9 +51,13 @@ export function seek(topic, group) {
 export async function purge(topic) {
   const { name } = topic
   const path = ["v1", "topics", name, "purge"]
-  const deleted = async (request) => messages(topic, (await post(path, request)).deleted_messages)
-  const text = `This deletes ${await deleted({ dry_run: true })}, and those that arrive until then. No group and no child topic gets them any more.`
+  const deleted = async (request) => (await post(path, request)).deleted_messages
+  const number = await deleted({ dry_run: true })
+  const { compaction, partition_stats } = await get(["v1", "topics", name], { query: { count: true } })
+  // The broker counts a large compacted topic in several steps.
+  const isExact = !compaction || partition_stats.reduce((all, one) => all + (one.messages_exact ? one.messages : NaN), 0) === number
+  const text = `This deletes ${messages(topic, number, isExact)}, and those that arrive until then. No group and no child topic gets them any more.`
   return () => confirm(`Purge ${name}?`, text, "Purge", async () => {
-    notify(`Deleted ${await deleted({})}.`)
+    notify(`Deleted ${messages(topic, await deleted({}), isExact)}.`)
   }, name)
 }

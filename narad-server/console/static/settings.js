@@ -4,6 +4,7 @@ import { topics } from "./activity.js"
 import { call, get, parseExactly, post, readExactly } from "./api.js"
 import { confirm, field, fill, form, h, notify, select } from "./dom.js"
 import { UNITS, split } from "./format.js"
+import { need, owns } from "./me.js"
 import { purge } from "./seek.js"
 import { link, tabs } from "./topic.js"
 
@@ -79,6 +80,7 @@ function fields(topic = {}) {
 const valuesOf = (form) => Object.fromEntries(new FormData(form))
 
 export function newTopicPage() {
+  need("create")
   const create = async (values) => {
     const topic = await post("v1/topics", requestOf(values, before))
     notify(`The topic ${topic.name} is created.`)
@@ -91,6 +93,11 @@ export function newTopicPage() {
 
 /** The forms for the settings of `topic`. `reload` builds them again. */
 function settings(topic, reload) {
+  if (!owns(topic)) {
+    const shown = h("div", { class: "sheet" }, h("p", { class: "muted" }, "Only the owner and admins can change this topic."), fields(topic))
+    for (const control of shown.querySelectorAll("input, select, textarea")) control.disabled = true
+    return shown
+  }
   const { name } = topic
   const path = ["v1", "topics", name]
   const save = async ({ schema, ...request }) => {
@@ -127,7 +134,7 @@ export async function settingsPage(name) {
     fill(view, tabs(name, "settings"), settings(topic, reload))
     view.querySelector("details").open = isOpen
     // The button that had the focus is gone.
-    if (view.isConnected) view.querySelector(".primary").focus()
+    if (view.isConnected) view.querySelector(".primary")?.focus()
   }
   await reload()
   return { title: name, view }

@@ -8,8 +8,8 @@ import { table } from "./topic.js"
 const DAY = 86400_000
 const VALID = [[30 * DAY, "30 days"], [90 * DAY, "90 days"], [365 * DAY, "a year"], ["", "until it is deleted"]]
 
-/** Lists the tokens of the user at `path`, with a form for new ones. */
-export async function tokens(path) {
+/** Lists the tokens of the user at `path`, with a form for new ones if `canCreate`. */
+export async function tokens(path, canCreate) {
   const [list, made] = [h("div"), h("div", { role: "status" })]
   const remove = ({ id, description }) => confirm("Delete this token?", `Programs that use it are refused from now on: ${description ?? id}`, "Delete", async () => {
     await call("DELETE", [...path, "tokens", id])
@@ -36,7 +36,7 @@ export async function tokens(path) {
     await show()
   }
   await show()
-  return h("section", {}, list, made, form({ class: "sheet" }, create, "Create a token",
+  return h("section", {}, list, made, canCreate && form({ class: "sheet" }, create, "Create a token",
     field("What it is for", h("input", { name: "description", autocomplete: "off", required: true, maxlength: 200 })),
     field("Valid for", select({ name: "valid" }, VALID))))
 }

@@ -4,6 +4,7 @@ import { refresh, topics } from "./activity.js"
 import { call, get } from "./api.js"
 import { changed, confirm, fill, h, notify } from "./dom.js"
 import { ago, bytes, count, duration } from "./format.js"
+import { may } from "./me.js"
 import { seek } from "./seek.js"
 import { charts } from "./topics.js"
 
@@ -11,8 +12,8 @@ export const link = (name, page = "") => `#/topics/${encodeURIComponent(name)}${
 
 /** The links between the pages of a topic. */
 export function tabs(name, current) {
-  const pages = [["", "Overview"], ["messages", "Messages"], ["produce", "Produce"], ["settings", "Settings"]]
-  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, pages.map(([page, title]) =>
+  const pages = [["", "Overview"], may("consume", name) && ["messages", "Messages"], may("produce", name) && ["produce", "Produce"], ["settings", "Settings"]]
+  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, pages.filter(Boolean).map(([page, title]) =>
     h("a", { href: link(name, page), "aria-current": page === current && "page" }, title)))
 }
 
@@ -35,11 +36,11 @@ export function table(caption, heads, rows) {
 function partitions(topic, group) {
   const whose = group ?? "the default group"
   return table("Partitions", ["Name", "Messages", `Lag of ${whose}`, `Leased by ${whose}`, "Size", "State"], topic.partition_stats.map((partition) => {
-    const kept = partition.high_watermark - partition.oldest_offset
+    const kept = partition.messages ?? partition.high_watermark - partition.oldest_offset
     const state = partition.status === "ok" ? "ok" : h("strong", { class: "bad" }, partition.status)
     const name = `Partition ${partition.index}`
     if (partition.high_watermark === undefined) return [name, "–", "–", "–", "–", state]
-    return [name, `${topic.compaction && kept > 0 ? "at most " : ""}${count(kept)}`, count(partition.lag_messages), count(partition.leased_messages), bytes(partition.size_bytes), state]
+    return [name, `${topic.compaction && kept > 0 && !partition.messages_exact ? "at most " : ""}${count(kept)}`, count(partition.lag_messages), count(partition.leased_messages), bytes(partition.size_bytes), state]
   }))
 }
 
@@ -137,11 +138,11 @@ export function topicPage(name) {
   }
   const update = async () => {
     const path = ["v1", "topics", name]
-    const [topic, listed] = await Promise.all([get(path), readGroups(name), refresh()])
+    const [topic, listed] = await Promise.all([get(path, { query: { count: true } }), may("consume", name) ? get([...path, "groups"]) : undefined, refresh()])
     const named = listed?.groups
     if (chosen?.group !== undefined && !named?.some((group) => group.name === chosen.group)) chosen = undefined
     const group = chosen ? chosen.group : slowest(topic, named ?? [])
-    const ofGroup = group === undefined ? topic : await get(path, { query: { group } })
+    const ofGroup = group === undefined ? topic : await get(path, { query: { group, count: true } })
     hour.update()
     fill(trouble, reasons(topic))
     fill(about, facts(topic))
@@ -155,13 +156,4 @@ export function topicPage(name) {
     ;[...who.querySelectorAll("button")].find((button) => button.dataset.key === focused)?.focus({ preventScroll: true })
   }
   return { title: name, view: h("div", {}, tabs(name, ""), trouble, hour.view, about, who, parts), update }
-}
-
-/** Returns the lists of groups, or `undefined` if the user may not see them. */
-async function readGroups(name) {
-  try {
-    return await get(["v1", "topics", name, "groups"])
-  } catch (failure) {
-    if (failure.status !== 403) throw failure
-  }
 }

@@ -3,6 +3,7 @@
 import { refresh, topics, total } from "./activity.js"
 import { h, fill, select, setText } from "./dom.js"
 import { compact, counted, rate } from "./format.js"
+import { may } from "./me.js"
 import { highest, plot, span } from "./plot.js"
 
 const KINDS = [["produced", "Produced", rate], ["consumed", "Consumed", rate], ["lag", "Lag of the slowest group", compact]]
@@ -62,6 +63,7 @@ export function topicsPage() {
   const order = select({ "aria-label": "Sort by", onchange: () => show(true) }, ORDERS.map(([by, name]) => [by, `Sort by ${name}`]))
   const table = h("table", { class: "topics" },
     h("thead", {}, h("tr", {}, h("th", { scope: "col" }, "Topic"), KINDS.map(([, name]) => h("th", { scope: "col" }, name)))), list)
+  const none = may("create") ? "There are no topics yet. Create the first one with New topic." : "There are no topics that you have a grant for."
 
   const show = (sorts) => {
     const wanted = filter.value.toLowerCase()
@@ -74,7 +76,7 @@ export function topicsPage() {
     const isUsed = list.matches(":hover, :focus-within") && shown.length === list.children.length
     if (!isSame && (sorts || !isUsed)) fill(list, shown)
     table.hidden = shown.length === 0
-    setText(found, topics.size === 0 ? "There are no topics yet. Create the first one with New topic." : wanted ? `${counted(shown.length, "topic")} of ${topics.size}` : counted(topics.size, "topic"))
+    setText(found, topics.size === 0 ? none : wanted ? `${counted(shown.length, "topic")} of ${topics.size}` : counted(topics.size, "topic"))
   }
   const update = async () => {
     await refresh()
@@ -88,6 +90,6 @@ export function topicsPage() {
     all.update()
     show()
   }
-  const actions = h("div", { class: "tools" }, filter, order, h("a", { class: "button primary", href: "#/new-topic" }, "New topic"))
+  const actions = h("div", { class: "tools" }, filter, order, may("create") && h("a", { class: "button primary", href: "#/new-topic" }, "New topic"))
   return { title: "Topics", view: h("div", {}, all.view, actions, found, table), update }
 }

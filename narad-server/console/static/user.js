@@ -1,7 +1,8 @@
 // One user: grants, limits, password, tokens, and the end of it.
 
-import { call, get, signIn, user as self } from "./api.js"
+import { call, get, signIn } from "./api.js"
 import { confirm, field, form, h, notify } from "./dom.js"
+import { me } from "./me.js"
 import { tokens } from "./tokens.js"
 import { grantFields, grantsOf } from "./users.js"
 
@@ -20,17 +21,18 @@ function limits(path, user) {
     field(label, h("input", { name, type: "number", min: 0, placeholder: "no limit", value: user.limits?.[name] ?? "" }))))
 }
 
-function password(name, path, isAdmin) {
+function password(name, path) {
+  const isSelf = me.username === name
   const change = async ({ current_password, new_password }, form) => {
     await call("PUT", [...path, "password"], { body: { new_password, current_password: current_password || undefined } })
-    if (self() === name) signIn(name, new_password)
+    if (isSelf && !me.token) signIn(name, new_password)
     form.reset()
     notify("The password is changed.")
   }
   return form({ class: "sheet" }, change, "Change the password", h("h2", {}, "Password"),
     // So that a password manager knows whose password it is.
     h("input", { name: "username", autocomplete: "username", value: name, hidden: true }),
-    !isAdmin && field("Current password", h("input", { name: "current_password", type: "password", required: true, autocomplete: "current-password" })),
+    (!me.admin || (isSelf && me.token)) && field("Current password", h("input", { name: "current_password", type: "password", required: true, autocomplete: "current-password" })),
     field("New password", h("input", { name: "new_password", type: "password", required: true, autocomplete: "new-password" }), "At most 72 bytes."))
 }
 
@@ -44,23 +46,23 @@ function grants(path, user) {
 
 export async function userPage(name) {
   const path = ["v1", "users", name]
+  const isSelf = me.username === name
   // Only admins can look at a user, but all users can change their own password.
-  const user = await get(path).catch((failure) => {
-    if (failure.status === 403 && self() === name) return null
-    throw failure
-  })
+  const user = isSelf && !me.admin ? me : await get(path)
   const remove = () => confirm(`Delete the user ${name}?`, "Its topics stay, without an owner.", "Delete", async () => {
     await call("DELETE", path)
     notify(`The user ${name} is deleted.`)
     return () => (location.hash = "#/users")
   })
-  const canChange = user && !user.root && self() !== name
-  // Only root can see its own tokens.
-  const programs = await tokens(path).catch((failure) => h("p", { class: "muted" }, `Tokens: ${failure.message}`))
+  const canChange = !user.root && !isSelf
+  const seesLogins = me.root || !user.root
+  // A token can leak, so it makes no new login for its own user or for an admin.
+  const makesLogins = seesLogins && !(me.token && (isSelf || user.root || user.grants?.some(({ action }) => action === "admin")))
+  const programs = seesLogins && (await tokens(path, makesLogins))
   return { title: name, view: h("div", {},
-    user?.root && h("p", { class: "muted" }, "This user can do everything. It cannot be deleted."),
+    user.root && h("p", { class: "muted" }, "This user can do everything. It cannot be deleted."),
     canChange && [grants(path, user), limits(path, user)],
-    password(name, path, user !== null),
+    (isSelf || makesLogins) && password(name, path),
     programs,
     canChange && h("button", { class: "danger", onclick: remove }, "Delete the user…")) }
 }

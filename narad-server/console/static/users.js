@@ -1,8 +1,9 @@
 // The users, and a form for a new one.
 
-import { get, post, user as self } from "./api.js"
+import { get, post } from "./api.js"
 import { field, form, h, notify } from "./dom.js"
 import { time } from "./format.js"
+import { me } from "./me.js"
 import { table } from "./topic.js"
 
 const ACTIONS = [["produce", "Produce to"], ["consume", "Consume from"], ["create", "Create"], ["monitor", "Monitor"]]
@@ -15,7 +16,7 @@ export function grantFields(grants = []) {
   return h("fieldset", {}, h("legend", {}, "Grants"),
     h("p", { class: "muted" }, "Names of topics with commas between them. A name can end in *, such as eu-*."),
     ACTIONS.map(([action, label]) => field(label, h("input", { name: action, autocomplete: "off", value: patterns(action) }))),
-    field("Admin", admin, "Can do everything. Only the user admin can grant this."))
+    (admin.checked || (me.root && !me.token)) && field("Admin", admin, "Can do everything. Only the user admin can grant this."))
 }
 
 /** Returns the grants that the fields describe. */
@@ -29,6 +30,10 @@ const said = ({ root, grants = [] }) =>
   root ? "root: everything" : grants.map(({ action, patterns = [] }) => `${action} ${patterns.join(", ")}`.trim()).join("; ") || "none"
 
 export async function usersPage() {
+  if (!me.admin) {
+    const own = h("p", {}, h("a", { href: userLink(me.username) }, "Your password and tokens"))
+    return { title: "Users", view: h("div", {}, h("p", { class: "empty" }, "Only admins see the users."), own) }
+  }
   const list = h("div")
   const update = async () => {
     const users = await get("v1/users")
@@ -49,12 +54,6 @@ export async function usersPage() {
     field("Name", h("input", { name: "username", required: true, autocomplete: "off", maxlength: 64 })),
     field("Password", h("input", { name: "password", type: "password", required: true, autocomplete: "new-password" }), "At most 72 bytes."),
     grantFields()))
-  try {
-    await update()
-  } catch (failure) {
-    if (failure.status !== 403) throw failure
-    const own = self() && h("p", {}, h("a", { href: userLink(self()) }, "Change your password"))
-    return { title: "Users", view: h("div", {}, h("p", { class: "empty" }, "Only admins see the users."), own) }
-  }
+  await update()
   return { title: "Users", view: h("div", {}, list, added), update }
 }
