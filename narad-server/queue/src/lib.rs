@@ -17,7 +17,7 @@ pub use crate::{
     fanout::engine::set_links_of,
     leases::{
         look::is_empty,
-        seek::{Sought, has_default_group, seek, sync_positions},
+        seek::{Sought, has_default_group, is_settled, seek, sync_positions},
     },
     trace_context::incoming,
 };

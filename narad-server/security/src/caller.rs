@@ -83,6 +83,11 @@ impl Caller {
         self.user.as_ref().map(|user| (&user.name, &user.limits))
     }
 
+    /// Returns the user's grants. While security is off there are none, and the caller may do everything.
+    pub fn granted(&self) -> &[Grant] {
+        self.user.as_ref().map_or(&[], |user| &user.grants)
+    }
+
     /// Returns true if the caller is the user `name`.
     pub fn is(&self, name: &str) -> bool {
         self.name().is_some_and(|own| **own == *name)

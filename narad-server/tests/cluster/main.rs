@@ -22,6 +22,7 @@ mod etcd_limits;
 mod expected_offset;
 mod first_messages;
 mod fitness;
+mod follow;
 mod hooks;
 mod joining;
 mod kafka_groups;

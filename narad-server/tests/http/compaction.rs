@@ -177,3 +177,31 @@ async fn cp_48_only_the_owner_compacts_and_erases_and_the_audit_has_no_key() {
     assert!(!lines.contains("customer"), "{lines}");
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_description_and_a_purge_count_the_messages_that_compaction_has_left() {
+    let narad = Narad::start().await;
+    narad.create_with(json!({"name": "t", "partitions": 1, "compaction": "latest"})).await.is(201);
+    let count = async || {
+        let stats = &narad.get("/v1/topics/t?count=true").await.is(200).json()["partition_stats"][0];
+        assert_eq!(stats["messages_exact"], true);
+        stats["messages"].clone()
+    };
+    let batch: Vec<_> = (0..20).map(|n| json!({"key": format!("k{}", n % 3), "payload": n})).collect();
+    narad.put_batch("t", batch.into()).await.is(202);
+    assert_eq!(count().await, 20);
+
+    narad.post("/v1/topics/t/compact", "").await.is(200);
+    assert_eq!(count().await, 3);
+    narad.put("t", "key=new", "x").await.is(202);
+    assert_eq!(count().await, 4);
+    narad.post("/v1/topics/t/trim", r#"{"partition":0,"before":18}"#).await.is(200);
+    assert_eq!(count().await, 3);
+    narad.put("t", "key=k0", "x").await.is(202);
+    narad.put("t", "key=k0", "x").await.is(202);
+    narad.post("/v1/topics/t/compact", "").await.is(200);
+
+    assert_eq!(narad.post("/v1/topics/t/purge", "").await.is(200).json()["deleted_messages"], 3);
+    assert_eq!(count().await, 0);
+    narad.stop().await;
+}

@@ -132,3 +132,25 @@ async fn ms_22_an_unused_group_expires() {
     assert_eq!(left[0]["name"], "busy");
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_description_tells_an_ack_ahead_of_the_frontier_also_after_a_restart() {
+    let narad = Narad::start().await;
+    narad.create_single("t", json!({})).await;
+    for payload in ["leased", "acked", "new"] {
+        narad.put("t", "", payload).await.is(202);
+    }
+    narad.take_next("t", "group=g&start=earliest").await;
+    let second = narad.take_next("t", "group=g").await;
+    narad.settle("t", &second, "group=g").await.is(204);
+    let narad = Narad::start_in(narad.stop().await, |_| ()).await;
+
+    for (query, acked) in [("0&group=g", false), ("1&group=g", true), ("2&group=g", false), ("1", false)] {
+        let topic = narad.get(&format!("/v1/topics/t?partition=0&offset={query}")).await.is(200).json();
+        assert_eq!(topic["partition_stats"][0]["acked"], acked, "{query}");
+        assert_eq!(topic.get("default_group_used"), None);
+    }
+    assert!(narad.get("/v1/topics/t?offset=1").await.error(400).starts_with("partition"));
+    narad.get("/v1/topics/t?partition=0&offset=1&group=none").await.error(404);
+    narad.stop().await;
+}

@@ -173,3 +173,25 @@ async fn requests_at_the_same_time_get_no_more_than_a_hundred_tokens() {
     assert_eq!(answers.iter().filter(|answer| answer.status == 201).count(), 99);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn me_names_the_user_of_a_password_or_a_token_with_its_grants() {
+    let narad = Secured::start().await;
+    let grants = json!([{"action": "consume", "patterns": ["a-*"]}]);
+    narad.user("ann", PASSWORD, grants.clone()).await;
+    let (token, _) = create(&narad, "ann", json!({})).await;
+
+    let by_token = with_token(&narad, &token, Method::GET, "/v1/me", &Value::Null).await.is(200).json();
+    let root = narad.root(Method::GET, "/v1/me", &Value::Null).await.is(200).json();
+
+    assert_eq!(
+        by_token,
+        json!({"username": "ann", "admin": false, "root": false, "token": true, "grants": grants})
+    );
+    assert_eq!(
+        json!([root["username"], root["admin"], root["root"], root["token"]]),
+        json!(["admin", true, true, false])
+    );
+    narad.open(Method::GET, "/v1/me", &Value::Null).await.error(401);
+    narad.stop().await;
+}

@@ -10,6 +10,7 @@ mod cluster;
 mod compaction;
 mod consumer;
 mod coordinator;
+mod details;
 mod ids;
 mod leases_here;
 mod local_partitions;

@@ -71,8 +71,8 @@ impl Session {
         }))
     }
 
-    /// Deletes all messages that `topic` has accepted, for all groups and children. Returns how many offsets they had.
-    /// When this returns, the purge survives a power loss and a takeover.
+    /// Deletes all messages that `topic` has accepted, for all groups and children. Returns their number, which can be
+    /// too high for a large compacted topic. When this returns, the purge survives a power loss and a takeover.
     ///
     /// # Errors
     /// As [`trim`](Self::trim). After `InDoubt` or a failure of the disk, some partitions may be purged.

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{
-    is_empty,
+    is_empty, is_settled,
     leases::{
         Amend, Amended, Backlog, Consume, Delivery, Proof, QueueError, QueueTopic, Receipt, Runs, Settle,
     },
@@ -59,6 +59,23 @@ impl Shard {
     pub(crate) async fn is_empty(&self, hosted: &Hosted, group: Option<&str>) -> Result<bool, BrokerError> {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
         Ok(is_empty(&self.queues, &queue).await?)
+    }
+
+    /// Returns true if the group has acked or skipped a message. This does not postpone the group's expiry.
+    pub(crate) async fn is_acked(
+        &self,
+        hosted: &Hosted,
+        group: Option<&str>,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<bool, BrokerError> {
+        hosted.check_here(partition)?;
+        let default = hosted.queue()?;
+        let queue = match group {
+            Some(name) => self.groups.get_even_expired(&hosted.topic, name)?.queue_of(default),
+            None => default.clone(),
+        };
+        self.explained(hosted, is_settled(&self.queues, &queue, partition, offset).await).await
     }
 
     /// Leases up to `most` waiting messages of the default group, from the offset `from` on. Never waits for one.

@@ -13,6 +13,7 @@ mod anchor;
 mod appends;
 mod bucket;
 mod compaction;
+mod count;
 mod create_times;
 mod ends;
 mod files;
@@ -45,6 +46,7 @@ mod writes;
 
 pub use self::{
     appends::{Appended, Sequence},
+    count::MessageCount,
     create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
     offset_groups::{Attendance, GroupMember, Position},

@@ -29,19 +29,23 @@ impl Shard {
         self.after_durable_change(hosted).await.map(|()| oldest)
     }
 
-    /// Deletes all messages that were accepted before, as durably as a [trim](Self::trim). Returns how many offsets they
-    /// had. A dry run only counts them.
+    /// Deletes all messages that were accepted before, as durably as a [trim](Self::trim). Returns their number, which is
+    /// a [count](Self::count) in a compacted topic. A dry run only counts them.
     pub(crate) async fn purge_topic(&self, hosted: &Hosted, is_dry_run: bool) -> Result<u64, BrokerError> {
         hosted.spec()?;
         self.before_durable_change(hosted).await?;
         let purge = |partition| async move {
             let kept = self.offsets(hosted, partition).await?;
+            let count = match hosted.topic.is_compacted() {
+                true => self.count_in(hosted, partition, kept.clone()).await?.messages,
+                false => kept.end.since(kept.start),
+            };
             if !is_dry_run && !kept.is_empty() {
                 self.settle_for_all(hosted, partition, kept.end).await?;
                 self.trim_log(hosted, partition, kept.end).await?;
                 waiting::forget(hosted, partition);
             }
-            Ok::<_, BrokerError>(kept.end.since(kept.start))
+            Ok::<_, BrokerError>(count)
         };
         let counts = for_partitions(hosted.partitions_here(), purge).await?;
         if !is_dry_run {

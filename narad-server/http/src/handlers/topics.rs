@@ -8,8 +8,8 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{
-    ChildOf, Description, MAX_DELAY_MS, NewTopic, PartitionReport, PartitionStatus, Session, TopicEdit,
-    security::secrets::masked,
+    ChildOf, Description, MAX_DELAY_MS, NewTopic, Offset, PartitionReport, PartitionStatus, Session,
+    TopicEdit, security::secrets::masked,
 };
 use narad_meta::{GivenSettings, ParentLink, Topic, TopicSettings, UpTo};
 use schemars::{JsonSchema, Schema};
@@ -203,6 +203,15 @@ pub(crate) struct PartitionObject<'a> {
     /// Why the partition is unavailable, and what to do about it, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
+    /// With `count`, in a compacted topic: its messages, with tombstones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    messages: Option<u64>,
+    /// False while `messages` is an upper bound. The next request reads on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    messages_exact: Option<bool>,
+    /// With `offset`: true if the group has acked or skipped that message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    acked: Option<bool>,
 }
 
 /// What a partition holds.
@@ -250,6 +259,9 @@ impl<'a> PartitionObject<'a> {
                 PartitionStatus::Unavailable => "unavailable",
             },
             reason: report.reason.as_deref(),
+            messages: None,
+            messages_exact: None,
+            acked: None,
         }
     }
 }
@@ -280,15 +292,33 @@ pub(crate) async fn describe(
     query: Query,
 ) -> Result<Response, ApiError> {
     let only = query.partition()?;
-    let described = session.describe(&topic, only, query.text("group")?).await?;
+    let group = query.text("group")?;
+    let counts = query.is_true("count")?;
+    let acked = match (query.number("offset", Offset::MAX.get())?.and_then(Offset::new), only) {
+        (Some(offset), Some(partition)) => Some(session.is_acked(&topic, group, partition, offset).await?),
+        (Some(_), None) => return Err(ApiError::bad_request("partition: needed together with offset")),
+        (None, _) => None,
+    };
+    let described = session.describe(&topic, only, group).await?;
     let Description { topic, schema, partitions } = described;
     let node = if app.broker().cluster().is_some() { "" } else { app.broker().node_id() };
+    let object = |report| PartitionObject { acked, ..PartitionObject::new(report, node) };
+    let mut partition_stats: Vec<_> = partitions.iter().map(object).collect();
+    if counts && topic.is_compacted() {
+        let served = partitions.iter().filter(|report| report.stats.is_some());
+        let counts =
+            session.count_messages(&topic.name, served.map(|report| report.partition).collect()).await?;
+        for (stats, count) in partition_stats.iter_mut().filter(|stats| stats.content.is_some()).zip(counts) {
+            stats.messages = count.map(|count| count.messages);
+            stats.messages_exact = count.map(|count| count.is_exact);
+        }
+    }
     let described = DescribedTopic {
         topic: TopicObject::new(&topic),
         record_version: Some(topic.record_version).filter(|version| *version > 0),
         schema_version: topic.schema_version,
         schema: schema.as_deref().map(schemas::raw).transpose()?,
-        partition_stats: partitions.iter().map(|report| PartitionObject::new(report, node)).collect(),
+        partition_stats,
         default_group_used: partitions.iter().any(|report| report.has_default_group),
     };
     Ok(Json(described).into_response())

@@ -1,4 +1,4 @@
-//! `/v1/users`: create, list, describe, change, delete. The broker decides which callers may do that.
+//! `/v1/users` and `/v1/me`: create, list, describe, change, delete. The broker decides which callers may do that.
 
 use axum::{
     Extension, Json,
@@ -83,6 +83,33 @@ pub(crate) async fn describe(
     NamePath(name): NamePath,
 ) -> Result<Response, ApiError> {
     Ok(Json(UserObject::new(&session.user(&name).await?)).into_response())
+}
+
+/// The caller of a request.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Me<'a> {
+    /// Absent while security is off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    username: Option<&'a str>,
+    /// True if the caller may do everything, whatever its grants are.
+    admin: bool,
+    /// True for the first user, and while security is off. Only root can grant `admin`.
+    root: bool,
+    /// True if the caller has logged in with a token.
+    token: bool,
+    grants: &'a [Grant],
+}
+
+pub(crate) async fn me(Extension(session): Extension<Session>) -> Response {
+    let caller = session.caller();
+    let me = Me {
+        username: caller.name().map(|name| &**name),
+        admin: caller.is_admin(),
+        root: caller.is_root(),
+        token: caller.has_token(),
+        grants: caller.granted(),
+    };
+    Json(me).into_response()
 }
 
 pub(crate) async fn delete(

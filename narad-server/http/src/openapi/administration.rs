@@ -27,6 +27,14 @@ const OF_A_NEW_USER: &[Link] = &[
 
 pub(super) static OPERATIONS: &[Operation] = &[
     Operation {
+        path: "/v1/me",
+        handler: || get(users::me),
+        id: "describeCaller",
+        summary: "Describe the caller and its grants",
+        answers: &[Answer::json::<users::Me<'_>>(200, "The caller")],
+        ..GET
+    },
+    Operation {
         path: "/v1/users",
         handler: || get(users::list),
         id: "listUsers",

@@ -113,7 +113,12 @@ static OPERATIONS: &[Operation] = &[
         handler: || get(topics::describe),
         id: "describeTopic",
         summary: "Describe a topic and its partitions",
-        query: &[PARTITION, GROUP],
+        query: &[
+            PARTITION,
+            GROUP,
+            Parameter::new("offset", LONG, "With `partition`: tell whether the group has acked this message"),
+            Parameter::new("count", Kind::Flag, "`true` counts the messages of a compacted topic"),
+        ],
         answers: &[Answer::json::<topics::DescribedTopic<'_>>(200, "The topic")],
         ..GET
     },

@@ -80,6 +80,24 @@ pub async fn seek(
     sought.ok_or(QueueError::Gone)
 }
 
+/// Returns true if a group has acked or skipped a message, also ahead of its frontier.
+///
+/// # Errors
+/// As [`Queues::amend`].
+pub async fn is_settled(
+    queues: &Queues,
+    topic: &QueueTopic,
+    partition: PartitionId,
+    offset: Offset,
+) -> Result<bool, QueueError> {
+    // Once the default group is opened, retention waits for it. A question must not cause that.
+    if topic.group.is_default() && !has_default_group(queues, &topic.spec).await {
+        return Ok(false);
+    }
+    let (queue, _) = queues.opened(topic, partition).await?;
+    queue.with(|state| Some(state.queue(partition)?.is_settled(offset))).ok_or(QueueError::Gone)
+}
+
 /// Returns true unless the default group is known never to have consumed from this store.
 pub async fn has_default_group(queues: &Queues, spec: &Arc<TopicSpec>) -> bool {
     let store = queues.shared.store.clone();

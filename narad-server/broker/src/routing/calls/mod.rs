@@ -7,6 +7,7 @@
 pub(crate) mod changes;
 pub(crate) mod compaction;
 pub(crate) mod default_group;
+pub(crate) mod details;
 pub(crate) mod ends;
 pub(super) mod gather;
 pub(crate) mod keys;
@@ -33,6 +34,7 @@ pub(super) const ANSWERERS: &[super::Answerer] = &[
     looks::ANSWER,
     changes::ANSWER,
     compaction::ANSWER,
+    details::ANSWER,
     ends::ANSWER,
     keys::ANSWER,
     offset_groups::census::ANSWER,

@@ -24,6 +24,7 @@ use crate::{
     shard::{
         Role, Staged,
         appends::{Line, Sequences},
+        count::Counted,
         create_times::CreateTimes,
         repeats::reach::CachedName,
         running_calls::RunningCalls,
@@ -106,6 +107,7 @@ pub(in crate::shard) struct PartitionState {
     /// Held across file I/O, so a task of tokio only tries it.
     pub(in crate::shard) sequences: Mutex<Sequences>,
     pub(in crate::shard) create_times: OnceLock<Arc<tokio::sync::Mutex<CreateTimes>>>,
+    pub(in crate::shard) counted: tokio::sync::Mutex<Counted>,
 }
 
 impl Hosted {

@@ -1,0 +1,37 @@
+//! One wait covers the partitions of all nodes.
+
+use narad_server::broker::{Offset, PartitionId};
+use serde_json::json;
+
+use crate::{
+    sim_cluster::{PATIENCE, simulate},
+    support::{calm, create, partition_at, produce, start},
+};
+
+#[test]
+fn a_wait_for_more_ends_with_a_message_at_another_node() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("c");
+        let topic = create(&session, "t", json!({})).await;
+        let remote = partition_at(&cluster, &topic, "b");
+        let consumer = session.consumer("t").unwrap();
+        let one = Offset::from(1);
+        let later = async {
+            // This wait lets the other one begin first.
+            assert_eq!(consumer.wait_for_more(Vec::new(), PATIENCE / 10).await.unwrap().1, []);
+            produce(&session, "first", Some(remote)).await.unwrap();
+        };
+
+        let (woken, ()) = tokio::join!(consumer.wait_for_more(Vec::new(), PATIENCE), later);
+        for partition in (0..3).map(PartitionId).filter(|&partition| partition != remote) {
+            produce(&session, "other", Some(partition)).await.unwrap();
+        }
+        let all = consumer.wait_for_more(Vec::new(), PATIENCE).await.unwrap().1;
+
+        assert_eq!(woken.unwrap().1, [(remote, one)]);
+        assert_eq!(all, [0, 1, 2].map(|partition| (PartitionId(partition), one)));
+        assert!(!session.is_acked("t", None, remote, Offset::ZERO).await.unwrap());
+        assert_eq!(session.count_messages("t", vec![remote]).await.unwrap()[0].unwrap().messages, 1);
+    });
+}
