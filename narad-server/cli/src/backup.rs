@@ -1,15 +1,14 @@
 //! `narad backup`: asks the broker for a backup, and waits until it is complete.
 
-use std::{io::IsTerminal, time::Duration};
+use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
 use narad_core::internal::count::counted;
 use tokio::time::sleep;
 
 use crate::{
     client::{Client, model::Backup},
     error::{CliError, Outcome},
-    output::{Output, human_bytes},
+    output::{Output, human_bytes, progress},
 };
 
 /// How often to ask for the progress.
@@ -34,7 +33,7 @@ pub struct BackupArgs {
 pub(super) async fn run(args: BackupArgs, client: &Client, out: &mut Output) -> Result<Outcome, CliError> {
     let BackupArgs { to: Some(to), cancel: false } = args else { return cancel(client, out).await };
     let mut backup = client.begin_backup(&to).await?;
-    let bar = progress();
+    let bar = progress(Some(0), "{bar:30} {percent:>3} %  {binary_bytes} of {binary_total_bytes}");
     while backup.state == "running" {
         bar.set_length(backup.total_bytes);
         bar.set_position(backup.linked_bytes.saturating_add(backup.copied_bytes));
@@ -82,14 +81,4 @@ fn summary(backup: &Backup) -> String {
         human_bytes(backup.copied_bytes),
         backup.files,
     )
-}
-
-fn progress() -> ProgressBar {
-    if !std::io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let template = "{bar:30} {percent:>3} %  {binary_bytes} of {binary_total_bytes}";
-    // An invalid template would only change how the bar looks.
-    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-    ProgressBar::new(0).with_style(style)
 }

@@ -14,7 +14,7 @@ use crate::{
     },
     error::{CliError, Outcome},
     local_partitions,
-    output::{Output, table},
+    output::{Output, or_dash},
 };
 
 /// How often the owners are looked at.
@@ -102,24 +102,19 @@ pub(super) async fn run(
             client.shards().await?;
             let names = ["NODE", "ADDRESS", "SHARDS", "PARTITIONS", "VERSION", "ROLE", "BACKLOG", "PROBLEMS"];
             let numeric = [false, false, true, true, false, false, true, false];
-            list(out, &client.detailed_members().await?, names, numeric, detailed_row)?;
+            out.list(&client.detailed_members().await?, names, numeric, detailed_row)?;
         }
         ClusterCommand::Members { detail: false } => {
             // This says why, if the broker is no node or the user no admin.
             client.shards().await?;
             let names = ["NODE", "ADDRESS", "SHARDS", "PARTITIONS", "VERSION", "ROLE"];
-            list(
-                out,
-                &client.members().await?.members,
-                names,
-                [false, false, true, true, false, false],
-                member_row,
-            )?;
+            let numeric = [false, false, true, true, false, false];
+            out.list(&client.members().await?.members, names, numeric, member_row)?;
         }
         ClusterCommand::Shards => {
-            let owner = |shard: &Shard| shard.owner_node.clone().unwrap_or_else(|| "-".to_owned());
+            let owner = |shard: &Shard| or_dash(shard.owner_node.as_ref());
             let row = |shard: &Shard| [shard.shard.to_string(), owner(shard), shard.partitions.to_string()];
-            list(out, &client.shards().await?, ["SHARD", "OWNER", "PARTITIONS"], [true, false, true], row)?;
+            out.list(&client.shards().await?, ["SHARD", "OWNER", "PARTITIONS"], [true, false, true], row)?;
         }
         ClusterCommand::Drain { node, dry_run: true, .. } => {
             if let Some(reason) = client.try_drain(&node).await?.reasons.pop() {
@@ -144,7 +139,7 @@ pub(super) async fn run(
         }
         ClusterCommand::Moves => {
             let names = ["TOPIC", "PARTITION", "FROM", "TO", "STATE", "REASON"];
-            list(out, &client.moves().await?, names, [false, true, true, true, false, false], move_row)?;
+            out.list(&client.moves().await?, names, [false, true, true, true, false, false], move_row)?;
         }
         ClusterCommand::Spread { topic } => {
             let is_own = |one: &PartitionMove| topic.as_ref().is_none_or(|topic| *topic == one.topic);
@@ -210,19 +205,6 @@ fn move_row(one: &PartitionMove) -> [String; 6] {
     let (from, to) = (place(one.from_shard, one.from.as_deref()), place(one.to_shard, one.to.as_deref()));
     let partition = one.partition.to_string();
     [one.topic.clone(), partition, from, to, one.state.clone(), one.blocked.clone().unwrap_or_default()]
-}
-
-fn list<T: serde::Serialize, const N: usize>(
-    out: &mut Output,
-    items: &[T],
-    names: [&str; N],
-    numeric: [bool; N],
-    row: impl Fn(&T) -> [String; N],
-) -> std::io::Result<()> {
-    if out.is_json() {
-        return items.iter().try_for_each(|item| out.object(item));
-    }
-    out.line(table(names, numeric, &items.iter().map(row).collect::<Vec<_>>()))
 }
 
 /// Waits until each shard `is_right`.

@@ -20,7 +20,7 @@ use crate::error::CliError;
 const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// A broker and the user to log in as.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Context {
     /// The broker's address, as `--server` takes it.

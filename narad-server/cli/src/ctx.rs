@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use narad_core::units::secret::Secret;
 use serde_json::json;
 
 use crate::{
     client::{Client, DEFAULT_SERVER, TlsFiles, without_secrets},
     contexts::{Context, Contexts},
     error::{CliError, Outcome},
-    output::{Output, table},
+    output::{Output, or_dash, table},
     password::{PasswordSource, first_line},
-    target::{PASSWORD_VARIABLE, Target},
+    target::Target,
 };
 
 /// The subcommands of `narad ctx`.
@@ -106,26 +107,15 @@ fn context(args: &AddArgs, target: &Target) -> Result<Context, CliError> {
     let absolute = |path: Option<PathBuf>| path.map(std::path::absolute).transpose();
     let tls = TlsFiles { ca: absolute(ca)?, client: absolute(client)? };
     Client::new(&server, &tls)?;
+    let mut context = Context { server, ca_file: tls.ca, client_cert: tls.client, ..Context::default() };
+    let text = |secret: Secret| secret.expose_text().map(|text| text.to_owned().into());
     if let Some(file) = &args.token_file {
-        let token = first_line(file, "token")?.expose_text().map(|text| text.to_owned().into());
-        return Ok(Context {
-            server,
-            user: None,
-            password: None,
-            token,
-            ca_file: tls.ca,
-            client_cert: tls.client,
-        });
+        context.token = text(first_line(file, "token")?);
+    } else if let Some(user) = target.acting_user.clone().filter(|user| !user.is_empty()) {
+        context.password = if args.no_password { None } else { text(args.password.read(&user)?) };
+        context.user = Some(user);
     }
-    let user = target.acting_user.clone().filter(|user| !user.is_empty());
-    let password = match &user {
-        Some(user) if !args.no_password => {
-            let password = args.password.read(PASSWORD_VARIABLE, &format!("password of {user}"))?;
-            password.expose_text().map(|text| text.to_owned().into())
-        }
-        _ => None,
-    };
-    Ok(Context { server, user, password, token: None, ca_file: tls.ca, client_cert: tls.client })
+    Ok(context)
 }
 
 fn list(contexts: &Contexts, out: &mut Output) -> Result<(), CliError> {
@@ -142,14 +132,9 @@ fn list(contexts: &Contexts, out: &mut Output) -> Result<(), CliError> {
         out.remark("no contexts yet; `narad --server URL --user NAME ctx add CONTEXT` keeps one");
         return Ok(());
     }
-    let rows: Vec<[String; 4]> = contexts
-        .contexts
-        .iter()
-        .map(|(name, context)| {
-            let mark = if is_selected(name) { "*" } else { "" };
-            let user = context.user.clone().unwrap_or_else(|| "-".to_owned());
-            [mark.to_owned(), name.clone(), without_secrets(&context.server), user]
-        })
-        .collect();
-    Ok(out.line(table(["", "CONTEXT", "SERVER", "USER"], [false; 4], &rows))?)
+    let rows = contexts.contexts.iter().map(|(name, context)| {
+        let mark = if is_selected(name) { "*" } else { "" };
+        [mark.to_owned(), name.clone(), without_secrets(&context.server), or_dash(context.user.as_ref())]
+    });
+    Ok(out.line(table(["", "CONTEXT", "SERVER", "USER"], [false; 4], &Vec::from_iter(rows)))?)
 }

@@ -1,7 +1,7 @@
 //! `narad topic groups` and `narad topic redrive`: lists consumer groups, and moves dead letters back.
 
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressStyle};
+
 use narad_core::internal::count::counted;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::{
         model::{PartitionStats, Redrive},
     },
     error::CliError,
-    output::{Output, table},
+    output::{Output, or_dash, progress},
     topic_text::time_text,
 };
 
@@ -63,27 +63,21 @@ pub(super) async fn run(command: GroupCommand, client: &Client, out: &mut Output
 async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
     let listed = client.groups(topic).await?;
     let groups: Vec<_> = listed.groups.into_iter().chain(listed.offset_groups).collect();
-    if out.is_json() {
-        return Ok(groups.iter().try_for_each(|group| out.object(group))?);
-    }
+
     if groups.is_empty() {
         out.remark(format_args!("{topic} has no groups; `narad sub {topic} --group NAME` creates one"));
         return Ok(());
     }
-    let rows: Vec<[String; 4]> = groups
-        .into_iter()
-        .map(|group| {
-            let start = match &group.start {
-                Value::String(word) => word.clone(),
-                Value::Null => "-".to_owned(),
-                // The value is in milliseconds, but is shown to the second.
-                time => time.as_u64().map_or_else(|| time.to_string(), |ms| time_text(&(ms / 1000).into())),
-            };
-            let lag = group.lag_messages.map_or_else(|| "-".to_owned(), |lag| lag.to_string());
-            [group.name, start, lag, time_text(&group.last_active_at)]
-        })
-        .collect();
-    Ok(out.line(table(["GROUP", "START", "LAG", "LAST USED"], [false, false, true, false], &rows))?)
+    let names = ["GROUP", "START", "LAG", "LAST USED"];
+    Ok(out.list(&groups, names, [false, false, true, false], |group| {
+        let start = match &group.start {
+            Value::String(word) => word.clone(),
+            Value::Null => "-".to_owned(),
+            // The value is in milliseconds, but is shown to the second.
+            time => time.as_u64().map_or_else(|| time.to_string(), |ms| time_text(&(ms / 1000).into())),
+        };
+        [group.name.clone(), start, or_dash(group.lag_messages), time_text(&group.last_active_at)]
+    })?)
 }
 
 async fn remove(topic: &str, group: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
@@ -105,7 +99,7 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
         max: if is_selective { SELECTIVE_STEP } else { STEP },
         before: &ends,
     };
-    let progress = progress(waiting);
+    let progress = progress(Some(waiting), "{bar:30} {pos}/{len} messages  {per_sec}");
     let mut moved = 0;
     loop {
         match client.redrive(&args.topic, &request).await {
@@ -133,14 +127,4 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
         );
     }
     Ok(out.line(format_args!("moved {}", counted(moved, "message")))?)
-}
-
-/// Shows how many of the `waiting` messages were moved. Hidden unless standard error is a terminal.
-fn progress(waiting: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} messages  {per_sec}");
-    let bar = ProgressBar::new(waiting);
-    match style {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
 }

@@ -5,7 +5,6 @@
 //!
 //! This crate is a part of narad-server. Any release can change its items.
 
-mod access_key;
 mod apply;
 mod backup;
 mod bench;
@@ -13,6 +12,7 @@ mod cluster;
 mod command;
 mod compaction;
 mod contexts;
+mod credentials;
 mod ctx;
 mod cursor;
 mod error;
@@ -38,7 +38,6 @@ mod style;
 mod subscribe;
 mod target;
 mod terminal;
-mod token;
 mod topic;
 mod topic_text;
 mod trim;
@@ -46,19 +45,16 @@ mod user;
 
 use narad_client::internal::{self as client, produce, retry};
 
+pub use apply::{ApplyArgs, apply};
 pub use cluster::ClusterCommand;
 pub use command::{Command, adopt, broker_with_topic, run, run_cluster, run_server};
 pub use error::{CliError, Outcome};
 pub use log::OpenBucket;
-pub use output::{Format, Output, complain, human_bytes, program, table};
+pub use output::{Format, Output, complain, complaint, human_bytes, program, table};
+pub use restore::restore_topic;
 pub use server::ServerCommand;
 pub use target::Target;
 pub use terminal::block_on;
 
 /// The heading in every command's help above the options that all commands share.
 pub const EVERYWHERE: &str = "For every command";
-pub use crate::{
-    apply::{ApplyArgs, apply},
-    output::complaint,
-    restore::restore_topic,
-};

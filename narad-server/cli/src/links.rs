@@ -1,9 +1,7 @@
 //! `narad topic attach`, `detach` and `children`: links between a parent topic and its children.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
-use narad_core::units::duration::{self, shown};
+use narad_core::units::duration::shown;
 use serde_json::{Value, json};
 
 use crate::{
@@ -12,7 +10,8 @@ use crate::{
         model::{Attach, Topic},
     },
     error::CliError,
-    output::{Output, table},
+    output::Output,
+    topic::millis,
 };
 
 /// The subcommands for a topic's children.
@@ -43,15 +42,15 @@ pub struct AttachArgs {
     child: String,
     /// How old a message must be before it is copied, such as 10m; at most a year. A child with a delay takes no other
     /// messages
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "0s")]
-    delay: Duration,
+    #[arg(long, value_name = "DURATION", value_parser = millis, default_value = "0s")]
+    delay: u64,
 }
 
 /// Runs the command.
 pub(super) async fn run(command: LinkCommand, client: &Client, out: &mut Output) -> Result<(), CliError> {
     match command {
         LinkCommand::Attach(AttachArgs { parent, child, delay }) => {
-            let link = Attach { child: child.clone(), delay_ms: millis(delay) };
+            let link = Attach { child: child.clone(), delay_ms: delay };
             let topic = client.attach(&parent, &link).await?;
             let text = format!("attached {child} to {parent}: messages are copied {}", after(link.delay_ms));
             Ok(out.result(&topic, text)?)
@@ -67,22 +66,16 @@ pub(super) async fn run(command: LinkCommand, client: &Client, out: &mut Output)
 
 async fn children(parent: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
     let children = client.children(parent).await?.children;
-    if out.is_json() {
-        return Ok(children.iter().try_for_each(|child| out.object(child))?);
-    }
+
     if children.is_empty() {
         out.remark(format_args!("{parent} has no children; `narad topic attach` gives it one"));
         return Ok(());
     }
-    let rows: Vec<[String; 3]> = children
-        .into_iter()
-        .map(|child| {
-            let at_least = if child.lag_complete { "" } else { "at least " };
-            let lag = format!("{at_least}{}", child.lag_messages);
-            [child.name, shown(child.delay_ms), lag]
-        })
-        .collect();
-    Ok(out.line(table(["CHILD", "DELAY", "BEHIND"], [false, false, true], &rows))?)
+    Ok(out.list(&children, ["CHILD", "DELAY", "BEHIND"], [false, false, true], |child| {
+        let at_least = if child.lag_complete { "" } else { "at least " };
+        let lag = format!("{at_least}{}", child.lag_messages);
+        [child.name.clone(), shown(child.delay_ms), lag]
+    })?)
 }
 
 /// Describes the topic's parent or children; `None` if it has neither.
@@ -102,8 +95,4 @@ fn after(delay_ms: u64) -> String {
         0 => "at once".to_owned(),
         ms => format!("after {}", shown(ms)),
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

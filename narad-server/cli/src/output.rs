@@ -11,6 +11,7 @@ use std::{
 };
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
+use indicatif::{ProgressBar, ProgressStyle};
 use narad_core::internal::text::{escaped, is_control};
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -70,6 +71,20 @@ impl Output {
     /// Writes a result in the output's format: `object` as JSON, or `text` for people.
     pub(crate) fn result(&mut self, object: &impl Serialize, text: impl Display) -> io::Result<()> {
         if self.is_json() { self.object(object) } else { self.line(text) }
+    }
+
+    /// Writes one JSON object for each item, or a [`table`] with the `row` of each.
+    pub(crate) fn list<T: Serialize, const N: usize>(
+        &mut self,
+        items: &[T],
+        names: [&str; N],
+        numeric: [bool; N],
+        row: impl Fn(&T) -> [String; N],
+    ) -> io::Result<()> {
+        if self.is_json() {
+            return items.iter().try_for_each(|item| self.object(item));
+        }
+        self.line(table(names, numeric, &Vec::from_iter(items.iter().map(row))))
     }
 
     /// Writes valid JSON. On a terminal, control characters become JSON escapes, which does not change its value.
@@ -199,6 +214,18 @@ fn printable_json(json: &str) -> String {
         }
     }
     text
+}
+
+/// Formats a cell of a table that may have no value.
+pub(crate) fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Creates a progress bar on standard error, for `len` steps if that is known. Only a terminal shows it.
+pub(crate) fn progress(len: Option<u64>, template: &str) -> ProgressBar {
+    // An invalid template would only change how the bar looks.
+    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    len.map_or_else(ProgressBar::new_spinner, ProgressBar::new).with_style(style)
 }
 
 /// Formats a number of bytes in a suitable unit: `512 B`, `1.5 MiB`.

@@ -2,8 +2,8 @@
 //! user of the machine could see.
 
 use std::{
-    env, fs,
-    io::{self, BufRead, Read},
+    env,
+    io::{BufRead, Read},
     path::{Path, PathBuf},
 };
 
@@ -14,10 +14,13 @@ use zeroize::Zeroizing;
 
 use crate::{
     error::CliError,
-    lines::{check_utf16, decoded, input_error},
+    lines::{check_utf16, decoded, input_error, input_name, open_input},
+    target::PASSWORD_VARIABLE,
     terminal::stdin_is_terminal,
 };
 
+/// The variable with the password of the user to create or change.
+const NEW_PASSWORD_VARIABLE: &str = "NARAD_NEW_PASSWORD";
 /// The most bytes up to the end of the line with a password.
 const MAX_LINE: u64 = 4096;
 
@@ -33,36 +36,32 @@ pub(super) struct PasswordSource {
 }
 
 impl PasswordSource {
-    /// Reads the password from the file, from the variable `variable`, or from the terminal, where it is typed twice.
-    pub(super) fn read_new(&self, variable: &str, whose: &str) -> Result<Secret, CliError> {
-        let password = self.read_with(variable, || {
-            let password = typed(whose, || format!("--password-file FILE or {variable}"))?;
-            if typed(&format!("{whose} again"), String::new)? != password {
-                return Err(CliError::Usage("the two passwords differ; nothing was changed".to_owned()));
-            }
-            Ok(password)
-        })?;
+    /// Reads the new password of `user` from the file, from its variable, or from the terminal, where it is typed twice.
+    pub(super) fn read_new(&self, user: &str) -> Result<Secret, CliError> {
+        if let Some(password) = self.given(NEW_PASSWORD_VARIABLE)? {
+            return Ok(trimmed(&password));
+        }
+        let whose = format!("new password of {user}");
+        let password = typed(&whose, &format!("--password-file FILE or {NEW_PASSWORD_VARIABLE}"))?;
+        if typed(&format!("{whose} again"), "")? != password {
+            return Err(CliError::Usage("the two passwords differ; nothing was changed".to_owned()));
+        }
         Ok(trimmed(&password))
     }
 
     /// Like [`read_new`](Self::read_new), for a password that exists. It is typed once.
-    pub(super) fn read(&self, variable: &str, whose: &str) -> Result<Secret, CliError> {
-        self.read_with(variable, || typed(whose, || format!("--password-file FILE or {variable}")))
+    pub(super) fn read(&self, user: &str) -> Result<Secret, CliError> {
+        let instead = format!("--password-file FILE or {PASSWORD_VARIABLE}");
+        self.given(PASSWORD_VARIABLE)?.map_or_else(|| typed(&format!("password of {user}"), &instead), Ok)
     }
 
-    fn read_with(
-        &self,
-        variable: &str,
-        ask: impl FnOnce() -> Result<Secret, CliError>,
-    ) -> Result<Secret, CliError> {
+    /// Returns the password in the file, or else in `variable`.
+    fn given(&self, variable: &str) -> Result<Option<Secret>, CliError> {
         let standard_input = self.user_password_stdin.then(|| Path::new("-"));
-        if let Some(path) = self.password_file.as_deref().or(standard_input) {
-            return first_line(path, "password");
+        match self.password_file.as_deref().or(standard_input) {
+            Some(path) => first_line(path, "password").map(Some),
+            None => of_environment(variable),
         }
-        if let Some(password) = of_environment(variable)? {
-            return Ok(password);
-        }
-        ask()
     }
 }
 
@@ -82,10 +81,10 @@ pub(super) fn trimmed(secret: &Secret) -> Secret {
 }
 
 /// Reads a password from the terminal without showing it. Without a terminal, the error suggests `instead`.
-pub(super) fn typed(whose: &str, instead: impl FnOnce() -> String) -> Result<Secret, CliError> {
+pub(super) fn typed(whose: &str, instead: &str) -> Result<Secret, CliError> {
     let term = Term::stderr();
     if !stdin_is_terminal() || !term.is_term() {
-        return Err(CliError::Usage(format!("there is no {whose}, and no terminal: give {}", instead())));
+        return Err(CliError::Usage(format!("there is no {whose}, and no terminal: give {instead}")));
     }
     let unread = |source| CliError::Input { name: "the terminal".to_owned(), source };
     term.write_str(&format!("{whose}: ")).map_err(unread)?;
@@ -98,14 +97,8 @@ pub(super) fn typed(whose: &str, instead: impl FnOnce() -> String) -> Result<Sec
 
 /// Returns the first line that is not blank, of a file or of standard input for `-`. Errors call it `what`.
 pub(super) fn first_line(path: &Path, what: &str) -> Result<Secret, CliError> {
-    let from_stdin = path == Path::new("-");
-    let input: Box<dyn Read> = if from_stdin {
-        Box::new(io::stdin())
-    } else {
-        Box::new(fs::File::open(path).map_err(|source| input_error(path, source))?)
-    };
-    let name = if from_stdin { "standard input".to_owned() } else { path.display().to_string() };
-    let (input, is_utf16) = decoded(input).map_err(|source| input_error(path, source))?;
+    let name = input_name(path);
+    let (input, is_utf16) = open_input(path).and_then(decoded).map_err(|source| input_error(path, source))?;
     let mut input = input.take(MAX_LINE + 1);
     let mut read = Zeroizing::new(Vec::new());
     loop {

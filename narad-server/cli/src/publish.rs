@@ -3,7 +3,6 @@
 
 use std::{
     ffi::OsString,
-    fs,
     future::pending,
     io::{self, Read},
     os::unix::ffi::OsStringExt,
@@ -186,12 +185,8 @@ fn header(text: &str) -> Result<(String, String), String> {
 /// Reads one message, byte for byte. Stops reading as soon as it is too large.
 fn read_whole(path: &Path) -> Result<Vec<u8>, CliError> {
     let (mut bytes, most) = (Vec::new(), lines::MAX_MESSAGE as u64 + 1);
-    if path == Path::new("-") {
-        io::stdin().take(most).read_to_end(&mut bytes)
-    } else {
-        fs::File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes))
-    }
-    .map_err(|source| lines::input_error(path, source))?;
+    let read = lines::open_input(path).and_then(|input| input.take(most).read_to_end(&mut bytes));
+    read.map_err(|source| lines::input_error(path, source))?;
     if bytes.len() > lines::MAX_MESSAGE {
         let reason = format!(
             "it is too large: a message has at most {} bytes (1 MiB); --lines sends each line as a message",

@@ -116,7 +116,7 @@ impl Target {
         let password = match (password::of_environment(PASSWORD_VARIABLE)?, kept) {
             (Some(password), _) => password,
             (None, Some(kept)) => Secret::from(kept.as_str()),
-            (None, None) => password::typed(&format!("password of {user}"), || PASSWORD_VARIABLE.to_owned())?,
+            (None, None) => password::typed(&format!("password of {user}"), PASSWORD_VARIABLE)?,
         };
         Ok(Some(Credentials::Password(user.to_owned(), password.expose().into())))
     }

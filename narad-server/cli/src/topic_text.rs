@@ -12,7 +12,7 @@ use crate::{
     client::{Client, model::Topic},
     error::CliError,
     links,
-    output::{Output, human_bytes, table},
+    output::{Output, human_bytes, or_dash},
     quotas,
 };
 
@@ -30,50 +30,38 @@ pub(super) async fn show_adopted(topic: &Topic, client: &Client, out: &mut Outpu
 
 pub(super) async fn list(client: &Client, out: &mut Output) -> Result<(), CliError> {
     let topics = client.all_topics().await?;
-    if out.is_json() {
-        return Ok(topics.iter().try_for_each(|topic| out.object(topic))?);
-    }
+
     if topics.is_empty() {
         out.remark("no topics yet; `narad topic add NAME` creates one");
         return Ok(());
     }
-    let rows: Vec<[String; 7]> = topics
-        .iter()
-        .map(|topic| {
-            [
-                topic.name.clone(),
-                topic.partitions.to_string(),
-                retention_of(topic),
-                shown(topic.visibility_timeout_ms),
-                field(topic, "role").unwrap_or_else(|| "-".to_owned()),
-                field(topic, "owner").unwrap_or_else(|| "-".to_owned()),
-                time_text(&topic.created_at),
-            ]
-        })
-        .collect();
     let names = ["TOPIC", "PARTITIONS", "RETENTION", "VISIBILITY", "ROLE", "OWNER", "CREATED"];
-    Ok(out.line(table(names, [false, true, false, false, false, false, false], &rows))?)
+    Ok(out.list(&topics, names, [false, true, false, false, false, false, false], |topic| {
+        [
+            topic.name.clone(),
+            topic.partitions.to_string(),
+            retention_of(topic),
+            shown(topic.visibility_timeout_ms),
+            or_dash(field(topic, "role")),
+            or_dash(field(topic, "owner")),
+            time_text(&topic.created_at),
+        ]
+    })?)
 }
 
 pub(super) async fn list_directories(client: &Client, out: &mut Output) -> Result<(), CliError> {
     let found = client.directories().await?.directories;
-    if out.is_json() {
-        return Ok(found.iter().try_for_each(|directory| out.object(directory))?);
-    }
+
     if found.is_empty() {
         out.remark("every directory has a topic");
         return Ok(());
     }
-    let rows: Vec<[String; 5]> = found
-        .into_iter()
-        .map(|found| {
-            let set_aside = if found.quarantined { "yes" } else { "no" };
-            let id = found.id.unwrap_or_else(|| "-".to_owned());
-            [found.directory, found.topic, id, found.partitions.to_string(), set_aside.to_owned()]
-        })
-        .collect();
     let names = ["DIRECTORY", "TOPIC", "ID", "PARTITIONS", "SET ASIDE"];
-    Ok(out.line(table(names, [false, false, false, true, false], &rows))?)
+    Ok(out.list(&found, names, [false, false, false, true, false], |found| {
+        let set_aside = if found.quarantined { "yes" } else { "no" };
+        let id = or_dash(found.id.as_ref());
+        [found.directory.clone(), found.topic.clone(), id, found.partitions.to_string(), set_aside.to_owned()]
+    })?)
 }
 
 /// Prints one line about a topic after a change.
@@ -148,27 +136,21 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
     if topic.partition_stats.is_empty() {
         return Ok(());
     }
-    let known = |offset: Option<u64>| offset.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
-    let rows: Vec<[String; 8]> = topic
-        .partition_stats
-        .iter()
-        .map(|stats| {
-            [
-                stats.index.to_string(),
-                // The broker reports all of these values or none.
-                known(stats.high_watermark.and(stats.segments)),
-                known(stats.oldest_offset),
-                known(stats.next_offset),
-                known(stats.high_watermark),
-                known(stats.lag_messages),
-                stats.high_watermark.and(stats.size_bytes).map_or_else(|| "-".to_owned(), human_bytes),
-                stats.status.clone().unwrap_or_default(),
-            ]
-        })
-        .collect();
     let names = ["PARTITION", "SEGMENTS", "OLDEST", "NEXT", "WATERMARK", "LAG", "SIZE", "STATUS"];
     out.line("")?;
-    out.line(table(names, [true, true, true, true, true, true, true, false], &rows))?;
+    out.list(&topic.partition_stats, names, [true, true, true, true, true, true, true, false], |stats| {
+        [
+            stats.index.to_string(),
+            // The broker reports all of these values or none.
+            or_dash(stats.high_watermark.and(stats.segments)),
+            or_dash(stats.oldest_offset),
+            or_dash(stats.next_offset),
+            or_dash(stats.high_watermark),
+            or_dash(stats.lag_messages),
+            or_dash(stats.high_watermark.and(stats.size_bytes).map(human_bytes)),
+            stats.status.clone().unwrap_or_default(),
+        ]
+    })?;
     for stats in &topic.partition_stats {
         if let Some((shard, node)) =
             stats.rest.get("shard").zip(stats.rest.get("owner_node").and_then(Value::as_str))

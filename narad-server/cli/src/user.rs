@@ -4,20 +4,16 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::{
-    access_key::{self, KeyCommand},
     client::{
         Client,
         model::{Grant, User},
     },
+    credentials::{self, CredentialCommand},
     error::{CliError, Outcome},
-    output::{Output, table},
+    output::{Output, or_dash},
     password::PasswordSource,
     quotas::{self, UserLimits},
-    token::{self, TokenCommand},
 };
-
-/// The variable with the password of the user to create or change.
-const NEW_PASSWORD_VARIABLE: &str = "NARAD_NEW_PASSWORD";
 
 /// The subcommands of `narad user`.
 #[derive(Debug, Subcommand)]
@@ -35,10 +31,10 @@ pub enum UserCommand {
     Grant(GrantArgs),
     /// Manage API tokens, with which programs log in as a user
     #[command(subcommand)]
-    Token(TokenCommand),
+    Token(CredentialCommand),
     /// Manage access keys, with which clients of SQS sign as a user
     #[command(subcommand)]
-    Key(KeyCommand),
+    Key(CredentialCommand),
     /// Change how much a user may produce, consume and store
     Limit(LimitArgs),
     /// Change a user's password: it is in --password-file or NARAD_NEW_PASSWORD, or typed
@@ -102,12 +98,9 @@ pub(super) async fn run(
 ) -> Result<Outcome, CliError> {
     match command {
         UserCommand::Add(args) => {
-            let password =
-                args.password.read_new(NEW_PASSWORD_VARIABLE, &format!("new password of {}", args.name))?;
+            let password = args.password.read_new(&args.name)?.expose().into();
             show(
-                &client
-                    .create_user(&args.name, &password.expose().into(), &args.grants, &args.limits)
-                    .await?,
+                &client.create_user(&args.name, &password, &args.grants, &args.limits).await?,
                 "created",
                 out,
             )?;
@@ -120,15 +113,14 @@ pub(super) async fn run(
         UserCommand::Grant(args) => {
             show(&client.set_grants(&args.name, &args.grants).await?, "changed", out)?;
         }
-        UserCommand::Key(command) => return access_key::run(command, client, out).await,
-        UserCommand::Token(command) => return token::run(command, client, out).await,
+        UserCommand::Key(command) => credentials::key(command, client, out).await?,
+        UserCommand::Token(command) => credentials::token(command, client, out).await?,
         UserCommand::Limit(args) => {
             show(&client.set_limits(&args.name, &args.limits).await?, "changed", out)?;
         }
         UserCommand::Passwd(args) => {
-            let password =
-                args.password.read_new(NEW_PASSWORD_VARIABLE, &format!("new password of {}", args.name))?;
-            client.set_password(&args.name, &password.expose().into()).await?;
+            let password = args.password.read_new(&args.name)?.expose().into();
+            client.set_password(&args.name, &password).await?;
             confirm(&args.name, "changed", out)?;
         }
     }
@@ -145,15 +137,8 @@ fn show(user: &User, done: &str, out: &mut Output) -> Result<(), CliError> {
 }
 
 fn list(users: &[User], out: &mut Output) -> Result<(), CliError> {
-    if out.is_json() {
-        return Ok(users.iter().try_for_each(|user| out.object(user))?);
-    }
-    let row = |user: &User| {
-        let limits = limits_text(user).unwrap_or_else(|| "-".to_owned());
-        [user.username.clone(), grants_text(user), limits]
-    };
-    let rows: Vec<[String; 3]> = users.iter().map(row).collect();
-    Ok(out.line(table(["USER", "GRANTS", "LIMITS"], [false, false, false], &rows))?)
+    let row = |user: &User| [user.username.clone(), grants_text(user), or_dash(limits_text(user))];
+    Ok(out.list(users, ["USER", "GRANTS", "LIMITS"], [false; 3], row)?)
 }
 
 fn limits_text(user: &User) -> Option<String> {

@@ -15,5 +15,5 @@ pub(super) use self::{
     batch::append_body,
     failed::FailedFile,
     send::{MAX_MESSAGE, Options, publish},
-    source::{Source, check_utf16, decoded, input_error},
+    source::{Source, check_utf16, decoded, input_error, input_name, open_input},
 };

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde::Serialize;
 
 use super::MAX_MESSAGE;
 use crate::{
     client::ClientError,
     error::CliError,
-    output::{Output, human_bytes},
+    output::{Output, human_bytes, progress},
 };
 
 /// Why no more lines are sent.
@@ -241,15 +241,11 @@ pub(super) struct Progress(ProgressBar);
 impl Progress {
     /// Creates a bar for an input of `len` bytes, if the length is known.
     pub(super) fn new(len: Option<u64>) -> Self {
-        let (bar, template) = match len {
-            Some(len) => {
-                (ProgressBar::new(len), "{bar:30} {percent:>3} %  {msg}  {binary_bytes_per_sec}  {eta} left")
-            }
-            None => (ProgressBar::new_spinner(), "{spinner} {msg}  {binary_bytes}  {binary_bytes_per_sec}"),
+        let template = match len {
+            Some(_) => "{bar:30} {percent:>3} %  {msg}  {binary_bytes_per_sec}  {eta} left",
+            None => "{spinner} {msg}  {binary_bytes}  {binary_bytes_per_sec}",
         };
-        // An invalid template would only change how the bar looks.
-        let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-        Self(bar.with_style(style))
+        Self(progress(len, template))
     }
 
     /// Notes that a line of `bytes` bytes is settled, and that `accepted` lines are accepted so far.

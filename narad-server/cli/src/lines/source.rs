@@ -54,15 +54,11 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// Opens a file, or standard input for `-`.
+    /// See [`open_input`].
     pub(crate) fn open(path: &Path, raw: bool) -> Result<Self, CliError> {
-        let name = input_name(path);
-        if path == Path::new("-") {
-            return Ok(Self { name, len: None, input: Box::new(io::stdin()), raw });
-        }
-        let opened = File::open(path).and_then(|file| Ok((file.metadata()?, file)));
-        let (metadata, file) = opened.map_err(|source| input_error(path, source))?;
-        Ok(Self { name, len: metadata.is_file().then_some(metadata.len()), input: Box::new(file), raw })
+        let input = open_input(path).map_err(|source| input_error(path, source))?;
+        let file = path.metadata().ok().filter(|found| found.is_file() && path != Path::new("-"));
+        Ok(Self { name: input_name(path), len: file.map(|file| file.len()), input, raw })
     }
 
     /// Returns the input's length in bytes, if it is known in advance.
@@ -107,12 +103,17 @@ impl Source {
     }
 }
 
+/// Opens a file, or standard input for `-`.
+pub(crate) fn open_input(path: &Path) -> io::Result<Box<dyn Read + Send>> {
+    Ok(if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) })
+}
+
 /// Creates the error for an input at `path`.
 pub(crate) fn input_error(path: &Path, source: io::Error) -> CliError {
     CliError::Input { name: input_name(path), source }
 }
 
-fn input_name(path: &Path) -> String {
+pub(crate) fn input_name(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     io,
-    ops::{Range, RangeInclusive},
+    ops::{ControlFlow, Range, RangeInclusive},
     path::PathBuf,
 };
 
@@ -206,9 +206,17 @@ impl From<Summary> for Line<'_> {
 /// Runs the command.
 pub(super) fn run(args: &DumpArgs, reader: &Reader<'_>, out: &mut Output) -> Result<Outcome, CliError> {
     target::require_single(&*reader.disk, &args.dir)?;
-    let summary = reader
-        .walk(&args.dir, &mut |found| args.lines(&found, reader, &mut |line| out.object(&line)))
-        .map_err(|error| error.in_dir(&args.dir))?;
+    let mut written = Ok(());
+    let walked = reader.walk(&args.dir, &mut |found| {
+        if let Err(error) = args.lines(&found, reader, &mut |line| out.object(&line)) {
+            written = Err(error);
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    });
+    written?;
+    let summary = walked
+        .map_err(|error| CliError::CannotInspect { dir: args.dir.clone(), reason: error.to_string() })?;
     out.object(&Line::from(summary))?;
     Ok(Outcome::Complete)
 }

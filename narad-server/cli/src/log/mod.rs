@@ -11,4 +11,4 @@ mod verify;
 
 pub use self::command::OpenBucket;
 pub(super) use self::command::{LogCommand, run};
-use self::reader::{Reader, WalkError};
+use self::reader::Reader;

@@ -2,7 +2,6 @@
 
 use std::{
     borrow::Cow,
-    io,
     ops::ControlFlow,
     path::{Path, PathBuf},
     sync::Arc,
@@ -18,8 +17,6 @@ use narad_core::{
     },
     plugin::{CodecSet, PluginContext, Registry},
 };
-
-use crate::error::CliError;
 
 /// Reads log files with those codecs of this build that need no configuration.
 pub(super) struct Reader<'a> {
@@ -42,24 +39,6 @@ impl PluginPlace for Kept {
     fn change(&self, _: Visit<'_>) -> narad_core::Result<()> {
         let reason = format!("{} is only looked at", self.dir.display());
         Err(narad_core::Error::InvalidArgument { name: "plugin file", reason })
-    }
-}
-
-/// Why a walk through a log ended early.
-#[derive(Debug)]
-pub(super) enum WalkError {
-    /// The files could not be read.
-    Look(narad_core::Error),
-    /// The visitor returned an error.
-    Visit(io::Error),
-}
-
-impl WalkError {
-    pub(super) fn in_dir(self, dir: &Path) -> CliError {
-        match self {
-            Self::Look(error) => CliError::CannotInspect { dir: dir.to_owned(), reason: error.to_string() },
-            Self::Visit(error) => CliError::Output(error),
-        }
     }
 }
 
@@ -89,26 +68,14 @@ impl Reader<'_> {
             .map_err(|error| narad_core::Error::InvalidArgument { name: "codec", reason: error.to_string() })
     }
 
-    /// Visits everything in the partition at `dir` in offset order. Stops if `visit` fails.
+    /// Visits everything in the partition at `dir` in offset order. Ends early if `visit` breaks.
     pub(super) fn walk(
         &self,
         dir: &Path,
-        visit: &mut dyn FnMut(Inspected<'_>) -> io::Result<()>,
-    ) -> Result<Summary, WalkError> {
+        visit: &mut dyn FnMut(Inspected<'_>) -> ControlFlow<()>,
+    ) -> narad_core::Result<Summary> {
         let identity = identity_of(&*self.disk, dir);
-        let codecs = self.codecs(dir, &identity).map_err(WalkError::Look)?;
-        let mut gave_up = None;
-        let summary = inspect(&*self.disk, dir, &identity, &codecs, &mut |found| match visit(found) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => {
-                gave_up = Some(error);
-                ControlFlow::Break(())
-            }
-        });
-        match gave_up {
-            Some(error) => Err(WalkError::Visit(error)),
-            None => summary.map_err(WalkError::Look),
-        }
+        inspect(&*self.disk, dir, &identity, &self.codecs(dir, &identity)?, visit)
     }
 
     /// Returns a codec's name, or its number if this build does not have it.

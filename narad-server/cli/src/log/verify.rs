@@ -3,10 +3,13 @@
 //! Damage means written data that cannot be read back. A write that a crash cut short, and frames of an unregistered
 //! codec, are reported but are not damage.
 
-use std::{ops::Range, path::PathBuf};
+use std::{
+    ops::{ControlFlow, Range},
+    path::PathBuf,
+};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use narad_core::{
     format::Offset,
     internal::{
@@ -18,12 +21,12 @@ use narad_core::{
 use serde::Serialize;
 
 use super::{
-    Reader, WalkError,
+    Reader,
     target::{self, Target},
 };
 use crate::{
     error::{CliError, Outcome},
-    output::{Output, human_bytes, table},
+    output::{Output, human_bytes, progress},
 };
 
 /// What to check.
@@ -172,7 +175,8 @@ pub(super) fn run(
         targets
             .extend(target::find(&*reader.disk, dir, &args.dir)?.into_iter().map(|target| (target, reader)));
     }
-    let bar = progress(targets.iter().map(|(target, _)| target.bytes).sum());
+    let bytes = targets.iter().map(|(target, _)| target.bytes).sum();
+    let bar = progress(Some(bytes), "{bar:30} {percent:>3} %  {binary_bytes_per_sec}  {msg}");
     let findings: Vec<Findings> =
         targets.iter().map(|(target, reader)| check(target, reader, &bar)).collect();
     bar.finish_and_clear();
@@ -203,7 +207,7 @@ fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
         if let Inspected::Frame { bytes } = found {
             bar.inc(bytes);
         }
-        Ok(())
+        ControlFlow::Continue(())
     });
     // Count the bytes that belong to no frame as well.
     bar.set_position(start.saturating_add(target.bytes));
@@ -215,20 +219,16 @@ fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
             findings.prepared_bytes = summary.prepared_bytes;
             findings.damaged_start = summary.is_start_damaged;
         }
-        Err(WalkError::Look(error)) => findings.error = Some(error.to_string()),
-        Err(WalkError::Visit(error)) => findings.error = Some(error.to_string()),
+        Err(error) => findings.error = Some(error.to_string()),
     }
     findings
 }
 
 fn report(findings: &[Findings], out: &mut Output) -> Result<(), CliError> {
-    if out.is_json() {
-        return Ok(findings.iter().try_for_each(|findings| out.object(findings))?);
-    }
-    if findings.is_empty() {
+    if findings.is_empty() && !out.is_json() {
         return Ok(out.line("no partitions")?);
     }
-    let rows: Vec<[String; 10]> = findings.iter().map(Findings::row).collect();
+
     let names = [
         "PARTITION",
         "SEGMENTS",
@@ -242,14 +242,7 @@ fn report(findings: &[Findings], out: &mut Output) -> Result<(), CliError> {
         "STATE",
     ];
     let numeric = [false, true, true, true, true, true, true, true, true, false];
-    Ok(out.line(table(names, numeric, &rows))?)
-}
-
-fn progress(bytes: u64) -> ProgressBar {
-    let template = "{bar:30} {percent:>3} %  {binary_bytes_per_sec}  {msg}";
-    // An invalid template would only change how the bar looks.
-    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
-    ProgressBar::new(bytes).with_style(style)
+    Ok(out.list(findings, names, numeric, Findings::row)?)
 }
 
 #[cfg(test)]

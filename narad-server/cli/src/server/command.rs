@@ -9,7 +9,7 @@ use super::{
 use crate::{
     client::Client,
     error::{CliError, Outcome},
-    output::{Output, human_bytes, table},
+    output::{Output, human_bytes, or_dash},
 };
 
 /// The subcommands for a running broker.
@@ -110,25 +110,19 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
     if facts.topics.is_empty() {
         return Ok(());
     }
-    let cell = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    let rows: Vec<[String; 7]> = facts
-        .topics
-        .iter()
-        .map(|topic| {
-            [
-                topic.name.clone(),
-                topic.partitions.to_string(),
-                cell(topic.segments),
-                cell(topic.messages),
-                cell(topic.lag_messages),
-                topic.size_bytes.map_or_else(|| "-".to_owned(), human_bytes),
-                topic.not_ok.join(", "),
-            ]
-        })
-        .collect();
     out.line("")?;
     let names = ["TOPIC", "PARTITIONS", "SEGMENTS", "MESSAGES", "LAG", "SIZE", "NOT OK"];
-    Ok(out.line(table(names, [false, true, true, true, true, true, false], &rows))?)
+    Ok(out.list(&facts.topics, names, [false, true, true, true, true, true, false], |topic| {
+        [
+            topic.name.clone(),
+            topic.partitions.to_string(),
+            or_dash(topic.segments),
+            or_dash(topic.messages),
+            or_dash(topic.lag_messages),
+            or_dash(topic.size_bytes.map(human_bytes)),
+            topic.not_ok.join(", "),
+        ]
+    })?)
 }
 
 fn section(name: &str, lines: impl Iterator<Item = String>, out: &mut Output) -> Result<(), CliError> {
