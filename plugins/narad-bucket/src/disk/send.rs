@@ -2,9 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::internal::EndedCycle;
 use prost::Message;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::{
     blocking::run_blocking,
@@ -78,11 +77,11 @@ impl Shared {
     pub(super) async fn send(self: &Arc<Self>) -> Result<bool, Error> {
         let _sending = self.sending.lock().await;
         let begun = Instant::now();
-        let (entry, members) = {
+        let entry = {
             let mut state = self.state.lock();
             let Some(entry) = state.next_entry(self.clock.unix_ms()) else { return Ok(false) };
             state.sending_since = Some(begun);
-            (entry, std::mem::take(&mut state.waiting))
+            entry
         };
         // Before the entry, so that the bucket is never ahead of the inventory.
         if self.keeps_inventory() {
@@ -106,10 +105,8 @@ impl Shared {
         if state.held.is_long() {
             self.log_is_long.notify_one();
         }
-        let (took, bytes, queued) = (begun.elapsed(), entry.len, state.waiting);
-        let (writes, all_bytes, time) = state.sent;
-        state.sent = (writes + 1, all_bytes + bytes as u64, time + took);
-        state.regroup.record(EndedCycle { at: self.opened_at.elapsed(), took, bytes, members, queued });
+        let (writes, bytes, time) = state.sent;
+        state.sent = (writes + 1, bytes + entry.len as u64, time + begun.elapsed());
         self.promise(&mut state);
         Ok(true)
     }
@@ -132,17 +129,6 @@ impl Shared {
             self.send().await?;
         }
         Ok(())
-    }
-
-    /// Waits for the callers of the last entry, if they are likely to come back at once.
-    async fn wait_for_group(&self) {
-        let Some(wait) = self.state.lock().regroup.wait(self.opened_at.elapsed()) else { return };
-        let group = async {
-            while Some(self.state.lock().waiting) < wait.enough {
-                self.wake.notified().await;
-            }
-        };
-        _ = timeout(wait.time, group).await;
     }
 
     async fn wait_unless_urgent(&self, until: Instant) {
@@ -173,8 +159,7 @@ impl Shared {
             if self.state.lock().must_send() || Instant::now() >= latest {
                 self.wait_unless_urgent(earliest).await;
                 let begun = Instant::now();
-                self.wait_for_group().await;
-                latest = Instant::now() + LATEST;
+                latest = begun + LATEST;
                 let Ok(has_sent) = self.send().await else {
                     return tracing::error!(dir = %self.dir.display(), "this process no longer owns the directory");
                 };

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{clock::Clock, disk::Disk, internal::Regroup};
+use narad_core::{clock::Clock, disk::Disk};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use tokio::{
     sync::{Notify, Semaphore, watch},
@@ -59,7 +59,6 @@ pub(super) struct Shared {
     pub(super) log: Arc<SharedLog>,
     pub(super) heartbeat: Heartbeat,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) opened_at: Instant,
     pub(super) options: Options,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) state: Mutex<State>,
@@ -125,10 +124,6 @@ pub(super) struct State {
     pub(super) awaited: u64,
     /// The changes before this one do not wait for the write interval.
     pub(super) urgent: u64,
-    /// How many async calls wait for the next entry. Syncs do not count: their number
-    /// varies with the partitions, and each log keeps its own callers together.
-    pub(super) waiting: usize,
-    pub(super) regroup: Regroup,
     /// When the entry or the proof of ownership in flight was sent.
     pub(super) sending_since: Option<Instant>,
     /// How many entries were sent, their bytes, and how long they took.
@@ -199,7 +194,6 @@ impl Shared {
             dir,
             heartbeat,
             clock: Arc::clone(&options.clock),
-            opened_at: Instant::now(),
             options,
             runtime: tokio::runtime::Handle::current(),
             names: Mutex::default(),
@@ -417,7 +411,6 @@ impl Shared {
             let end = state.next;
             self.urge(state, end);
             if state.stored < end {
-                state.waiting += usize::from(state.sending.as_ref().is_none_or(|entry| entry.end < end));
                 self.demand(state, end);
             }
             end

@@ -2,7 +2,6 @@
 
 mod checkpoint;
 mod costs;
-mod grouping;
 mod hand_overs;
 mod histories;
 mod large_files;
@@ -11,6 +10,7 @@ mod losses;
 mod reading_ahead;
 mod rebuilds;
 mod scrubs;
+mod syncs;
 mod troubles;
 
 use std::{
