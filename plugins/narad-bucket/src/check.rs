@@ -5,12 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use object_store::{Error, ObjectStore, PutMode, path::Path};
-use tokio::time::Instant;
 
 use crate::{
     names::Names,
     refusal::{describe, is_lasting},
-    store,
+    store::{self, Store},
 };
 
 /// The number of concurrent attempts to create the same object.
@@ -65,7 +64,7 @@ pub async fn check_new_bucket(store: &dyn ObjectStore, prefix: &Path) -> Result<
     let check = Check::new(store, prefix)?;
     check.rights().await?;
     // The answer to a `HEAD` would not tell throttling from a refusal.
-    if store::read(store, &Names::new(prefix).session(1), deadline()).await?.is_some() {
+    if check.store.read(&Names::new(prefix).session(1)).await?.is_some() {
         return Ok(());
     }
     check.conditions().await
@@ -85,12 +84,8 @@ pub async fn check_conditions(store: &dyn ObjectStore, prefix: &Path) -> Result<
 
 /// One check, in a folder of its own.
 struct Check<'a> {
-    store: &'a dyn ObjectStore,
+    store: Store<'a>,
     folder: Path,
-}
-
-fn deadline() -> Instant {
-    Instant::now() + PATIENCE
 }
 
 /// Names the request that failed.
@@ -101,17 +96,14 @@ fn refused(action: &'static str) -> impl Fn(Error) -> Unfit {
 impl<'a> Check<'a> {
     fn new(store: &'a dyn ObjectStore, prefix: &Path) -> Result<Self, Error> {
         let folder = prefix.clone().join("check").join(format!("{:016x}", store::token()?));
-        Ok(Self { store, folder })
+        Ok(Self { store: Store::new(store, PATIENCE), folder })
     }
 
     async fn rights(&self) -> Result<(), Unfit> {
         let (store, name) = (self.store, self.folder.clone().join("rights"));
-        store::put(store, &name, &Bytes::from_static(b"1"), deadline()).await.map_err(refused("write"))?;
-        let (read, listed) = tokio::join!(
-            store::read(store, &name, deadline()),
-            store::list(store, &self.folder, None, PATIENCE)
-        );
-        let deleted = store::delete(store, vec![name], PATIENCE).await;
+        store.put(&name, &Bytes::from_static(b"1")).await.map_err(refused("write"))?;
+        let (read, listed) = tokio::join!(store.read(&name), store.list(&self.folder, None));
+        let deleted = store.delete(vec![name]).await;
         read.map_err(refused("read"))?;
         listed.map_err(refused("list"))?;
         deleted.map_err(refused("delete"))
@@ -119,8 +111,8 @@ impl<'a> Check<'a> {
 
     async fn size(&self) -> Result<(), Unfit> {
         let (name, content) = (self.folder.clone().join("large"), Bytes::from(vec![0; LARGE]));
-        let written = store::put(self.store, &name, &content, deadline()).await;
-        let deleted = store::delete(self.store, vec![name], PATIENCE).await;
+        let written = self.store.put(&name, &content).await;
+        let deleted = self.store.delete(vec![name]).await;
         written.map_err(refused("write large"))?;
         deleted.map_err(refused("delete"))
     }
@@ -128,16 +120,16 @@ impl<'a> Check<'a> {
     async fn conditions(&self) -> Result<(), Unfit> {
         let names = ["one", "race"].map(|name| self.folder.clone().join(name));
         let checked = self.create_twice(&names).await;
-        if let Err(error) = store::delete(self.store, names.into(), PATIENCE).await {
+        if let Err(error) = self.store.delete(names.into()).await {
             tracing::debug!(%error, folder = %self.folder, "an object of the check is left");
         }
         checked
     }
 
     async fn create_twice(&self, [one, race]: &[Path; 2]) -> Result<(), Unfit> {
-        store::create(self.store, one, &Bytes::from_static(b"first"), deadline()).await?;
+        self.store.create(one, &Bytes::from_static(b"first")).await?;
         // Some stores take only one write a second to a name.
-        if store::repeat(|| self.wins(one, 0), deadline()).await? {
+        if store::repeat(|| self.wins(one, 0), self.store.deadline()).await? {
             return Err(Unfit::Create { winners: 2 });
         }
         let racers = join_all((0..RACERS).map(|racer| store::within(RACE, self.wins(race, racer)))).await;
@@ -151,7 +143,7 @@ impl<'a> Check<'a> {
 
     /// Tries once to create an object. Returns false if the condition was not met.
     async fn wins(&self, name: &Path, content: usize) -> Result<bool, Error> {
-        match store::upload(self.store, name, &content.to_string().into(), PutMode::Create).await {
+        match self.store.upload(name, &content.to_string().into(), PutMode::Create).await {
             Ok(()) => Ok(true),
             Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(false),
             Err(error) => Err(error),

@@ -23,7 +23,7 @@ pub enum Error {
     Replaced,
     /// The store did not answer in time, or refused. If this was an append, the entry is not in the log and will not be.
     #[error("{}", describe(.0))]
-    Unavailable(#[source] object_store::Error),
+    Unavailable(#[from] object_store::Error),
     /// The store did not answer in time. The entry may be in the log, or may still get there.
     #[error("the entry at {at} was not confirmed: {}", describe(.source))]
     Unconfirmed {

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use narad_core::disk::{DirEntry, Disk, File, FileKind, Metadata, OpenMode};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, time::Instant};
+use tokio::runtime::Handle;
 
 use crate::{
     refusal::describe,
-    store::{self, Created},
+    store::{self, Created, Store},
 };
 
 /// The maximum size of an object. Larger files are split over several objects.
@@ -88,12 +88,16 @@ impl BackupFolder {
         Ok(object)
     }
 
+    fn store(&self) -> Store<'_> {
+        Store::new(&*self.store, PATIENCE)
+    }
+
     fn run<T>(&self, request: impl Future<Output = Result<T, object_store::Error>>) -> io::Result<T> {
         self.runtime.block_on(request).map_err(|error| io::Error::other(describe(&error)))
     }
 
     fn create(&self, path: &ObjectPath, content: &Bytes) -> io::Result<()> {
-        match self.run(store::create(&*self.store, path, content, deadline()))? {
+        match self.run(self.store().create(path, content))? {
             Created::Ours => Ok(()),
             Created::Other(_) => Err(io::ErrorKind::AlreadyExists.into()),
         }
@@ -110,7 +114,7 @@ impl BackupFolder {
     }
 
     fn read_part(&self, path: &ObjectPath, number: u64) -> io::Result<Option<Bytes>> {
-        let read = |name: &ObjectPath| self.run(store::read(&*self.store, name, deadline()));
+        let read = |name: &ObjectPath| self.run(self.store().read(name));
         let name = self.part(path, number);
         // Older backups have the later parts of a file under a name that was encoded twice.
         let older = ObjectPath::from(name.as_ref());
@@ -125,10 +129,6 @@ impl BackupFolder {
 fn with_suffix(path: &ObjectPath, suffix: &str) -> ObjectPath {
     let name = format!("{path}.{suffix}");
     ObjectPath::parse(&name).unwrap_or_else(|_| name.into())
-}
-
-fn deadline() -> Instant {
-    Instant::now() + PATIENCE
 }
 
 fn unsupported<T>() -> io::Result<T> {
@@ -160,7 +160,7 @@ impl Disk for BackupFolder {
         let folder = self.object(path)?;
         let depth = folder.parts().count();
         let (mut entries, mut seen) = (Vec::new(), HashSet::new());
-        for object in self.run(store::list(&*self.store, &folder, None, PATIENCE))?.keys() {
+        for object in self.run(self.store().list(&folder, None))?.keys() {
             let mut below = object.parts().skip(depth);
             let Some(name) = below.next() else { continue };
             let kind = if below.next().is_some() { FileKind::Directory } else { FileKind::File };
@@ -181,11 +181,11 @@ impl Disk for BackupFolder {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let object = self.object(path)?;
-        self.run(store::delete(&*self.store, vec![object], PATIENCE))
+        self.run(self.store().delete(vec![object]))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.run(store::delete(&*self.store, self.claim(path)?.into_iter().collect(), PATIENCE))
+        self.run(self.store().delete(self.claim(path)?.into_iter().collect()))
     }
 
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
@@ -229,7 +229,7 @@ impl NewFile {
         let path = self.folder.part(&self.path, content.part);
         let bytes = Bytes::copy_from_slice(&content.bytes);
         if content.created == Some(content.part) {
-            return self.folder.run(store::put(&*self.folder.store, &path, &bytes, deadline()));
+            return self.folder.run(self.folder.store().put(&path, &bytes));
         }
         // A late request of a backup that has failed must not replace an object of the next one.
         self.folder.create(&path, &bytes)?;

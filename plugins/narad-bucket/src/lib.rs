@@ -19,8 +19,8 @@
 //! log.append(b"first").await?;
 //!
 //! // The machine is lost. Another one goes on.
-//! let (new, mut entries) = SharedLog::take_over(bucket, &prefix, Options::default()).await?;
-//! assert_eq!(&entries.next().await.unwrap()?.payload[..], b"first");
+//! let (new, left) = SharedLog::take_over(bucket, &prefix, Options::default()).await?;
+//! assert_eq!(&left.entries[0].payload[..], b"first");
 //! assert!(log.append(b"too late").await.is_err());
 //! new.append(b"second").await?;
 //! # Ok(())
@@ -68,12 +68,11 @@ mod take_over;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-pub use crate::{
-    addresses::Addresses,
-    disk::{Opening, begin_hand_over, check_copy, finish_hand_over},
-};
+pub use addresses::Addresses;
 pub use check::{Unfit, check_conditions, check_new_bucket};
-pub use disk::{BucketDisk, BucketSnapshot, Figures, Local};
+pub use disk::{
+    BucketDisk, BucketSnapshot, Figures, Local, Opening, begin_hand_over, check_copy, finish_hand_over,
+};
 pub use entry::Entry;
 pub use error::Error;
 pub use folder::BackupFolder;

@@ -21,7 +21,7 @@ use crate::{
     loss::Loss,
     names::Names,
     refusal::describe,
-    store,
+    store::{self, Store},
     take_over::{Entries, Survey, TakeOver, list_log},
 };
 
@@ -32,6 +32,9 @@ pub(crate) const ENDED: &str = "ended";
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an append waits for the check for a newer session. After a timeout, the next append checks again.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The default of [`Options::patience`].
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The options of a [`SharedLog`]. Disks that are opened with clones of the same options share one limit of memory for writes.
 #[derive(Debug, Clone)]
@@ -64,7 +67,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             owner: String::new(),
-            patience: Duration::from_secs(10),
+            patience: PATIENCE,
             write_interval: Duration::ZERO,
             delays_only_commits: false,
             keep_local_bytes: 10 << 30,
@@ -146,14 +149,9 @@ impl SharedLog {
     }
 
     /// Like [`new`](Self::new), but the log refuses every entry and sends no heartbeat.
-    pub(crate) fn read_only(
-        store: Arc<dyn ObjectStore>,
-        names: Names,
-        session: u64,
-        patience: Duration,
-    ) -> Self {
+    pub(crate) fn read_only(store: Arc<dyn ObjectStore>, names: Names, session: u64) -> Self {
         let writer = Mutex::new(Writer { is_replaced: true, ..Writer::new() });
-        Self { writer, beats: Mutex::new(None), ..Self::new(store, names, session, patience) }
+        Self { writer, beats: Mutex::new(None), ..Self::new(store, names, session, PATIENCE) }
     }
 
     /// Takes over the log below `prefix` from its owner, or creates it. Also returns the entries that are still needed.
@@ -168,7 +166,7 @@ impl SharedLog {
         options: Options,
     ) -> Result<(Self, Entries), Error> {
         let names = Names::new(prefix);
-        let survey = Survey::of(&*store, &names, options.patience).await?;
+        let survey = Survey::of(Store::new(&*store, options.patience), &names).await?;
         let (log, mut take_over) = TakeOver::begin(store, names, survey, &options).await?;
         let entries = take_over.finish(&log).await?;
         Ok((log, entries))
@@ -227,7 +225,7 @@ impl SharedLog {
             None => return Ok(()),
         }
         let (path, content) = (self.names.heartbeat(self.session), beats.unwrap_or_default().to_string());
-        store::replace(&*self.store, &path, content.into()).await.map_err(Error::Unavailable)
+        self.store().replace(&path, content.into()).await.map_err(Error::Unavailable)
     }
 
     /// Ends this session, so that another process need not wait to take over. Nothing can be appended after that.
@@ -253,7 +251,7 @@ impl SharedLog {
         *beats = None;
         // Repeated, because some stores refuse a write that follows the last heartbeat within a second.
         let (path, content) = (self.names.heartbeat(self.session), Bytes::from_static(ENDED.as_bytes()));
-        store::put(&*self.store, &path, &content, self.deadline()).await.map_err(Error::Unavailable)
+        self.store().put(&path, &content).await.map_err(Error::Unavailable)
     }
 
     /// Deletes the entries before `needed`, in the logs of older owners too. Call it when everything in them is stored
@@ -286,8 +284,7 @@ impl SharedLog {
 
     /// Fails with `Replaced` if there is a newer session.
     pub(crate) async fn check_is_newest(&self) -> Result<(), Error> {
-        let successor = store::read(&*self.store, &self.successor(), self.deadline()).await;
-        if successor.map_err(Error::Unavailable)?.is_some() {
+        if self.store().read(&self.successor()).await?.is_some() {
             self.writer.lock().await.is_replaced = true;
             return Err(Error::Replaced);
         }
@@ -298,8 +295,7 @@ impl SharedLog {
     async fn hint(&self, needed: Position) {
         // In an older session, the position could lie behind the fence, which the next owner must see.
         if needed.session == self.session
-            && let Err(error) =
-                store::replace(&*self.store, &self.names.needed(), entry::encode(needed, None)).await
+            && let Err(error) = self.store().replace(&self.names.needed(), entry::encode(needed, None)).await
         {
             tracing::debug!(%error, "the first needed entry was not noted");
         }
@@ -308,11 +304,11 @@ impl SharedLog {
     /// Deletes the entries that were given up. The first call of a session also finds those that older owners have left.
     pub(crate) async fn delete_given_up(&self) -> Result<(), Error> {
         let Writer { given_up, deleted, .. } = *self.writer.lock().await;
-        let objects = list_log(&*self.store, &self.names, deleted, self.patience).await?;
+        let objects = list_log(self.store(), &self.names, deleted).await?;
         // Empty objects are fences. Without its fence, a paused owner could append again.
         let entries = objects.range(..given_up).filter(|(_, size)| **size > 0);
         let paths = entries.map(|(at, _)| self.names.entry(*at)).collect();
-        store::delete(&*self.store, paths, self.patience).await.map_err(Error::Unavailable)?;
+        self.store().delete(paths).await?;
         self.writer.lock().await.deleted = given_up;
         Ok(())
     }
@@ -326,8 +322,8 @@ impl SharedLog {
         self.writer.lock().await.is_replaced = true;
     }
 
-    pub(crate) fn deadline(&self) -> Instant {
-        Instant::now() + self.patience
+    pub(crate) fn store(&self) -> Store<'_> {
+        Store::new(&*self.store, self.patience)
     }
 
     /// The name of the session that replaces this one.
@@ -337,17 +333,17 @@ impl SharedLog {
 
     /// Returns true if there is a newer session, and false if the store does not answer.
     pub(crate) async fn has_successor(&self) -> bool {
-        store::exists(&*self.store, &self.successor()).await.unwrap_or(false)
+        self.store().exists(&self.successor()).await.unwrap_or(false)
     }
 
     /// Returns what a read has found of an object that must be there. A newer owner may have deleted it.
     pub(crate) async fn required(
         &self,
-        read: Result<Option<Bytes>, object_store::Error>,
+        found: Option<Bytes>,
         at: Position,
         reason: &'static str,
     ) -> Result<Bytes, Error> {
-        match read.map_err(Error::Unavailable)? {
+        match found {
             Some(content) => Ok(content),
             None => Err(self.unusable(at, reason).await),
         }
@@ -356,7 +352,7 @@ impl SharedLog {
     /// Returns the error for an object that is missing or damaged. A newer owner may have deleted it, and a late fence may
     /// be in its place. Only an answer shows that there is no such owner.
     pub(crate) async fn unusable(&self, at: Position, reason: &'static str) -> Error {
-        match store::read(&*self.store, &self.successor(), self.deadline()).await {
+        match self.store().read(&self.successor()).await {
             Ok(Some(_)) => Error::Replaced,
             Ok(None) => Error::Damaged { at, reason },
             Err(error) => Error::Unavailable(error),
@@ -370,7 +366,7 @@ impl SharedLog {
     }
 
     async fn write_content(&self, writer: &mut Writer, content: Bytes) -> Result<Position, Error> {
-        let deadline = self.deadline();
+        let deadline = self.store().deadline();
         if let Some(earlier) = writer.unconfirmed.clone() {
             self.fill_slot(writer, earlier, deadline).await.map_err(|error| match error {
                 Error::Unconfirmed { source, .. } => Error::Unavailable(source),
@@ -383,7 +379,7 @@ impl SharedLog {
     /// Writes the next slot, however long that takes. An operator can mend even a lasting refusal.
     async fn fill_slot_patiently(&self, writer: &mut Writer, content: Bytes) -> Result<Position, Error> {
         loop {
-            match self.fill_slot(writer, content.clone(), self.deadline()).await {
+            match self.fill_slot(writer, content.clone(), self.store().deadline()).await {
                 Err(error @ Error::Unconfirmed { .. }) => {
                     if error.is_lasting() {
                         sleep(store::LONGEST_PAUSE).await;

@@ -63,7 +63,7 @@ impl SharedLog {
 
     /// Returns true if the bucket has an object.
     pub(crate) async fn has(&self, path: &Path) -> Result<bool, object_store::Error> {
-        store::repeat(|| store::exists(&*self.store, path), self.deadline()).await
+        store::repeat(|| self.store().exists(path), self.store().deadline()).await
     }
 
     /// Returns one of these data objects that the bucket lacks.
@@ -98,7 +98,7 @@ impl SharedLog {
         };
         // Each attempt asks again, because the store can come back from an outage with an earlier state.
         let attempt = || async {
-            match tokio::join!(store::create_once(&*self.store, &path, content), self.has(&before)) {
+            match tokio::join!(self.store().create_once(&path, content), self.has(&before)) {
                 (Ok(Created::Ours), follows) => follows.map(Some),
                 (created, _) => created.map(|_| None),
             }
@@ -110,7 +110,7 @@ impl SharedLog {
             None => return Err(Error::Replaced),
         }
         let (own, successor) = (self.names.session(self.session), self.successor());
-        let found = tokio::try_join!(store::read(&*self.store, &own, self.deadline()), self.has(&successor));
+        let found = tokio::try_join!(self.store().read(&own), self.has(&successor));
         let (claim, has_successor) = found.map_err(unconfirmed)?;
         if claim.as_ref() != Some(&self.claim) {
             tracing::error!(
@@ -119,7 +119,7 @@ impl SharedLog {
             );
             self.is_forgotten.store(true, Ordering::Relaxed);
             // The entry would damage the log of the next session with this number.
-            _ = store::delete(&*self.store, vec![path], self.patience).await;
+            _ = self.store().delete(vec![path]).await;
             return Err(Error::Replaced);
         }
         if has_successor {
@@ -135,7 +135,7 @@ impl SharedLog {
     /// Returns an entry that the next owner needs and the bucket lacks.
     pub(crate) async fn missing_entry(&self) -> Result<Option<Path>, Error> {
         let Writer { needed, next, .. } = *self.writer.lock().await;
-        let mut objects = list_log(&*self.store, &self.names, needed, self.patience).await?;
+        let mut objects = list_log(self.store(), &self.names, needed).await?;
         // The next owner would put its fence there.
         let end = Position { session: self.session, slot: next };
         objects.retain(|at, _| *at < end);

@@ -1,11 +1,6 @@
 //! How far a session has got. A process that remembers this can tell a bucket that has gone back to an earlier state.
 
-use std::time::Duration;
-
-use object_store::ObjectStore;
-use tokio::time::Instant;
-
-use crate::{Error, Position, SharedLog, names::Names, store, take_over::list_log};
+use crate::{Error, Position, SharedLog, names::Names, store::Store, take_over::list_log};
 
 /// What one session has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,22 +18,20 @@ impl SharedLog {
 
 /// Returns true if the bucket has `session`, with at least this progress.
 pub(crate) async fn has_reached(
-    store: &dyn ObjectStore,
+    store: Store<'_>,
     names: &Names,
     session: u64,
     progress: Option<Progress>,
-    patience: Duration,
 ) -> Result<bool, Error> {
     let has_session = async {
-        let claim = store::read(store, &names.session(session), Instant::now() + patience).await;
-        let identity = claim.map_err(Error::Unavailable)?.map(|claim| crc32c::crc32c(&claim));
+        let identity = store.read(&names.session(session)).await?.map(|claim| crc32c::crc32c(&claim));
         Ok::<_, Error>(identity.is_some_and(|found| progress.is_none_or(|known| known.identity == found)))
     };
     let has_entries = async {
         let Some(slot) = progress.and_then(|known| known.entries.checked_sub(1)) else { return Ok(true) };
         let last = Position { session, slot };
         // An entry is deleted only when a later one, or the fence, is there.
-        let objects = list_log(store, names, last, patience).await?;
+        let objects = list_log(store, names, last).await?;
         Ok(objects.iter().any(|(at, size)| at.session == session && (*at > last || *size > 0)))
     };
     Ok(tokio::try_join!(has_session, has_entries)? == (true, true))

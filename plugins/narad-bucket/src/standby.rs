@@ -6,12 +6,16 @@ use bytes::Bytes;
 use object_store::{Error, ObjectStore, path::Path};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{heartbeat::BEAT, log::ENDED, names::Names, refusal::describe, store};
+use crate::{
+    heartbeat::BEAT,
+    log::{ENDED, PATIENCE},
+    names::Names,
+    refusal::describe,
+    store::Store,
+};
 
 /// How often to check the owner's heartbeat. Some stores take only one write a second to a name.
 const LOOK_INTERVAL: Duration = Duration::from_millis(1100);
-/// How long a read is retried.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What is known of the owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +37,7 @@ pub async fn wait_for_turn(
     silence: Duration,
     mut on_wait: impl FnMut(&str),
 ) {
+    let store = Store::new(store, PATIENCE);
     let names = Names::new(prefix);
     let mut seen: Option<Seen> = None;
     let (mut silent_for, mut looked_at, mut is_failing) = (Duration::ZERO, Instant::now(), false);
@@ -54,7 +59,7 @@ pub async fn wait_for_turn(
                 silent_for =
                     if is_same { silent_for + looked_at.elapsed().min(BEAT) } else { Duration::ZERO };
                 looked_at = Instant::now();
-                store::replace(store, &names.waiting(), Bytes::new()).await
+                store.replace(&names.waiting(), Bytes::new()).await
             }
             Err(error) => Err(error),
         };
@@ -81,33 +86,32 @@ pub async fn wait_for_turn(
 /// # Errors
 /// `Unavailable`.
 pub async fn last_owner(store: &dyn ObjectStore, prefix: &Path) -> Result<Option<String>, crate::Error> {
+    let store = Store::new(store, PATIENCE);
     let names = Names::new(prefix);
-    let newest = newest_session(store, &names, None, PATIENCE).await.map_err(crate::Error::Unavailable)?;
-    let Some(session) = newest else { return Ok(None) };
-    name_of(store, &names, session).await.map(Some).map_err(crate::Error::Unavailable)
+    let Some(session) = newest_session(store, &names, None).await? else { return Ok(None) };
+    Ok(Some(name_of(store, &names, session).await?))
 }
 
 /// Returns the newest session, or `None` if there was none yet. `known` is the newest one that was seen before.
-async fn look(store: &dyn ObjectStore, names: &Names, known: Option<u64>) -> Result<Option<Seen>, Error> {
-    let Some(session) = newest_session(store, names, known, PATIENCE).await? else { return Ok(None) };
-    let heartbeat = store::read(store, &names.heartbeat(session), Instant::now() + PATIENCE).await?;
+async fn look(store: Store<'_>, names: &Names, known: Option<u64>) -> Result<Option<Seen>, Error> {
+    let Some(session) = newest_session(store, names, known).await? else { return Ok(None) };
+    let heartbeat = store.read(&names.heartbeat(session)).await?;
     Ok(Some(Seen { session, heartbeat }))
 }
 
 /// Returns the number of the newest session. Lists only those after `known`, a session that exists.
 pub(crate) async fn newest_session(
-    store: &dyn ObjectStore,
+    store: Store<'_>,
     names: &Names,
     known: Option<u64>,
-    patience: Duration,
 ) -> Result<Option<u64>, Error> {
     let after = known.map(|known| names.session(known));
-    let sessions = store::list(store, &names.sessions(), after.as_ref(), patience).await?;
+    let sessions = store.list(&names.sessions(), after.as_ref()).await?;
     Ok(sessions.keys().filter_map(|path| names.session_of(path)).max().or(known))
 }
 
-async fn name_of(store: &dyn ObjectStore, names: &Names, session: u64) -> Result<String, Error> {
-    let content = store::read(store, &names.session(session), Instant::now() + PATIENCE).await?;
+async fn name_of(store: Store<'_>, names: &Names, session: u64) -> Result<String, Error> {
+    let content = store.read(&names.session(session)).await?;
     let text = String::from_utf8_lossy(&content.unwrap_or_default()).into_owned();
     Ok(text.split_once(' ').map_or("", |(_, name)| name.trim_end()).to_owned())
 }

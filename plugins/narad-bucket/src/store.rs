@@ -37,184 +37,168 @@ pub(crate) enum Created {
     Other(Bytes),
 }
 
-/// Creates an object, unless there is one of that name.
-///
-/// # Errors
-/// There was no answer until `deadline`. The object may be created, now or later.
-pub(crate) async fn create(
-    store: &dyn ObjectStore,
-    path: &Path,
-    content: &Bytes,
-    deadline: Instant,
-) -> Result<Created, Error> {
-    repeat(move || create_once(store, path, content), deadline).await
+/// An object store, and how long a request to it is retried.
+#[derive(Clone, Copy)]
+pub(crate) struct Store<'a> {
+    objects: &'a dyn ObjectStore,
+    patience: Duration,
 }
 
-/// Like [`create`], but tries once.
-pub(crate) async fn create_once(
-    store: &dyn ObjectStore,
-    path: &Path,
-    content: &Bytes,
-) -> Result<Created, Error> {
-    match upload(store, path, content, PutMode::Create).await {
-        Ok(()) => Ok(Created::Ours),
-        // Either the name is taken, perhaps by an earlier attempt, or two requests conflicted and both failed.
-        Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
-            match download(store, path, None).await? {
-                Some(found) if found == *content => Ok(Created::Ours),
-                Some(found) => Ok(Created::Other(found)),
-                None => Err(error),
+impl<'a> Store<'a> {
+    pub(crate) fn new(objects: &'a dyn ObjectStore, patience: Duration) -> Self {
+        Self { objects, patience }
+    }
+
+    /// Returns when a request that begins now is no longer retried.
+    pub(crate) fn deadline(self) -> Instant {
+        Instant::now() + self.patience
+    }
+
+    /// Creates an object, unless there is one of that name.
+    ///
+    /// # Errors
+    /// There was no answer in time. The object may be created, now or later.
+    pub(crate) async fn create(self, path: &Path, content: &Bytes) -> Result<Created, Error> {
+        repeat(move || self.create_once(path, content), self.deadline()).await
+    }
+
+    /// Like [`create`](Self::create), but tries once.
+    pub(crate) async fn create_once(self, path: &Path, content: &Bytes) -> Result<Created, Error> {
+        match self.upload(path, content, PutMode::Create).await {
+            Ok(()) => Ok(Created::Ours),
+            // Either the name is taken, perhaps by an earlier attempt, or two requests conflicted and both failed.
+            Err(error @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
+                match self.download(path, None).await? {
+                    Some(found) if found == *content => Ok(Created::Ours),
+                    Some(found) => Ok(Created::Other(found)),
+                    None => Err(error),
+                }
             }
+            Err(error) => Err(error),
         }
-        Err(error) => Err(error),
     }
-}
 
-/// Creates or replaces an object. Tries once.
-pub(crate) async fn replace(store: &dyn ObjectStore, path: &Path, content: Bytes) -> Result<(), Error> {
-    upload(store, path, &content, PutMode::Overwrite).await
-}
+    /// Creates or replaces an object. Tries once.
+    pub(crate) async fn replace(self, path: &Path, content: Bytes) -> Result<(), Error> {
+        self.upload(path, &content, PutMode::Overwrite).await
+    }
 
-/// Creates or replaces an object.
-///
-/// # Errors
-/// There was no answer until `deadline`.
-pub(crate) async fn put(
-    store: &dyn ObjectStore,
-    path: &Path,
-    content: &Bytes,
-    deadline: Instant,
-) -> Result<(), Error> {
-    repeat(move || upload(store, path, content, PutMode::Overwrite), deadline).await
-}
+    /// Creates or replaces an object.
+    ///
+    /// # Errors
+    /// There was no answer in time.
+    pub(crate) async fn put(self, path: &Path, content: &Bytes) -> Result<(), Error> {
+        repeat(move || self.upload(path, content, PutMode::Overwrite), self.deadline()).await
+    }
 
-/// Returns an object's content, or `None` if there is none of that name.
-pub(crate) async fn read(
-    store: &dyn ObjectStore,
-    path: &Path,
-    deadline: Instant,
-) -> Result<Option<Bytes>, Error> {
-    repeat(move || download(store, path, None), deadline).await
-}
+    /// Returns an object's content, or `None` if there is none of that name.
+    pub(crate) async fn read(self, path: &Path) -> Result<Option<Bytes>, Error> {
+        repeat(move || self.download(path, None), self.deadline()).await
+    }
 
-/// Returns a part of an object, or `None` if there is none of that name.
-pub(crate) async fn read_range(
-    store: &dyn ObjectStore,
-    path: &Path,
-    range: Range<u64>,
-    deadline: Instant,
-) -> Result<Option<Bytes>, Error> {
-    repeat(|| download(store, path, Some(range.clone())), deadline).await
-}
+    /// Returns a part of an object, or `None` if there is none of that name.
+    pub(crate) async fn read_range(self, path: &Path, range: Range<u64>) -> Result<Option<Bytes>, Error> {
+        repeat(|| self.download(path, Some(range.clone())), self.deadline()).await
+    }
 
-/// Returns the names and sizes of the objects in a folder whose names come after `after`. Goes on from the last page
-/// after a failure.
-///
-/// # Errors
-/// No new page came for `patience`.
-pub(crate) async fn list(
-    store: &dyn ObjectStore,
-    folder: &Path,
-    after: Option<&Path>,
-    patience: Duration,
-) -> Result<BTreeMap<Path, u64>, Error> {
-    let mut found = BTreeMap::new();
-    // S3 Express lists in any order. Such a listing can only begin again.
-    let mut is_sorted = true;
-    let mut retries = Retries::until(Instant::now() + patience);
-    loop {
-        let mut last: Option<Path> = None;
-        let mut objects = match found.keys().next_back().filter(|_| is_sorted).or(after) {
-            Some(after) => store.list_with_offset(Some(folder), after),
-            None => store.list(Some(folder)),
-        };
-        let error = loop {
-            let object = match within(PAGE, objects.try_next()).await {
-                Ok(Some(object)) => object,
-                Ok(None) => return Ok(found),
-                Err(error) => break error,
+    /// Returns the names and sizes of the objects in a folder whose names come after `after`. Goes on from the last page
+    /// after a failure.
+    ///
+    /// # Errors
+    /// No new page came within the patience.
+    pub(crate) async fn list(
+        self,
+        folder: &Path,
+        after: Option<&Path>,
+    ) -> Result<BTreeMap<Path, u64>, Error> {
+        let mut found = BTreeMap::new();
+        // S3 Express lists in any order. Such a listing can only begin again.
+        let mut is_sorted = true;
+        let mut retries = Retries::until(self.deadline());
+        loop {
+            let mut last: Option<Path> = None;
+            let mut objects = match found.keys().next_back().filter(|_| is_sorted).or(after) {
+                Some(after) => self.objects.list_with_offset(Some(folder), after),
+                None => self.objects.list(Some(folder)),
             };
-            is_sorted &= last.replace(object.location.clone()).is_none_or(|last| last < object.location);
-            // Some stores ignore where a listing is to begin.
-            let is_wanted = after.is_none_or(|after| object.location > *after);
-            if is_wanted && found.insert(object.location, object.size).is_none() {
-                retries = Retries::until(Instant::now() + patience);
-            }
-        };
-        retries.pause(error).await?;
-    }
-}
-
-/// Deletes objects. It is no error if one is already gone.
-///
-/// # Errors
-/// No object was deleted for `patience`.
-pub(crate) async fn delete(
-    store: &dyn ObjectStore,
-    paths: Vec<Path>,
-    patience: Duration,
-) -> Result<(), Error> {
-    let mut left = BTreeSet::from_iter(paths);
-    let mut retries = Retries::until(Instant::now() + patience);
-    while !left.is_empty() {
-        let mut deleted = store.delete_stream(stream::iter(left.clone()).map(Ok).boxed());
-        let mut failure = None;
-        while let Some(answer) = timeout(PAGE, deleted.next()).await.map_err(|_| late())? {
-            let gone = match answer {
-                Ok(path) => path,
-                Err(Error::NotFound { path, .. }) => Path::parse(&path).unwrap_or_else(|_| path.into()),
-                Err(error) if is_lasting(&error) => return Err(error),
-                Err(error) => {
-                    failure = Some(error);
-                    continue;
+            let error = loop {
+                let object = match within(PAGE, objects.try_next()).await {
+                    Ok(Some(object)) => object,
+                    Ok(None) => return Ok(found),
+                    Err(error) => break error,
+                };
+                is_sorted &= last.replace(object.location.clone()).is_none_or(|last| last < object.location);
+                // Some stores ignore where a listing is to begin.
+                let is_wanted = after.is_none_or(|after| object.location > *after);
+                if is_wanted && found.insert(object.location, object.size).is_none() {
+                    retries = Retries::until(self.deadline());
                 }
             };
-            if left.remove(&gone) {
-                retries = Retries::until(Instant::now() + patience);
-            }
+            retries.pause(error).await?;
         }
-        let Some(error) = failure else { break };
-        retries.pause(error).await?;
     }
-    Ok(())
-}
 
-/// Returns true if there is an object of that name. Asks once.
-pub(crate) async fn exists(store: &dyn ObjectStore, path: &Path) -> Result<bool, Error> {
-    match within(ATTEMPT, store.get_opts(path, GetOptions::new().with_head(true))).await {
-        Ok(_) => Ok(true),
-        Err(Error::NotFound { .. }) => Ok(false),
-        Err(error) => Err(error),
+    /// Deletes objects. It is no error if one is already gone.
+    ///
+    /// # Errors
+    /// No object was deleted within the patience.
+    pub(crate) async fn delete(self, paths: Vec<Path>) -> Result<(), Error> {
+        let mut left = BTreeSet::from_iter(paths);
+        let mut retries = Retries::until(self.deadline());
+        while !left.is_empty() {
+            let mut deleted = self.objects.delete_stream(stream::iter(left.clone()).map(Ok).boxed());
+            let mut failure = None;
+            while let Some(answer) = timeout(PAGE, deleted.next()).await.map_err(|_| late())? {
+                let gone = match answer {
+                    Ok(path) => path,
+                    Err(Error::NotFound { path, .. }) => Path::parse(&path).unwrap_or_else(|_| path.into()),
+                    Err(error) if is_lasting(&error) => return Err(error),
+                    Err(error) => {
+                        failure = Some(error);
+                        continue;
+                    }
+                };
+                if left.remove(&gone) {
+                    retries = Retries::until(self.deadline());
+                }
+            }
+            let Some(error) = failure else { break };
+            retries.pause(error).await?;
+        }
+        Ok(())
     }
-}
 
-/// Sends one write.
-pub(crate) async fn upload(
-    store: &dyn ObjectStore,
-    path: &Path,
-    content: &Bytes,
-    mode: PutMode,
-) -> Result<(), Error> {
-    let time = ATTEMPT + Duration::from_millis(content.len() as u64 / SLOW_NETWORK);
-    within(time, store.put_opts(path, content.clone().into(), PutOptions::from(mode))).await.map(drop)
-}
-
-/// Sends one read. It may take any time, as long as bytes keep coming.
-async fn download(
-    store: &dyn ObjectStore,
-    path: &Path,
-    range: Option<Range<u64>>,
-) -> Result<Option<Bytes>, Error> {
-    let found = match within(ATTEMPT, store.get_opts(path, GetOptions::new().with_range(range))).await {
-        Err(Error::NotFound { .. }) => return Ok(None),
-        found => found?,
-    };
-    let len = found.range.end.saturating_sub(found.range.start).min(MOST_RESERVED);
-    let (mut body, mut content) = (found.into_stream(), Vec::with_capacity(len as usize));
-    while let Some(chunk) = within(ATTEMPT, body.try_next()).await? {
-        content.extend_from_slice(&chunk);
+    /// Returns true if there is an object of that name. Asks once.
+    pub(crate) async fn exists(self, path: &Path) -> Result<bool, Error> {
+        match within(ATTEMPT, self.objects.get_opts(path, GetOptions::new().with_head(true))).await {
+            Ok(_) => Ok(true),
+            Err(Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
-    Ok(Some(content.into()))
+
+    /// Sends one write.
+    pub(crate) async fn upload(self, path: &Path, content: &Bytes, mode: PutMode) -> Result<(), Error> {
+        let time = ATTEMPT + Duration::from_millis(content.len() as u64 / SLOW_NETWORK);
+        within(time, self.objects.put_opts(path, content.clone().into(), PutOptions::from(mode)))
+            .await
+            .map(drop)
+    }
+
+    /// Sends one read. It may take any time, as long as bytes keep coming.
+    async fn download(self, path: &Path, range: Option<Range<u64>>) -> Result<Option<Bytes>, Error> {
+        let found =
+            match within(ATTEMPT, self.objects.get_opts(path, GetOptions::new().with_range(range))).await {
+                Err(Error::NotFound { .. }) => return Ok(None),
+                found => found?,
+            };
+        let len = found.range.end.saturating_sub(found.range.start).min(MOST_RESERVED);
+        let (mut body, mut content) = (found.into_stream(), Vec::with_capacity(len as usize));
+        while let Some(chunk) = within(ATTEMPT, body.try_next()).await? {
+            content.extend_from_slice(&chunk);
+        }
+        Ok(Some(content.into()))
+    }
 }
 
 pub(crate) async fn within<T>(

@@ -1,45 +1,31 @@
 //! Takes a log over: begins a session, ends the logs of older ones, and finds the entries that are still needed.
 
-use std::{collections::BTreeMap, fmt, future::ready, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream, stream::BoxStream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
-use tokio::time::Instant;
 
 use crate::{
     Entry, Error, Options, Position, SharedLog, entry,
     error::MISSING_ENTRY,
+    log::PATIENCE,
     names::Names,
     standby::newest_session,
-    store::{self, Created},
+    store::{self, Created, Store},
 };
 
 /// The number of entries to read concurrently.
 const READS: usize = 64;
 
-/// The entries that older owners have left, oldest first.
+/// What older owners have left.
+#[derive(Debug)]
+#[non_exhaustive]
 pub struct Entries {
-    needed: Position,
-    entries: BoxStream<'static, Result<Entry, Error>>,
-}
-
-impl fmt::Debug for Entries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Entries").field("needed", &self.needed).finish_non_exhaustive()
-    }
-}
-
-impl Entries {
     /// The position of the first entry that is still needed, as last passed to [`SharedLog::trim`].
-    pub fn needed(&self) -> Position {
-        self.needed
-    }
-
-    /// Returns the next entry, or `None` after the last one.
-    pub async fn next(&mut self) -> Option<Result<Entry, Error>> {
-        self.entries.next().await
-    }
+    pub needed: Position,
+    /// The entries from there on, oldest first.
+    pub entries: Vec<Entry>,
 }
 
 /// The objects of the log: their positions and sizes.
@@ -65,33 +51,24 @@ pub(crate) struct TakeOver {
 }
 
 /// Lists the objects of the log from `first` on.
-pub(crate) async fn list_log(
-    store: &dyn ObjectStore,
-    names: &Names,
-    first: Position,
-    patience: Duration,
-) -> Result<Objects, Error> {
+pub(crate) async fn list_log(store: Store<'_>, names: &Names, first: Position) -> Result<Objects, Error> {
     let after = (first != Position::default()).then(|| names.before_entry(first));
-    let listed = store::list(store, &names.entries(), after.as_ref(), patience).await;
+    let listed = store.list(&names.entries(), after.as_ref()).await?;
     let object = |(path, size)| Some((names.position_of(&path)?, size));
-    Ok(listed.map_err(Error::Unavailable)?.into_iter().filter_map(object).collect())
+    Ok(listed.into_iter().filter_map(object).collect())
 }
 
 /// Returns a position before which no entry is needed.
-async fn first_needed(store: &dyn ObjectStore, names: &Names, patience: Duration) -> Result<Position, Error> {
-    let hint = store::read(store, &names.needed(), Instant::now() + patience).await;
-    let hint = hint.map_err(Error::Unavailable)?.and_then(|hint| entry::decode(&hint).ok());
+async fn first_needed(store: Store<'_>, names: &Names) -> Result<Position, Error> {
+    let hint = store.read(&names.needed()).await?.and_then(|hint| entry::decode(&hint).ok());
     Ok(hint.map(|(needed, _)| needed).unwrap_or_default())
 }
 
 /// Reads the log as the next owner would find it, and writes nothing. The log that it returns accepts no entries.
-pub(crate) async fn look(
-    store: Arc<dyn ObjectStore>,
-    names: Names,
-    Options { patience, .. }: Options,
-) -> Result<(SharedLog, Entries), Error> {
-    let first = first_needed(&*store, &names, patience).await?;
-    let mut objects = list_log(&*store, &names, first, patience).await?;
+pub(crate) async fn look(bucket: Arc<dyn ObjectStore>, names: Names) -> Result<(SharedLog, Entries), Error> {
+    let store = Store::new(&*bucket, PATIENCE);
+    let first = first_needed(store, &names).await?;
+    let mut objects = list_log(store, &names, first).await?;
     let mut session = 1;
     if let Some((&last, &size)) = objects.last_key_value() {
         if size > 0 {
@@ -100,25 +77,19 @@ pub(crate) async fn look(
         }
         session = last.session.saturating_add(1);
     }
-    let log = SharedLog::read_only(store, names, session, patience);
+    let log = SharedLog::read_only(bucket, names, session);
     let entries = log.entries(&objects, first).await?;
     Ok((log, entries))
 }
 
 impl Survey {
     /// Lists the log, and writes nothing. So a process that cannot list it stops no owner.
-    pub(crate) async fn of(
-        store: &dyn ObjectStore,
-        names: &Names,
-        patience: Duration,
-    ) -> Result<Self, Error> {
-        let first = first_needed(store, names, patience).await?;
+    pub(crate) async fn of(store: Store<'_>, names: &Names) -> Result<Self, Error> {
+        let first = first_needed(store, names).await?;
         let known = Some(first.session).filter(|session| *session > 0);
-        let (objects, newest) = tokio::join!(
-            list_log(store, names, first, patience),
-            newest_session(store, names, known, patience)
-        );
-        let (objects, newest) = (objects?, newest.map_err(Error::Unavailable)?);
+        let (objects, newest) =
+            tokio::join!(list_log(store, names, first), newest_session(store, names, known));
+        let (objects, newest) = (objects?, newest?);
         // If the bucket has lost the object of a session, its number must not be used again.
         let newest = newest.max(objects.keys().next_back().map(|last| last.session));
         Ok(Self { objects, first, session: newest.map_or(1, |newest| newest.saturating_add(1)) })
@@ -134,15 +105,12 @@ impl TakeOver {
         Survey { objects, first, session }: Survey,
         Options { owner, patience, .. }: &Options,
     ) -> Result<(SharedLog, Self), Error> {
-        let patience = *patience;
         // The random number distinguishes this process from another one with the same name.
-        let content = Bytes::from(format!("{:016x} {owner}\n", store::token().map_err(Error::Unavailable)?));
-        let created =
-            store::create(&*store, &names.session(session), &content, Instant::now() + patience).await;
-        if created.map_err(Error::Unavailable)? != Created::Ours {
+        let claim = Bytes::from(format!("{:016x} {owner}\n", store::token()?));
+        let log = SharedLog { claim, ..SharedLog::new(store, names, session, *patience) };
+        if log.store().create(&log.names.session(session), &log.claim).await? != Created::Ours {
             return Err(Error::Replaced);
         }
-        let log = SharedLog { claim: content, ..SharedLog::new(store, names, session, patience) };
         Ok((log, Self { objects, first }))
     }
 
@@ -160,7 +128,6 @@ impl TakeOver {
 
     /// Puts a fence behind the last entry of an older session. Its owner can append nothing after that.
     async fn end_log(&mut self, log: &SharedLog, older: u64) -> Result<(), Error> {
-        let SharedLog { store, names, patience, .. } = log;
         let free_slot = |objects: &Objects| match last_of(objects, older) {
             Some((_, 0)) => None,
             Some((last, _)) => Some(Position { slot: last.slot.saturating_add(1), ..last }),
@@ -169,10 +136,9 @@ impl TakeOver {
         // The old owner may keep winning the next slot until it notices the newer session.
         while let Some(from) = free_slot(&self.objects) {
             // Only a listing that began after this session shows a slot that no trim has freed or will free.
-            self.objects.extend(list_log(&**store, names, from, *patience).await?);
+            self.objects.extend(list_log(log.store(), &log.names, from).await?);
             let Some(at) = free_slot(&self.objects) else { break };
-            let created = store::create(&**store, &names.entry(at), &Bytes::new(), log.deadline()).await;
-            let size = match created.map_err(Error::Unavailable)? {
+            let size = match log.store().create(&log.names.entry(at), &Bytes::new()).await? {
                 Created::Ours => 0,
                 Created::Other(entry) => entry.len() as u64,
             };
@@ -223,20 +189,12 @@ impl SharedLog {
             Ok(positions) => positions,
             Err(at) => return Err(self.unusable(at, MISSING_ENTRY).await),
         };
-        // The stream outlives this call, so it needs a log of its own.
-        let reader =
-            Self::read_only(Arc::clone(&self.store), self.names.clone(), self.session, self.patience);
-        let reader = Arc::new(reader);
-        let read = move |at: Position| {
-            let reader = Arc::clone(&reader);
-            async move {
-                let read = reader.read_entry(at).await;
-                // A mark has no payload, and is left out.
-                read.map(|(_, payload)| payload.map(|payload| Entry { at, payload })).transpose()
-            }
+        let read = |at: Position| async move {
+            // A mark has no payload, and is left out.
+            self.read_entry(at).await.map(|(_, payload)| payload.map(|payload| Entry { at, payload }))
         };
-        let entries = stream::iter(positions).map(read).buffered(READS).filter_map(ready).boxed();
-        Ok(Entries { needed, entries })
+        let found: Vec<_> = stream::iter(positions).map(read).buffered(READS).try_collect().await?;
+        Ok(Entries { needed, entries: found.into_iter().flatten().collect() })
     }
 
     /// Returns the first entry that is still needed. The last entry says which one that is.
@@ -250,7 +208,7 @@ impl SharedLog {
 
     /// Returns the first entry that was still needed when this one was written, and its payload.
     async fn read_entry(&self, at: Position) -> Result<(Position, Option<Bytes>), Error> {
-        let read = store::read(&*self.store, &self.names.entry(at), self.deadline()).await;
+        let read = self.store().read(&self.names.entry(at)).await?;
         let content = self.required(read, at, MISSING_ENTRY).await?;
         match entry::decode(&content) {
             Ok(decoded) => Ok(decoded),

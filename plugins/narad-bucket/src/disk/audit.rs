@@ -64,9 +64,8 @@ impl Shared {
         let (log, names) = (&self.log, &self.log.names);
         let used = self.state.lock().used_objects();
         let needed = self.objects.lock().needed_checkpoints.clone();
-        let list = async |folder: Path| store::list(&*log.store, &folder, None, log.patience).await;
-        let listed = tokio::try_join!(list(names.all_data()), list(names.checkpoints()));
-        let (data, checkpoints) = listed.map_err(Error::Unavailable)?;
+        let list = async |folder: Path| log.store().list(&folder, None).await;
+        let (data, checkpoints) = tokio::try_join!(list(names.all_data()), list(names.checkpoints()))?;
         let data: HashMap<_, _> =
             data.iter().filter_map(|(path, size)| Some((names.data_of(path)?, *size))).collect();
         let checkpoints: HashSet<_> =
@@ -93,7 +92,7 @@ impl Shared {
         }
         for (session, content) in sessions {
             let name = log.names.session(session);
-            if !log.has(&name).await.map_err(Error::Unavailable)? {
+            if !log.has(&name).await? {
                 missing.push((name, content));
             }
         }
@@ -129,8 +128,7 @@ impl Shared {
         self.prove_ownership().await?;
         let loss = self.log.loss();
         for (name, content) in self.missing_sessions().await? {
-            let created = store::create(&*self.log.store, &name, &content, self.log.deadline()).await;
-            created.map_err(Error::Unavailable)?;
+            self.log.store().create(&name, &content).await?;
         }
         self.missing_content().await?;
         let mut objects = self.objects.lock();

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use narad_core::disk::OpenMode;
-use object_store::PutPayload;
+use object_store::{PutPayload, path::Path};
 use prost::Message;
 
 use super::{
@@ -26,10 +26,7 @@ use super::{
     state::Shared,
     tree::{FileState, Tree},
 };
-use crate::{
-    Error, Position,
-    store::{self, Created},
-};
+use crate::{Error, Position, store::Created};
 
 /// The number of objects that are uploaded at the same time.
 const UPLOADS: usize = 4;
@@ -261,14 +258,8 @@ impl Shared {
         Ok(assemble(&part.range, spans))
     }
 
-    async fn create(
-        &self,
-        path: &object_store::path::Path,
-        at: Position,
-        content: &Bytes,
-    ) -> Result<(), Error> {
-        let created = store::create(&*self.log.store, path, content, self.log.deadline()).await;
-        if created.map_err(Error::Unavailable)? != Created::Ours {
+    async fn create(&self, path: &Path, at: Position, content: &Bytes) -> Result<(), Error> {
+        if self.log.store().create(path, content).await? != Created::Ours {
             return Err(Error::Damaged { at, reason: "has other content than was written" });
         }
         self.objects.lock().written_bytes += content.len() as u64;

@@ -10,7 +10,11 @@ use super::{
     extents::Extent,
     piece::{Piece, Span, index},
 };
-use crate::{Position, SharedLog, refusal::describe, store};
+use crate::{
+    Position, SharedLog,
+    refusal::describe,
+    store::{ATTEMPT, Store},
+};
 
 /// The number of requests of one read that run at the same time.
 const READS: usize = 16;
@@ -100,13 +104,12 @@ impl SharedLog {
         {
             return Err(io::Error::new(io::ErrorKind::HostUnreachable, reason.clone()));
         }
-        let (kind, reason) =
-            match store::read_range(&*self.store, &path, range, Instant::now() + store::ATTEMPT).await {
-                Ok(Some(content)) if content.len() as u64 == len => return Ok(content),
-                Ok(Some(_)) => (io::ErrorKind::UnexpectedEof, format!("{path} is too short")),
-                Ok(None) => (io::ErrorKind::StaleNetworkFileHandle, format!("{path} is missing")),
-                Err(error) => (io::ErrorKind::HostUnreachable, describe(&error)),
-            };
+        let (kind, reason) = match Store::new(&*self.store, ATTEMPT).read_range(&path, range).await {
+            Ok(Some(content)) if content.len() as u64 == len => return Ok(content),
+            Ok(Some(_)) => (io::ErrorKind::UnexpectedEof, format!("{path} is too short")),
+            Ok(None) => (io::ErrorKind::StaleNetworkFileHandle, format!("{path} is missing")),
+            Err(error) => (io::ErrorKind::HostUnreachable, describe(&error)),
+        };
         if kind == io::ErrorKind::HostUnreachable {
             *self.unanswered_read.lock() = Some((Instant::now(), reason.clone()));
         }

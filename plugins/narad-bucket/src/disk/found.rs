@@ -13,7 +13,7 @@ use super::{
     piece::{Piece, Span},
     tree::{FileState, Origin, SMALL, Tree},
 };
-use crate::{Entries, Error, Position, SharedLog, error::MISSING_DATA, store};
+use crate::{Entries, Error, Position, SharedLog, error::MISSING_DATA};
 
 /// The number of objects to read concurrently.
 const READS: usize = 32;
@@ -35,10 +35,9 @@ pub(super) struct Found {
 }
 
 impl Found {
-    pub(super) async fn read(log: &SharedLog, mut entries: Entries) -> Result<Self, Error> {
+    pub(super) async fn read(log: &SharedLog, left: Entries) -> Result<Self, Error> {
         let (mut found, mut read) = (Self::default(), Vec::new());
-        while let Some(entry) = entries.next().await {
-            let entry = entry?;
+        for entry in left.entries {
             let changes = Changes::decode(entry.payload.clone());
             let changes =
                 changes.map_err(|_| Error::Damaged { at: entry.at, reason: "is of another format" })?;
@@ -89,7 +88,7 @@ impl Found {
         let files = self.tree.files().filter(|(_, file)| !file.is_segment());
         let large = files.flat_map(|(_, file)| file.extents.pieces()).filter(|piece| piece.len() >= SMALL);
         let objects = large.map(|piece| piece.object).collect();
-        match log.missing_data(objects).await.map_err(Error::Unavailable)? {
+        match log.missing_data(objects).await? {
             Some(object) => Err(log.unusable(object, MISSING_DATA).await),
             None => Ok(()),
         }
@@ -129,7 +128,7 @@ async fn load(log: &SharedLog, object: Position, pieces: Vec<&Piece>) -> Result<
     let Some(all) = ranges().reduce(|all, one| all.start.min(one.start)..all.end.max(one.end)) else {
         return Ok(());
     };
-    let read = store::read_range(&*log.store, &log.names.data(object), all.clone(), log.deadline()).await;
+    let read = log.store().read_range(&log.names.data(object), all.clone()).await?;
     let found = Span { at: all.start, bytes: log.required(read, object, MISSING_DATA).await? };
     for (piece, range) in pieces.iter().zip(ranges()) {
         // A piece that fails its check is read again when it is used.

@@ -86,18 +86,6 @@ impl Drop for BucketDisk {
 }
 
 impl BucketDisk {
-    /// Checks that a local directory can be a copy of a bucket, or that the bucket is new. Changes nothing.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub async fn check(
-        local: &Local,
-        store: &dyn ObjectStore,
-        prefix: &object_store::path::Path,
-    ) -> Result<(), Error> {
-        restore::check(local, store, prefix).await
-    }
-
     /// Takes the directory over from its owner, if it has one, and brings the local copy up to date. If the bucket has
     /// nothing below `prefix`, the content of the local directory goes there first. So it does if the bucket has lost an
     /// object, and the directory is a complete copy from the last owner, written since the machine started.
@@ -347,8 +335,7 @@ impl Replica for BucketDisk {
         Box::pin(async {
             let log = &self.shared.log;
             // A new owner creates its session before it changes anything else.
-            let successor = crate::store::read(&*log.store, &log.successor(), log.deadline()).await;
-            Ok(successor.map_err(io::Error::other)?.is_some())
+            Ok(log.store().read(&log.successor()).await.map_err(io::Error::other)?.is_some())
         })
     }
 

@@ -14,7 +14,7 @@ use super::{
     piece::Piece,
     tree::{FileState, Name, Tree},
 };
-use crate::{Error, Position, SharedLog, entry, error::MISSING_CHECKPOINT, store};
+use crate::{Error, Position, SharedLog, entry, error::MISSING_CHECKPOINT};
 
 /// The first byte of a checkpoint that has a base. No message begins with it, so a program that knows no bases refuses
 /// the checkpoint and does not take it for the whole directory.
@@ -178,7 +178,7 @@ pub(super) async fn read(log: &SharedLog, at: Position) -> Result<(Tree, u64, Ve
 
 async fn read_one(log: &SharedLog, at: Position) -> Result<Manifest, Error> {
     let damaged = |reason| Error::Damaged { at, reason };
-    let read = store::read(&*log.store, &log.names.checkpoint(at), log.deadline()).await;
+    let read = log.store().read(&log.names.checkpoint(at)).await?;
     let content = log.required(read, at, MISSING_CHECKPOINT).await?;
     let (_, payload) = entry::decode(&content).map_err(damaged)?;
     let payload = payload.ok_or_else(|| damaged("has no content"))?;

@@ -6,12 +6,9 @@
 //!
 //! The file is locked as long as the directory is open.
 
-use std::{io, path::Path};
+use std::io;
 
-use narad_core::{
-    disk::{Disk, File},
-    internal::FileExt,
-};
+use narad_core::{disk::File, internal::FileExt};
 
 use super::inventory::Inventory;
 use crate::progress::Progress;
@@ -57,11 +54,6 @@ impl NoteFile {
             None => self.file.set_len(at),
         }
     }
-}
-
-/// Locks the directory.
-pub(super) fn lock(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn File>> {
-    disk.lock(&dir.join(NAME))
 }
 
 /// Parses the file. Returns `None` if it is empty, and `InvalidData` if its first line is damaged.

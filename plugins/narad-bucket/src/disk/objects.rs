@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use object_store::path::Path;
 
 use super::{manifest::Base, plan, state::Shared, tree::Tree};
-use crate::{Error, Position, names::Names, store};
+use crate::{Error, Position, names::Names};
 
 /// The most objects that one round of a clean-up deletes.
 const DELETES: usize = 10_000;
@@ -126,9 +126,7 @@ impl Shared {
             if paths.is_empty() {
                 break;
             }
-            store::delete(&*self.log.store, paths.clone(), self.log.patience)
-                .await
-                .map_err(Error::Unavailable)?;
+            self.log.store().delete(paths.clone()).await?;
             let garbage = &mut self.objects.lock().garbage;
             paths.iter().for_each(|path| _ = garbage.remove(path));
         }

@@ -23,7 +23,7 @@ use super::{
     reconcile::walk_all,
     tree::{FileState, Name, Tree, is_index},
 };
-use crate::{Error, Position, SharedLog, entry, error::MISSING_ENTRY, store, take_over::list_log};
+use crate::{Error, Position, SharedLog, entry, error::MISSING_ENTRY, take_over::list_log};
 
 /// The number of entries to read concurrently.
 const READS: usize = 64;
@@ -64,7 +64,7 @@ pub(super) async fn read(log: &SharedLog, local: &Local, note: &Note, loss: &Err
     if inventory.boot != boot {
         return Err(refused("the machine has restarted, so its files may lack their last writes"));
     }
-    let objects = list_log(&*log.store, &log.names, Position::default(), log.patience).await?;
+    let objects = list_log(log.store(), &log.names, Position::default()).await?;
     log.check_is_newest().await?;
     // A session that never wrote, such as a start that refused, has only a fence in its first slot.
     if objects.iter().any(|(at, size)| at.session > note.session && (at.slot > 0 || *size > 0)) {
@@ -83,8 +83,7 @@ pub(super) async fn read(log: &SharedLog, local: &Local, note: &Note, loss: &Err
 impl Remains {
     /// Reads the newest checkpoint up to `session`, and these entries.
     async fn read(log: &SharedLog, entries: Vec<Position>, session: u64) -> Result<Self, Error> {
-        let listed = store::list(&*log.store, &log.names.checkpoints(), None, log.patience).await;
-        let listed = listed.map_err(Error::Unavailable)?;
+        let listed = log.store().list(&log.names.checkpoints(), None).await?;
         let checkpoints = listed.keys().filter_map(|path| log.names.checkpoint_of(path));
         let mut found = Found::default();
         if let Some(at) = checkpoints.filter(|at| at.session <= session).max() {
@@ -141,7 +140,7 @@ impl Remains {
 /// Returns the changes of an entry. A mark has none.
 async fn changes_at(log: &SharedLog, at: Position) -> Result<(Position, Changes), Error> {
     let damaged = |reason| Error::Damaged { at, reason };
-    let read = store::read(&*log.store, &log.names.entry(at), log.deadline()).await;
+    let read = log.store().read(&log.names.entry(at)).await?;
     let (_, payload) = entry::decode(&log.required(read, at, MISSING_ENTRY).await?).map_err(damaged)?;
     let changes =
         Changes::decode(payload.unwrap_or_default()).map_err(|_| damaged("is of another format"))?;

@@ -1,13 +1,13 @@
 //! Takes a directory over: stops its owner, reads it from the bucket, and brings the local copy up to date.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use narad_core::{
-    disk::{Disk, File, OpenMode},
+    disk::{File, OpenMode},
     internal::DiskExt,
 };
-use object_store::ObjectStore;
-use tokio::time::{Instant, sleep};
+use object_store::{ObjectStore, path::Path};
+use tokio::time::sleep;
 
 use super::{
     BucketDisk, Local, excluded,
@@ -23,10 +23,10 @@ use crate::{
     Error, Options, Position, SharedLog,
     error::MISSING_DATA,
     heartbeat::Heartbeat,
-    log::ENDED,
+    log::{ENDED, PATIENCE},
     names::Names,
     progress::has_reached,
-    store,
+    store::Store,
     take_over::{Survey, TakeOver, list_log, look},
 };
 
@@ -74,15 +74,15 @@ impl Opening {
     pub async fn prepare(
         local: Local,
         store: Arc<dyn ObjectStore>,
-        prefix: &object_store::path::Path,
+        prefix: &Path,
         options: Options,
     ) -> Result<Self, Error> {
-        let Local { disk, dir } = &local;
-        let note = lock(&**disk, dir).map_err(|source| Error::Directory { path: dir.clone(), source })?;
+        let note = lock(&local)?;
         let names = Names::new(prefix);
+        let bucket = Store::new(&*store, options.patience);
         let (files, survey) = tokio::try_join!(
-            Box::pin(compare(&**disk, dir, &*note, &*store, prefix, options.patience)),
-            Box::pin(Survey::of(&*store, &names, options.patience))
+            Box::pin(compare(&local, &*note, bucket, &names)),
+            Box::pin(Survey::of(bucket, &names))
         )?;
         Ok(Self { local, store, names, options, note, files, survey })
     }
@@ -186,11 +186,8 @@ async fn read(log: &SharedLog, take_over: &mut TakeOver, files: &LocalFiles) -> 
     let last = if let LocalFiles::CopySince(last) = files { last } else { &Note::default() };
     let session = last.session;
     let directory = async { Found::read(log, take_over.finish(log).await?).await };
-    let last_beat = async {
-        let read = store::read(&*log.store, &log.names.heartbeat(session), log.deadline()).await;
-        read.map_err(Error::Unavailable)
-    };
-    let bucket = bucket_of(&*log.store, &log.names, log.deadline());
+    let last_beat = async { Ok(log.store().read(&log.names.heartbeat(session)).await?) };
+    let bucket = bucket_of(log.store(), &log.names);
     let (found, last_beat, bucket) = tokio::try_join!(directory, last_beat, bucket)?;
     let keep = match last_beat {
         _ if session == 0 || found.last_session > session => Keep::Sealed,
@@ -205,22 +202,23 @@ async fn read(log: &SharedLog, take_over: &mut TakeOver, files: &LocalFiles) -> 
 }
 
 /// Creates the directory if it is missing, and locks it.
-fn lock(disk: &dyn Disk, dir: &Path) -> io::Result<Box<dyn File>> {
-    disk.create_dir_all_durable(dir)?;
-    note::lock(disk, dir).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => io::Error::other("another process uses it"),
-        _ => error,
+fn lock(Local { disk, dir }: &Local) -> Result<Box<dyn File>, Error> {
+    let unusable = |source| Error::Directory { path: dir.clone(), source };
+    disk.create_dir_all_durable(dir).map_err(unusable)?;
+    disk.lock(&dir.join(note::NAME)).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => unusable(io::Error::other("another process uses it")),
+        _ => unusable(error),
     })
 }
 
-/// See [`BucketDisk::check`].
-pub(super) async fn check(
-    Local { disk, dir }: &Local,
-    store: &dyn ObjectStore,
-    prefix: &object_store::path::Path,
-) -> Result<(), Error> {
-    let note = lock(&**disk, dir).map_err(|source| Error::Directory { path: dir.clone(), source })?;
-    compare(&**disk, dir, &*note, store, prefix, Options::default().patience).await.map(drop)
+impl BucketDisk {
+    /// Checks that a local directory can be a copy of a bucket, or that the bucket is new. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub async fn check(local: &Local, store: &dyn ObjectStore, prefix: &Path) -> Result<(), Error> {
+        compare(local, &*lock(local)?, Store::new(store, PATIENCE), &Names::new(prefix)).await.map(drop)
+    }
 }
 
 /// Checks that the bucket has all that a local copy has, before that is removed. Takes no lock.
@@ -228,21 +226,15 @@ pub(super) async fn check(
 /// # Errors
 /// As [`BucketDisk::check`]. `Damaged` and `Replaced` if an object is missing, or the owner
 /// has just deleted it.
-pub async fn check_copy(
-    Local { disk, dir }: &Local,
-    store: &Arc<dyn ObjectStore>,
-    prefix: &object_store::path::Path,
-) -> Result<(), Error> {
-    let note = disk.open(&dir.join(note::NAME), OpenMode::Read);
-    let note = note.map_err(|source| Error::Directory { path: dir.clone(), source })?;
-    let (names, patience) = (Names::new(prefix), Options::default().patience);
-    let LocalFiles::CopySince(note) = compare(&**disk, dir, &*note, &**store, prefix, patience).await? else {
-        return Ok(());
-    };
+pub async fn check_copy(local: &Local, store: &Arc<dyn ObjectStore>, prefix: &Path) -> Result<(), Error> {
+    let note = local.disk.open(&local.dir.join(note::NAME), OpenMode::Read);
+    let note = note.map_err(|source| Error::Directory { path: local.dir.clone(), source })?;
+    let bucket = Store::new(&**store, PATIENCE);
+    let names = Names::new(prefix);
+    let LocalFiles::CopySince(note) = compare(local, &*note, bucket, &names).await? else { return Ok(()) };
     // The owner moves content meanwhile. An old object that is needed after the listing must be in it.
-    let listed =
-        store::list(&**store, &names.all_data(), None, patience).await.map_err(Error::Unavailable)?;
-    let (log, entries) = look(Arc::clone(store), names.clone(), Options::default()).await?;
+    let listed = bucket.list(&names.all_data(), None).await?;
+    let (log, entries) = look(Arc::clone(store), names.clone()).await?;
     let found = Found::read(&log, entries).await?;
     let objects = found.tree.files().flat_map(|(_, file)| file.extents.pieces()).map(|piece| piece.object);
     let lost =
@@ -251,28 +243,21 @@ pub async fn check_copy(
 }
 
 /// Returns what identifies the bucket: the content of its first session. `None` for a new one.
-async fn bucket_of(
-    store: &dyn ObjectStore,
-    names: &Names,
-    deadline: Instant,
-) -> Result<Option<String>, Error> {
-    let first = store::read(store, &names.session(1), deadline).await.map_err(Error::Unavailable)?;
+async fn bucket_of(store: Store<'_>, names: &Names) -> Result<Option<String>, Error> {
+    let first = store.read(&names.session(1)).await?;
     Ok(first.map(|content| String::from_utf8_lossy(&content).trim().replace(['\n', ' '], "_")))
 }
 
 /// Finds out whether the local directory can be a copy of the bucket.
 async fn compare(
-    disk: &dyn Disk,
-    dir: &Path,
+    Local { disk, dir }: &Local,
     note: &dyn File,
-    store: &dyn ObjectStore,
-    prefix: &object_store::path::Path,
-    patience: Duration,
+    store: Store<'_>,
+    names: &Names,
 ) -> Result<LocalFiles, Error> {
-    let names = Names::new(prefix);
     let refused = |reason: &str| Error::Directory { path: dir.to_owned(), source: io::Error::other(reason) };
     let local_error = |source| Error::Directory { path: dir.to_owned(), source };
-    let bucket = bucket_of(store, &names, Instant::now() + patience).await?;
+    let bucket = bucket_of(store, names).await?;
     let note = match note::read(note) {
         // Only a copy has this file. The start then treats it as the oldest possible copy.
         Err(error) if error.kind() == io::ErrorKind::InvalidData && bucket.is_some() => {
@@ -281,7 +266,7 @@ async fn compare(
         note => note.map_err(local_error)?,
     };
     if let Some(note) = note {
-        let is_reached = || has_reached(store, &names, note.session, note.progress, patience);
+        let is_reached = || has_reached(store, names, note.session, note.progress);
         // If the first session is lost, the note's own one identifies the bucket. The audit stores the first one again.
         if bucket.is_none() && note.progress.is_some() && is_reached().await? {
             return Ok(LocalFiles::CopySince(note));
@@ -308,7 +293,7 @@ async fn compare(
         return Ok(LocalFiles::CopySince(Note::default()));
     }
     // A checkpoint without an entry was never confirmed: it comes from a first copy that was interrupted.
-    if list_log(store, &names, Position::default(), patience).await?.values().any(|size| *size > 0) {
+    if list_log(store, names, Position::default()).await?.values().any(|size| *size > 0) {
         return Err(refused(
             "it has files, and the bucket has others: give this bucket an empty directory. If it is a copy of this \
              bucket that has lost the content of its file BUCKET, write the word `copy` into that file",

@@ -8,14 +8,14 @@ use std::{
 
 use narad_core::disk::{DirEntry, Disk, File, FileKind, Metadata, OpenMode};
 use object_store::{ObjectStore, path::Path as ObjectPath};
-use tokio::{runtime::Handle, time::Instant};
+use tokio::runtime::Handle;
 
 use super::{
     found::Found,
     tree::{FileState, Name, Tree},
     window::{Windows, fill, wanted},
 };
-use crate::{Error, Options, SharedLog, names::Names, store, take_over};
+use crate::{Error, SharedLog, log::PATIENCE, names::Names, store::Store, take_over};
 
 /// The number of attempts to read the bucket, whose owner may delete objects concurrently.
 const TRIES: usize = 5;
@@ -102,9 +102,7 @@ impl BucketSnapshot {
         let parts: Vec<_> = path.parts().collect();
         for count in (0..=parts.len()).rev() {
             let prefix = ObjectPath::from_iter(parts.iter().take(count).cloned());
-            let deadline = Instant::now() + Options::default().patience;
-            let first = store::read(store, &Names::new(&prefix).session(1), deadline).await;
-            if first.map_err(Error::Unavailable)?.is_some() {
+            if Store::new(store, PATIENCE).read(&Names::new(&prefix).session(1)).await?.is_some() {
                 return Ok(Some(prefix));
             }
         }
@@ -121,7 +119,7 @@ pub(super) async fn read(
     store: Arc<dyn ObjectStore>,
     prefix: &ObjectPath,
 ) -> Result<(SharedLog, Found), Error> {
-    let (log, entries) = take_over::look(store, Names::new(prefix), Options::default()).await?;
+    let (log, entries) = take_over::look(store, Names::new(prefix)).await?;
     let found = Found::read(&log, entries).await?;
     found.preload(&log, |_| false).await?;
     Ok((log, found))

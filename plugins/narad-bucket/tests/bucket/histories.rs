@@ -45,20 +45,16 @@ impl Truth {
 
 /// Takes the log over and checks that every acknowledged entry is there.
 async fn take_over(bucket: &SimBucket, truth: &RefCell<Truth>) -> Result<SharedLog, Error> {
-    let (log, mut entries) =
+    let (log, left) =
         SharedLog::take_over(Arc::new(bucket.clone()), &Path::from("log"), Options::default()).await?;
     let mut found = Vec::new();
-    while let Some(entry) = entries.next().await {
-        let entry = match entry {
-            Err(error @ (Error::Unavailable(_) | Error::Replaced)) => return Err(error),
-            entry => entry.unwrap(),
-        };
+    for entry in left.entries {
         truth.borrow_mut().learn(entry.at, &entry.payload);
         assert!(found.last().is_none_or(|&last| last < entry.at), "out of order at {}", entry.at);
         found.push(entry.at);
     }
     let mut truth = truth.borrow_mut();
-    let needed = entries.needed();
+    let needed = left.needed;
     assert!(
         needed <= truth.asked,
         "entries before {needed} were given up, and only {} was asked for",

@@ -82,12 +82,9 @@ async fn sh_06_an_entry_without_an_answer_is_settled_before_the_next_one() {
     log.append(b"third").await.unwrap_err();
     bucket.set_faults(Faults::default());
     assert_eq!(log.append_patiently(b"fourth").await.unwrap(), Position { slot: 3, ..first });
-    let (_, mut entries) =
+    let (_, left) =
         SharedLog::take_over(Arc::new(bucket.clone()), &Path::from("a"), Options::default()).await.unwrap();
-    let mut found = Vec::new();
-    while let Some(entry) = entries.next().await {
-        found.push(entry.unwrap().payload);
-    }
+    let found = Vec::from_iter(left.entries.into_iter().map(|entry| entry.payload));
     assert_eq!(found, ["first", "second", "third", "fourth"]);
 }
 
@@ -126,12 +123,9 @@ async fn sh_05_a_fence_that_arrives_late_finds_no_slot_that_a_trim_has_freed() {
         last = acknowledged[acknowledged.len() - 1];
         _ = old.trim(last).await;
     }
-    let (_, mut entries) = new.await.unwrap().unwrap();
-    let (needed, mut found) = (entries.needed(), Vec::new());
-    while let Some(entry) = entries.next().await {
-        found.push(entry.unwrap().at);
-    }
-    acknowledged.retain(|at| *at >= needed);
+    let (_, left) = new.await.unwrap().unwrap();
+    let found = Vec::from_iter(left.entries.iter().map(|entry| entry.at));
+    acknowledged.retain(|at| *at >= left.needed);
     assert_eq!(found, acknowledged);
 }
 
@@ -140,5 +134,5 @@ async fn sh_02_an_empty_entry_comes_back() {
     let bucket = SimBucket::new(1, Faults::default());
     let at = take_over(&bucket).await.append(b"").await.unwrap();
     let taken = SharedLog::take_over(Arc::new(bucket), &Path::from("a"), Options::default()).await;
-    assert_eq!(taken.unwrap().1.next().await.unwrap().unwrap().at, at);
+    assert_eq!(taken.unwrap().1.entries[0].at, at);
 }

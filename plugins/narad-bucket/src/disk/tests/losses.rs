@@ -228,8 +228,7 @@ async fn sh_13_a_listing_from_the_first_entry_of_a_session_misses_none() {
     let owned = open(&SimDisk::new(0), &bucket).await.unwrap();
     put(&owned, "0.log").await.unwrap();
     let log = &owned.shared.log;
-    let list =
-        async |first| crate::take_over::list_log(&bucket, &log.names, first, log.patience).await.unwrap();
+    let list = async |first| crate::take_over::list_log(log.store(), &log.names, first).await.unwrap();
 
     let from_first = list(crate::Position { session: log.session, slot: 0 }).await;
 
