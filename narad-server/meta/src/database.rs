@@ -84,12 +84,7 @@ impl RedbMetaStore {
     /// an empty one.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, MetaError> {
         let path = file::path_in(dir);
-        let open = || {
-            let database = file::open_or_create(&*disk, &path)?;
-            let version = read(&database, stored_version)?;
-            Ok((database, version))
-        };
-        let (database, version) = open().map_err(|failure: Failure| failure.of_open(&path))?;
+        let (database, version) = with_version(file::open_or_create(&*disk, &path), &path)?;
         let reserve = Reserve::new(Arc::clone(&disk), dir);
         let _ = reserve.fill();
         Ok(Self(Arc::new(Inner {
@@ -129,10 +124,10 @@ impl RedbMetaStore {
         self.0.lookups.run(lookup).await.map_err(stopped)?
     }
 
-    /// Runs `work` in its own write transaction, syncs it, and advances the version. `work` receives the new version.
+    /// Runs `work` in its own write transaction, syncs it, and advances the version.
     pub(super) async fn writing<T: Send + 'static>(
         &self,
-        work: impl Fn(&Writing<'_>, u64) -> Result<T, Failure> + Send + Sync + 'static,
+        work: impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
         self.writing_once(Arc::new(work)).await
     }
@@ -140,7 +135,7 @@ impl RedbMetaStore {
     /// Like [`writing`](Self::writing), for changes that free space. On a full disk, they use the reserved space.
     pub(super) async fn making_room<T: Send + 'static>(
         &self,
-        work: impl Fn(&Writing<'_>, u64) -> Result<T, Failure> + Send + Sync + 'static,
+        work: impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
         let work = Arc::new(work);
         loop {
@@ -201,7 +196,7 @@ impl RedbMetaStore {
 
     async fn writing_once<T: Send + 'static>(
         &self,
-        work: Arc<impl Fn(&Writing<'_>, u64) -> Result<T, Failure> + Send + Sync + 'static>,
+        work: Arc<impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static>,
     ) -> Result<T, MetaError> {
         self.on_database(move |inner, database| {
             let _one_at_a_time = inner.writer.lock();
@@ -212,7 +207,7 @@ impl RedbMetaStore {
                 numbers.insert("version", version)?;
                 version
             };
-            let answer = work(&Writing::new(&transaction, &inner.journal, version), version)?;
+            let answer = work(&Writing::new(&transaction, &inner.journal, version))?;
             transaction.commit()?;
             inner.version.send_replace(version);
             Ok(answer)
@@ -288,12 +283,7 @@ impl Inner {
             return Err(MetaError::Closed);
         }
         if slot.is_none() {
-            let reopen = || {
-                let database = file::open(&*self.disk, &self.path)?;
-                let version = read(&database, stored_version)?;
-                Ok((database, version))
-            };
-            let (database, version) = reopen().map_err(|failure: Failure| failure.of_open(&self.path))?;
+            let (database, version) = with_version(file::open(&*self.disk, &self.path), &self.path)?;
             *slot = Some(database);
             // A change that was reported as failed may have been made.
             self.version.send_if_modified(|known| {
@@ -305,6 +295,13 @@ impl Inner {
         }
         Ok(())
     }
+}
+
+/// Returns the file that was just `opened` at `path`, with its version.
+fn with_version(opened: Result<Database, Failure>, path: &Path) -> Result<(Database, u64), MetaError> {
+    let database = opened.map_err(|failure| failure.of_open(path))?;
+    let version = read(&database, stored_version).map_err(|failure| failure.of_open(path))?;
+    Ok((database, version))
 }
 
 fn read<T>(

@@ -23,16 +23,14 @@ use crate::{
     group, history,
     journal::Changed,
     link::check_retention,
-    linking::{self, expect_topic, put},
-    moves, record, schemas,
+    linking, moves, record, schemas,
     tables::{DELETED, TOPICS, USERS},
     users,
     writing::{Topics, Writing},
 };
 
 pub(super) fn find_topic(transaction: &ReadTransaction, name: &str) -> Result<Option<Topic>, Failure> {
-    let stored = transaction.open_table(TOPICS)?.get(name)?;
-    Ok(stored.map(|bytes| record::decode(name, bytes.value())).transpose()?)
+    record::find(&transaction.open_table(TOPICS)?, name)
 }
 
 /// Reserves the name of a topic that is about to be added, and stores its first schema version. Returns its record.
@@ -68,7 +66,6 @@ fn update(
     topics: &mut Topics<'_>,
     mut topic: Topic,
     change: &TopicChange,
-    version: u64,
 ) -> Result<Topic, Failure> {
     if let Some(schema) = &change.schema {
         if schema.after != topic.schema_version {
@@ -76,26 +73,26 @@ fn update(
             return Err(Failure::Refused(MetaError::SchemaMoved { name: topic.name.to_string(), current }));
         }
         // The children come first, because their schemas are compared with the current one.
-        linking::pass_schema_on(transaction, topics, &topic, schema, version)?;
+        linking::pass_schema_on(transaction, topics, &topic, schema)?;
         schemas::apply(transaction, topic.id, schema)?;
     }
     change.apply(&mut topic);
     check_retention(&topic).map_err(MetaError::Link)?;
-    put(topics, &mut topic, version)?;
+    topics.put(&mut topic)?;
     if let Some(record_version) = change.record_version {
-        linking::pass_record_version_on(topics, &topic, record_version, version)?;
+        linking::pass_record_version_on(topics, &topic, record_version)?;
     }
     Ok(topic)
 }
 
-fn delete(transaction: &Writing<'_>, name: &str, id: Incarnation, version: u64) -> Result<(), Failure> {
+fn delete(transaction: &Writing<'_>, name: &str, id: Incarnation) -> Result<(), Failure> {
     let mut topics = transaction.topics()?;
-    let mut topic = expect_topic(&topics, name, id)?;
+    let mut topic = topics.expect(name, id)?;
     if topic.schema_version > 0 {
         schemas::remove(transaction, id)?;
     }
     group::remove_all(transaction, id)?;
-    linking::unlink(transaction, &mut topics, &mut topic, version)?;
+    linking::unlink(transaction, &mut topics, &mut topic)?;
     topics.remove(name)?;
     transaction.folded()?.remove(name.to_ascii_lowercase().as_str())?;
     transaction.deletion_of(id)?.insert(id.to_string().as_str(), name)?;
@@ -106,11 +103,11 @@ impl RedbMetaStore {
     /// Like [`making_room`](Self::making_room), for `work` that removes a link, a topic or a user.
     async fn removing(
         &self,
-        work: impl Fn(&Writing<'_>, u64) -> Result<(), Failure> + Send + Sync + 'static,
+        work: impl Fn(&Writing<'_>) -> Result<(), Failure> + Send + Sync + 'static,
     ) -> Result<(), MetaError> {
         let was_there = AtomicBool::new(false);
-        self.making_room(move |transaction, version| {
-            match work(transaction, version) {
+        self.making_room(move |transaction| {
+            match work(transaction) {
                 Ok(()) => was_there.store(true, Ordering::Release),
                 // An earlier attempt took effect, although its last sync failed on a full disk.
                 Err(Failure::Refused(
@@ -127,12 +124,12 @@ impl RedbMetaStore {
     async fn updating<T: Send + 'static>(
         &self,
         change: TopicChange,
-        work: impl Fn(&Writing<'_>, &TopicChange, u64) -> Result<T, Failure> + Send + Sync + 'static,
+        work: impl Fn(&Writing<'_>, &TopicChange) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
         if change.schema.as_ref().is_some_and(|schema| !schema.is_removal()) {
-            self.writing(move |transaction, version| work(transaction, &change, version)).await
+            self.writing(move |transaction| work(transaction, &change)).await
         } else {
-            self.making_room(move |transaction, version| work(transaction, &change, version)).await
+            self.making_room(move |transaction| work(transaction, &change)).await
         }
     }
 
@@ -149,10 +146,10 @@ impl RedbMetaStore {
         {
             return Ok(topic);
         }
-        self.updating(change, move |transaction, change, version| {
+        self.updating(change, move |transaction, change| {
             let mut topics = transaction.topics()?;
-            let topic = expect_topic(&topics, &name, id)?;
-            update(transaction, &mut topics, topic, change, version)
+            let topic = topics.expect(&name, id)?;
+            update(transaction, &mut topics, topic, change)
         })
         .await
     }
@@ -162,10 +159,10 @@ impl RedbMetaStore {
         if topic.is_some_and(|topic| topic.has_default_group) {
             return Ok(());
         }
-        self.making_room(move |transaction, version| {
+        self.making_room(move |transaction| {
             let mut topics = transaction.topics()?;
-            let mut topic = Topic { has_default_group: true, ..expect_topic(&topics, &name, id)? };
-            put(&mut topics, &mut topic, version)
+            let mut topic = Topic { has_default_group: true, ..topics.expect(&name, id)? };
+            topics.put(&mut topic)
         })
         .await
     }
@@ -178,8 +175,7 @@ impl RedbMetaStore {
         {
             return Ok(known);
         }
-        self.writing(move |transaction, version| group::create(transaction, &topic, group.clone(), version))
-            .await
+        self.writing(move |transaction| group::create(transaction, &topic, group.clone())).await
     }
 }
 
@@ -197,11 +193,11 @@ impl MetaStore for RedbMetaStore {
         match change {
             Change::CreateTopic(topic, schema, groups) => {
                 let _ = self.refill_reserve().await;
-                let created = self.writing(move |transaction, version| {
+                let created = self.writing(move |transaction| {
                     let mut topic = prepare(transaction, &topic, schema.as_deref())?;
-                    put(&mut transaction.topics()?, &mut topic, version)?;
+                    transaction.topics()?.put(&mut topic)?;
                     for group in &groups {
-                        group::create(transaction, &topic.name, group.clone(), version)?;
+                        group::create(transaction, &topic.name, group.clone())?;
                     }
                     Ok(topic)
                 });
@@ -209,34 +205,30 @@ impl MetaStore for RedbMetaStore {
             }
             Change::CreateChild(child, schema, link) => {
                 let _ = self.refill_reserve().await;
-                let linked = self.writing(move |transaction, version| {
+                let linked = self.writing(move |transaction| {
                     let child = prepare(transaction, &child, schema.as_deref())?;
-                    linking::attach(transaction, child, &link, version)
+                    linking::attach(transaction, child, &link)
                 });
                 answer(linked.await)
             }
             Change::Attach(child, id, link) => {
-                let linked = self.writing(move |transaction, version| {
-                    let child = expect_topic(&transaction.topics()?, &child, id)?;
-                    linking::attach(transaction, child, &link, version)
+                let linked = self.writing(move |transaction| {
+                    let child = transaction.topics()?.expect(&child, id)?;
+                    linking::attach(transaction, child, &link)
                 });
                 answer(linked.await)
             }
-            Change::Detach(child, epoch) => answer(
-                self.removing(move |transaction, version| {
-                    linking::detach(transaction, &child, epoch, version)
-                })
-                .await,
-            ),
+            Change::Detach(child, epoch) => {
+                answer(self.removing(move |transaction| linking::detach(transaction, &child, epoch)).await)
+            }
             Change::UpdateTopic(name, id, change) => answer(self.update_once(name, id, change).await),
             Change::UpdateTable(name, id, table, change) => {
-                let updated = self.updating(change, move |transaction, change, version| {
+                let updated = self.updating(change, move |transaction, change| {
                     let mut topics = transaction.topics()?;
-                    let topic = expect_topic(&topics, &name, id)?;
+                    let topic = topics.expect(&name, id)?;
                     match table.applied_to(&topic.table) {
                         Ok(table) => {
-                            update(transaction, &mut topics, Topic { table, ..topic }, change, version)
-                                .map(Ok)
+                            update(transaction, &mut topics, Topic { table, ..topic }, change).map(Ok)
                         }
                         Err(refusal) => Ok(Err(refusal)),
                     }
@@ -244,45 +236,39 @@ impl MetaStore for RedbMetaStore {
                 answer(updated.await)
             }
             Change::Remember(learned) => {
-                answer(self.writing(move |transaction, _| history::remember(transaction, &learned)).await)
+                answer(self.writing(move |transaction| history::remember(transaction, &learned)).await)
             }
             Change::NoteDefaultGroup(name, id) => answer(self.note_default_group_once(name, id).await),
             // Paused shards wait for this, so it may use the reserve.
-            Change::StepMove(name, id, step) => answer(
-                self.making_room(move |transaction, version| {
-                    moves::step(transaction, (&name, id), &step, version)
-                })
-                .await,
-            ),
-            Change::DeleteTopic(name, id) => answer(
-                self.removing(move |transaction, version| delete(transaction, &name, id, version)).await,
-            ),
+            Change::StepMove(name, id, step) => {
+                answer(self.making_room(move |transaction| moves::step(transaction, &name, id, &step)).await)
+            }
+            Change::DeleteTopic(name, id) => {
+                answer(self.removing(move |transaction| delete(transaction, &name, id)).await)
+            }
             Change::CreateGroup(topic, group) => answer(self.create_group_once(topic, group).await),
             Change::TouchGroups(used) => {
-                answer(self.writing(move |transaction, _| group::touch(transaction, &used)).await)
+                answer(self.writing(move |transaction| group::touch(transaction, &used)).await)
             }
             Change::DeleteGroup(group) => {
-                answer(self.making_room(move |transaction, _| group::delete(transaction, &group)).await)
+                answer(self.making_room(move |transaction| group::delete(transaction, &group)).await)
             }
             Change::PickCoordinator(slot, shard) => {
-                answer(self.writing(move |transaction, _| coordinators::pick(transaction, slot, shard)).await)
+                answer(self.writing(move |transaction| coordinators::pick(transaction, slot, shard)).await)
             }
             Change::PickId(id) => {
-                answer(self.making_room(move |transaction, _| crate::id::pick(transaction, id)).await)
+                answer(self.making_room(move |transaction| crate::id::pick(transaction, id)).await)
             }
-            Change::CreateUser(user) => answer(
-                self.writing(move |transaction, version| users::create(transaction, &user, version)).await,
-            ),
+            Change::CreateUser(user) => {
+                answer(self.writing(move |transaction| users::create(transaction, &user)).await)
+            }
             // A leaked password must be changeable on a full disk too.
-            Change::UpdateUser(name, change) => answer(
-                self.making_room(move |transaction, version| {
-                    users::update(transaction, &name, &change, version)
-                })
-                .await,
-            ),
-            Change::DeleteUser(name) => answer(
-                self.removing(move |transaction, version| users::delete(transaction, &name, version)).await,
-            ),
+            Change::UpdateUser(name, change) => {
+                answer(self.making_room(move |transaction| users::update(transaction, &name, &change)).await)
+            }
+            Change::DeleteUser(name) => {
+                answer(self.removing(move |transaction| users::delete(transaction, &name)).await)
+            }
         }
     }
 
@@ -296,19 +282,9 @@ impl MetaStore for RedbMetaStore {
     }
 
     async fn topics(&self, after: Option<&str>, limit: usize) -> Result<Vec<Topic>, MetaError> {
-        use std::ops::Bound::{Excluded, Unbounded};
         let after = after.map(str::to_owned);
         self.reading(move |transaction| {
-            let start = after.as_deref().map_or(Unbounded, Excluded);
-            transaction
-                .open_table(TOPICS)?
-                .range::<&str>((start, Unbounded))?
-                .take(limit)
-                .map(|entry| {
-                    let (name, bytes) = entry?;
-                    Ok(record::decode(name.value(), bytes.value())?)
-                })
-                .collect()
+            record::scan(&transaction.open_table(TOPICS)?, after.as_deref())?.take(limit).collect()
         })
         .await
     }

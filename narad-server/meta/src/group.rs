@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use crate::{
     MetaError,
     failure::Failure,
-    linking::expect_topic,
     names::is_name,
     reads,
     tables::{GROUPS, open_if_there},
@@ -109,13 +108,8 @@ fn unreadable(name: &str, reason: String) -> Failure {
 }
 
 /// Adds a group to the topic called `topic`. Returns the existing one if the topic has a group of this name.
-pub(super) fn create(
-    transaction: &Writing<'_>,
-    topic: &str,
-    mut group: Group,
-    version: u64,
-) -> Result<Group, Failure> {
-    expect_topic(&transaction.topics()?, topic, group.topic)?;
+pub(super) fn create(transaction: &Writing<'_>, topic: &str, mut group: Group) -> Result<Group, Failure> {
+    transaction.topics()?.expect(topic, group.topic)?;
     let mut groups = transaction.groups_of(group.topic)?;
     let id = group.topic.to_string();
     if let Some(existing) = groups.get((id.as_str(), &*group.name))? {
@@ -132,7 +126,7 @@ pub(super) fn create(
     }
     if group.id == 0 {
         // A restored group can have a higher id than this store would give.
-        group.id = version.max(highest.saturating_add(1));
+        group.id = transaction.version().max(highest.saturating_add(1));
     }
     groups.insert((id.as_str(), &*group.name), encode(&group)?.as_slice())?;
     Ok(group)

@@ -8,12 +8,7 @@ use narad_core::{
     internal::{PartitionHistory, TopicHistory},
 };
 
-use crate::{
-    MetaError,
-    failure::Failure,
-    linking::{expect_topic, put},
-    writing::Writing,
-};
+use crate::{MetaError, failure::Failure, writing::Writing};
 
 /// New facts about the partitions of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -33,7 +28,7 @@ pub struct Learned {
 pub(super) fn remember(transaction: &Writing<'_>, learned: &[Learned]) -> Result<(), Failure> {
     let mut topics = transaction.topics()?;
     for found in learned {
-        let mut topic = match expect_topic(&topics, &found.topic, found.id) {
+        let mut topic = match topics.expect(&found.topic, found.id) {
             Ok(topic) => topic,
             // The topic was deleted meanwhile.
             Err(Failure::Refused(MetaError::NotFound { .. })) => continue,
@@ -47,8 +42,7 @@ pub(super) fn remember(transaction: &Writing<'_>, learned: &[Learned]) -> Result
             .learn((0..).map(PartitionId).zip(topic.history.iter().flat_map(|known| known.iter().copied())));
         history.learn(found.partitions.iter().copied());
         topic.history = Some(history.all().into());
-        let version = topic.version;
-        put(&mut topics, &mut topic, version)?;
+        topics.insert(&topic)?;
     }
     Ok(())
 }

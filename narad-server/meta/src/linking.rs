@@ -15,37 +15,18 @@ use crate::{
     writing::{Topics, Writing},
 };
 
-/// Returns the topic `name` if its incarnation is `id`.
-pub(super) fn expect_topic(topics: &Topics<'_>, name: &str, id: Incarnation) -> Result<Topic, Failure> {
-    let stored = topics.get(name)?.map(|bytes| record::decode(name, bytes.value())).transpose()?;
-    stored
-        .filter(|topic| topic.id == id)
-        .ok_or_else(|| Failure::Refused(MetaError::NotFound { name: name.to_owned() }))
-}
-
-/// Writes a record that was changed at `version`.
-pub(super) fn put(topics: &mut Topics<'_>, topic: &mut Topic, version: u64) -> Result<(), Failure> {
-    topic.version = version;
-    topics.insert(topic)
-}
-
 /// Links `child` to the parent that `link` names, and writes both records. The version becomes the link's epoch,
 /// because no version is used twice.
-pub(super) fn attach(
-    transaction: &Writing<'_>,
-    mut child: Topic,
-    link: &NewLink,
-    version: u64,
-) -> Result<Linked, Failure> {
+pub(super) fn attach(transaction: &Writing<'_>, mut child: Topic, link: &NewLink) -> Result<Linked, Failure> {
     let mut topics = transaction.topics()?;
-    let mut parent = expect_topic(&topics, &link.parent, link.parent_id)?;
+    let mut parent = topics.expect(&link.parent, link.parent_id)?;
     check_link(&parent, &child, link.delay_ms).map_err(MetaError::Link)?;
     if child.schema_version == 0 {
         schemas::copy(transaction, parent.id, parent.schema_version, child.id)?;
         child.schema_version = parent.schema_version;
     }
     child.record_version = child.record_version.max(parent.record_version);
-    let (epoch, delay_ms) = (version, link.delay_ms);
+    let (epoch, delay_ms) = (transaction.version(), link.delay_ms);
     child.parent = Some(ParentLink {
         name: Arc::clone(&parent.name),
         id: parent.id,
@@ -55,27 +36,22 @@ pub(super) fn attach(
     });
     parent.children.push(ChildLink { name: Arc::clone(&child.name), id: child.id, epoch, delay_ms });
     parent.children.sort_by(|one, other| one.name.cmp(&other.name));
-    put(&mut topics, &mut parent, version)?;
-    put(&mut topics, &mut child, version)?;
+    topics.put(&mut parent)?;
+    topics.put(&mut child)?;
     transaction.links()?.insert(&*child.name, &*parent.name)?;
     Ok(Linked { parent, child })
 }
 
 /// Removes the link of `child` with this `epoch`.
-pub(super) fn detach(
-    transaction: &Writing<'_>,
-    child: &str,
-    epoch: u64,
-    version: u64,
-) -> Result<(), Failure> {
+pub(super) fn detach(transaction: &Writing<'_>, child: &str, epoch: u64) -> Result<(), Failure> {
     let mut topics = transaction.topics()?;
-    let stored = topics.get(child)?.map(|bytes| record::decode(child, bytes.value())).transpose()?;
+    let stored = record::find(&*topics, child)?;
     let linked = stored.filter(|topic| topic.parent.as_ref().is_some_and(|link| link.epoch == epoch));
     let Some(mut child) = linked else {
         return Err(Failure::Refused(MetaError::NotLinked { child: child.to_owned() }));
     };
-    leave_parent(&mut topics, &mut child, version)?;
-    put(&mut topics, &mut child, version)?;
+    leave_parent(&mut topics, &mut child)?;
+    topics.put(&mut child)?;
     transaction.links()?.remove(&*child.name)?;
     Ok(())
 }
@@ -85,18 +61,17 @@ pub(super) fn unlink(
     transaction: &Writing<'_>,
     topics: &mut Topics<'_>,
     topic: &mut Topic,
-    version: u64,
 ) -> Result<(), Failure> {
     if topic.parent.is_none() && topic.children.is_empty() {
         return Ok(());
     }
-    leave_parent(topics, topic, version)?;
+    leave_parent(topics, topic)?;
     let mut links = transaction.links()?;
     links.remove(&*topic.name)?;
     for link in std::mem::take(&mut topic.children) {
-        let mut child = expect_topic(topics, &link.name, link.id)?;
+        let mut child = topics.expect(&link.name, link.id)?;
         child.parent = None;
-        put(topics, &mut child, version)?;
+        topics.put(&mut child)?;
         links.remove(&*link.name)?;
     }
     Ok(())
@@ -109,16 +84,15 @@ pub(super) fn pass_schema_on(
     topics: &mut Topics<'_>,
     topic: &Topic,
     schema: &SchemaChange,
-    version: u64,
 ) -> Result<(), Failure> {
     for link in &topic.children {
-        let mut child = expect_topic(topics, &link.name, link.id)?;
+        let mut child = topics.expect(&link.name, link.id)?;
         if child.schema_version == schema.after
             && schemas::same(transaction, topic.id, child.id, schema.after)?
         {
             child.schema_version = schema.version();
             schemas::apply(transaction, child.id, schema)?;
-            put(topics, &mut child, version)?;
+            topics.put(&mut child)?;
         }
     }
     Ok(())
@@ -129,32 +103,29 @@ pub(super) fn pass_record_version_on(
     topics: &mut Topics<'_>,
     topic: &Topic,
     record_version: u32,
-    version: u64,
 ) -> Result<(), Failure> {
     for link in &topic.children {
-        let mut child = expect_topic(topics, &link.name, link.id)?;
+        let mut child = topics.expect(&link.name, link.id)?;
         if child.record_version < record_version {
             child.record_version = record_version;
-            put(topics, &mut child, version)?;
+            topics.put(&mut child)?;
         }
     }
     Ok(())
 }
 
-fn leave_parent(topics: &mut Topics<'_>, child: &mut Topic, version: u64) -> Result<(), Failure> {
+fn leave_parent(topics: &mut Topics<'_>, child: &mut Topic) -> Result<(), Failure> {
     let Some(link) = child.parent.take() else { return Ok(()) };
-    let mut parent = expect_topic(topics, &link.name, link.id)?;
+    let mut parent = topics.expect(&link.name, link.id)?;
     parent.children.retain(|other| other.epoch != link.epoch);
-    put(topics, &mut parent, version)
+    topics.put(&mut parent)
 }
 
 /// Returns all links, ordered by the child's name.
 pub(super) fn links(transaction: &ReadTransaction) -> Result<Vec<Link>, Failure> {
     let Some(table) = open_if_there(transaction, LINKS)? else { return Ok(Vec::new()) };
     let topics = transaction.open_table(TOPICS)?;
-    let topic = |name: &str| -> Result<Option<Topic>, Failure> {
-        Ok(topics.get(name)?.map(|bytes| record::decode(name, bytes.value())).transpose()?)
-    };
+    let topic = |name: &str| record::find(&topics, name);
     // Remember each parent: its record names all its children, so reading it once per child would take quadratic time.
     let mut parents: HashMap<String, Option<(Incarnation, u32)>> = HashMap::new();
     let mut links = Vec::new();

@@ -6,16 +6,10 @@
 use std::sync::Arc;
 
 use narad_core::identity::{Incarnation, PartitionId};
-use redb::ReadableTable;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    LocalStep, Topic,
-    failure::Failure,
-    linking::{expect_topic, put},
-    local, record,
-    writing::Writing,
-};
+use crate::{LocalStep, Topic, failure::Failure, local, record, writing::Writing};
 
 /// How many moves may be copying or switching at a time.
 pub const MAX_RUNNING_MOVES: usize = 2;
@@ -93,26 +87,27 @@ pub enum MoveStep {
 /// Takes a step. Returns false if it is refused.
 pub(super) fn step(
     transaction: &Writing<'_>,
-    (name, id): (&str, Incarnation),
+    name: &str,
+    id: Incarnation,
     step: &MoveStep,
-    version: u64,
 ) -> Result<bool, Failure> {
     let mut topics = transaction.topics()?;
-    let mut topic = expect_topic(&topics, name, id)?;
+    let mut topic = topics.expect(name, id)?;
     let mut running = 0;
     if matches!(step, MoveStep::Begin { .. }) {
-        for entry in topics.iter()? {
-            let (name, bytes) = entry?;
-            let moves = record::decode(name.value(), bytes.value())?.moves;
-            running += moves.iter().filter(|one| one.state.is_running()).count();
+        for other in record::scan(&*topics, None)? {
+            running += other?.moves.iter().filter(|one| one.state.is_running()).count();
         }
     }
-    if step.apply(&mut topic, version, running).is_none() {
+    if step.apply(&mut topic, transaction.version(), running).is_none() {
         return Ok(false);
     }
     // Only a new place concerns those who follow the topic's version.
-    let version = if matches!(step, MoveStep::Finish { .. }) { version } else { topic.version };
-    put(&mut topics, &mut topic, version)?;
+    if matches!(step, MoveStep::Finish { .. }) {
+        topics.put(&mut topic)?;
+    } else {
+        topics.insert(&topic)?;
+    }
     Ok(true)
 }
 

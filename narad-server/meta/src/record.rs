@@ -1,10 +1,14 @@
 //! Encodes a topic as JSON with a layout number, so that later versions can read earlier layouts.
 
-use std::sync::Arc;
+use std::{
+    ops::Bound::{Excluded, Unbounded},
+    sync::Arc,
+};
 
+use redb::ReadableTable;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{MetaError, Topic, reads};
+use crate::{MetaError, Topic, failure::Failure, reads};
 
 /// The layout that this program writes, and the newest one it reads. Earlier layouts only lack fields. Raise it with a
 /// field that an earlier release must not overlook. Topics also travel between nodes, so raise the
@@ -53,6 +57,25 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
 pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
     let topic: Topic = read(bytes, LAYOUT).map_err(|reason| unreadable(name, reason))?;
     Ok(Topic { name: name.into(), ..topic })
+}
+
+/// Reads the topic `name` from the table of topics.
+pub(super) fn find(
+    topics: &impl ReadableTable<&'static str, &'static [u8]>,
+    name: &str,
+) -> Result<Option<Topic>, Failure> {
+    Ok(topics.get(name)?.map(|bytes| decode(name, bytes.value())).transpose()?)
+}
+
+/// Reads the topics in name order, starting after the name `after`.
+pub(super) fn scan(
+    topics: &impl ReadableTable<&'static str, &'static [u8]>,
+    after: Option<&str>,
+) -> Result<impl Iterator<Item = Result<Topic, Failure>>, Failure> {
+    Ok(topics.range::<&str>((after.map_or(Unbounded, Excluded), Unbounded))?.map(|entry| {
+        let (name, bytes) = entry?;
+        Ok(decode(name.value(), bytes.value())?)
+    }))
 }
 
 fn unreadable(name: &str, reason: String) -> MetaError {

@@ -5,19 +5,18 @@ use redb::{ReadTransaction, ReadableTable};
 use crate::{
     MetaError, PasswordHash, User, UserChange,
     failure::Failure,
-    linking::put,
     record,
     tables::{USERS, open_if_there},
     user_record,
     writing::Writing,
 };
 
-pub(super) fn create(transaction: &Writing<'_>, user: &User, version: u64) -> Result<User, Failure> {
+pub(super) fn create(transaction: &Writing<'_>, user: &User) -> Result<User, Failure> {
     let mut users = transaction.user(&user.name)?;
     if users.get(&*user.name)?.is_some() {
         return Err(Failure::Refused(MetaError::UserExists { name: user.name.as_ref().to_owned() }));
     }
-    let user = User { version, ..user.clone() };
+    let user = User { version: transaction.version(), ..user.clone() };
     users.insert(&*user.name, user_record::encode(&user)?.as_slice())?;
     Ok(user)
 }
@@ -39,12 +38,7 @@ pub(super) fn all(transaction: &ReadTransaction) -> Result<Vec<User>, Failure> {
         .collect()
 }
 
-pub(super) fn update(
-    transaction: &Writing<'_>,
-    name: &str,
-    change: &UserChange,
-    version: u64,
-) -> Result<User, Failure> {
+pub(super) fn update(transaction: &Writing<'_>, name: &str, change: &UserChange) -> Result<User, Failure> {
     let mut users = transaction.user(name)?;
     let mut user = expect(&users, name)?;
     // An earlier attempt may have taken effect, although its last sync failed on a full disk.
@@ -55,28 +49,27 @@ pub(super) fn update(
         return Err(Failure::Refused(MetaError::UserChanged { name: name.to_owned() }));
     }
     change.apply(&mut user);
-    user.version = version;
+    user.version = transaction.version();
     users.insert(name, user_record::encode(&user)?.as_slice())?;
     Ok(user)
 }
 
 /// Deletes the user, and removes it as the owner of its topics.
-pub(super) fn delete(transaction: &Writing<'_>, name: &str, version: u64) -> Result<(), Failure> {
+pub(super) fn delete(transaction: &Writing<'_>, name: &str) -> Result<(), Failure> {
     let mut users = transaction.user(name)?;
     expect(&users, name)?;
     users.remove(name)?;
     let mut topics = transaction.topics()?;
     let mut owned = Vec::new();
-    for entry in topics.iter()? {
-        let (topic, bytes) = entry?;
-        let topic = record::decode(topic.value(), bytes.value())?;
+    for topic in record::scan(&*topics, None)? {
+        let topic = topic?;
         if topic.owner.as_deref() == Some(name) {
             owned.push(topic);
         }
     }
     for mut topic in owned {
         topic.owner = None;
-        put(&mut topics, &mut topic, version)?;
+        topics.put(&mut topic)?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use narad_core::identity::Incarnation;
 use redb::{ReadableTable, Table, TableDefinition, Value, WriteTransaction};
 
 use crate::{
-    Topic,
+    MetaError, Topic,
     failure::Failure,
     journal::{Journal, Key},
     record,
@@ -29,6 +29,11 @@ impl<'a> Writing<'a> {
     /// Wraps the transaction that makes `version`.
     pub(super) fn new(transaction: &'a WriteTransaction, journal: &'a Journal, version: u64) -> Self {
         Self { transaction, journal, version }
+    }
+
+    /// Returns the version that this transaction makes.
+    pub(super) fn version(&self) -> u64 {
+        self.version
     }
 
     /// Opens a table only to read it.
@@ -111,6 +116,19 @@ impl<'a> Deref for Topics<'a> {
 }
 
 impl Topics<'_> {
+    /// Returns the topic `name` if its incarnation is `id`.
+    pub(super) fn expect(&self, name: &str, id: Incarnation) -> Result<Topic, Failure> {
+        let topic = record::find(&self.table, name)?.filter(|topic| topic.id == id);
+        Ok(topic.ok_or_else(|| MetaError::NotFound { name: name.to_owned() })?)
+    }
+
+    /// Gives a record the version of this transaction, and writes it.
+    pub(super) fn put(&mut self, topic: &mut Topic) -> Result<(), Failure> {
+        topic.version = self.writing.version;
+        self.insert(topic)
+    }
+
+    /// Writes a record with the version that it has.
     pub(super) fn insert(&mut self, topic: &Topic) -> Result<(), Failure> {
         self.writing.note(Key::Topic(Arc::clone(&topic.name)));
         self.table.insert(&*topic.name, record::encode(topic)?.as_slice())?;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use narad_core::identity::Incarnation;
-use redb::{ReadTransaction, ReadableTable};
+use redb::ReadTransaction;
 use serde::{Deserialize, Serialize};
 
 use super::change::encode;
@@ -69,9 +69,8 @@ impl Image {
             coordinators: coordinators::all(transaction)?,
             ..Self::default()
         };
-        for entry in transaction.open_table(TOPICS)?.iter()? {
-            let (name, bytes) = entry?;
-            let topic = record::decode(name.value(), bytes.value())?;
+        for topic in record::scan(&transaction.open_table(TOPICS)?, None)? {
+            let topic = topic?;
             image.add_schemas(transaction, topic.id)?;
             image.topics.push(topic);
         }
