@@ -2,7 +2,10 @@
 //!
 //! Every message names what it is about. Nothing here prints.
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use crate::client::ClientError;
 
@@ -92,6 +95,16 @@ pub enum CliError {
 }
 
 impl CliError {
+    /// Returns a function that blames a failed write on `path`.
+    pub fn cannot_write(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::CannotWrite { path: path.to_owned(), source }
+    }
+
+    /// Says why a directory, which can be in a bucket, could not be examined.
+    pub fn cannot_inspect(dir: impl Into<PathBuf>, reason: impl ToString) -> Self {
+        Self::CannotInspect { dir: dir.into(), reason: reason.to_string() }
+    }
+
     /// Returns the exit status: 2 for invalid arguments or a directory or bucket that could not be examined, otherwise
     /// 1.
     pub fn exit_status(&self) -> u8 {

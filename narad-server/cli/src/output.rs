@@ -69,7 +69,7 @@ impl Output {
     }
 
     /// Writes a result in the output's format: `object` as JSON, or `text` for people.
-    pub(crate) fn result(&mut self, object: &impl Serialize, text: impl Display) -> io::Result<()> {
+    pub fn result(&mut self, object: &impl Serialize, text: impl Display) -> io::Result<()> {
         if self.is_json() { self.object(object) } else { self.line(text) }
     }
 

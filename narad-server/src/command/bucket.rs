@@ -71,11 +71,10 @@ fn check(url: &str, out: &mut Output) -> Result<Outcome, CliError> {
         Err(unfit) if unfit.is_lasting() => return Err(CliError::Other(unfit.into())),
         Err(unanswered) => return Err(cannot_inspect(unanswered.to_string())),
     }
-    if out.is_json() {
-        out.object(&json!({ "url": url, "fit": true }))?;
-    } else {
-        out.line(format!("{url} can be used with `narad serve --bucket`"))?;
-    }
+    out.result(
+        &json!({ "url": url, "fit": true }),
+        format!("{url} can be used with `narad serve --bucket`"),
+    )?;
     Ok(Outcome::Complete)
 }
 
@@ -95,8 +94,7 @@ pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
 }
 
 fn snapshot(url: &str) -> Result<Arc<BucketSnapshot>, CliError> {
-    let cannot_inspect = |reason: String| CliError::CannotInspect { dir: url.into(), reason };
-    let (store, path) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
+    let (store, path) = narad_bucket::open(url).map_err(|error| CliError::cannot_inspect(url, error))?;
     let opened = Handle::current().block_on(async {
         let Some(prefix) = BucketSnapshot::find_prefix(&*store, &path).await? else { return Ok(None) };
         let below = path.parts().count() - prefix.parts().count();
@@ -105,8 +103,8 @@ fn snapshot(url: &str) -> Result<Arc<BucketSnapshot>, CliError> {
     });
     match opened {
         Ok(Some(disk)) => Ok(Arc::new(disk)),
-        Ok(None) => Err(cannot_inspect("no broker keeps its data there".to_owned())),
-        Err(error) => Err(cannot_inspect(error.to_string())),
+        Ok(None) => Err(CliError::cannot_inspect(url, "no broker keeps its data there")),
+        Err(error) => Err(CliError::cannot_inspect(url, error)),
     }
 }
 
@@ -120,8 +118,7 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
     // Fails for a wrong name before anything is written.
     copy.bucket.list(&from).map_err(cannot_read(&from))?;
     if topic.is_none() && copy.bucket.metadata(&from.join("meta")).is_err() {
-        let reason = "it is only a part of a data directory".to_owned();
-        return Err(CliError::CannotInspect { dir: url.into(), reason });
+        return Err(CliError::cannot_inspect(url, "it is only a part of a data directory"));
     }
     let shards = other_shards(url)?;
     if !shards.is_empty() {
@@ -133,16 +130,16 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
             let reason = format!(
                 "topic {topic} lies in the shards of a cluster, so it can be downloaded only with all others"
             );
-            return Err(CliError::CannotInspect { dir: url.into(), reason });
+            return Err(CliError::cannot_inspect(url, reason));
         }
-        OsDisk.create_dir_all_durable(dir).map_err(cannot_write(dir))?;
+        OsDisk.create_dir_all_durable(dir).map_err(CliError::cannot_write(dir))?;
         copy.topic(&from, &to)?;
     } else {
         let all = || {
             copy.content(&from, &to)?;
             for (place, from, shard) in shards {
                 let to = to.join(place);
-                OsDisk.create_dir_all_durable(&to).map_err(cannot_write(&to))?;
+                OsDisk.create_dir_all_durable(&to).map_err(CliError::cannot_write(&to))?;
                 copy.bucket = shard;
                 copy.content(&from, &to)?;
             }
@@ -151,11 +148,8 @@ fn download(DownloadArgs { url, dir, topic }: &DownloadArgs, out: &mut Output) -
         fill_new_directory(&to, all)?;
     }
     let Download { files, bytes, .. } = copy;
-    if out.is_json() {
-        out.object(&json!({ "url": url, "dir": to, "files": files, "bytes": bytes }))?;
-    } else {
-        out.line(format!("copied {files} files ({}) to {}", human_bytes(bytes), to.display()))?;
-    }
+    let object = json!({ "url": url, "dir": to, "files": files, "bytes": bytes });
+    out.result(&object, format!("copied {files} files ({}) to {}", human_bytes(bytes), to.display()))?;
     Ok(Outcome::Complete)
 }
 
@@ -167,18 +161,16 @@ fn require_rest(url: &str, read: &BucketSnapshot) -> Result<(), CliError> {
     if snapshot(url)?.changes() == read.changes() {
         return Ok(());
     }
-    let reason = "its shards are changing: stop all nodes first, or use `narad backup`".to_owned();
-    Err(CliError::CannotInspect { dir: url.into(), reason })
+    Err(CliError::cannot_inspect(url, "its shards are changing: stop all nodes first, or use `narad backup`"))
 }
 
 /// Opens the shards after the first, which a cluster has left.
 fn other_shards(url: &str) -> Result<Vec<Shard>, CliError> {
-    let cannot_inspect = |reason: String| CliError::CannotInspect { dir: url.into(), reason };
-    let (store, prefix) = narad_bucket::open(url).map_err(|error| cannot_inspect(error.to_string()))?;
+    let (store, prefix) = narad_bucket::open(url).map_err(|error| CliError::cannot_inspect(url, error))?;
     let mut shards = Vec::new();
     for number in 1.. {
         let owner = Handle::current().block_on(last_owner(&*store, &prefix_of(&prefix, number)));
-        if owner.map_err(|error| cannot_inspect(error.to_string()))?.is_none() {
+        if owner.map_err(|error| CliError::cannot_inspect(url, error))?.is_none() {
             break;
         }
         let place = format!("shards/{number}");
@@ -192,10 +184,6 @@ fn cannot_read(path: &Path) -> impl Fn(io::Error) -> CliError {
     move |source| CliError::Input { name: path.display().to_string(), source }
 }
 
-fn cannot_write(path: &Path) -> impl Fn(io::Error) -> CliError {
-    move |source| CliError::CannotWrite { path: path.to_owned(), source }
-}
-
 /// A copy to the local disk.
 struct Download {
     bucket: Arc<dyn Disk>,
@@ -206,12 +194,12 @@ struct Download {
 impl Download {
     /// Copies a topic. Its directory has a temporary name until the copy is complete.
     fn topic(&mut self, from: &Path, to: &Path) -> Result<(), CliError> {
-        let error = cannot_write(to);
+        let error = CliError::cannot_write(to);
         if OsDisk.metadata(to).is_ok() {
             return Err(error(io::ErrorKind::AlreadyExists.into()));
         }
         let incomplete = to.with_added_extension("incomplete");
-        OsDisk.create_dir(&incomplete).map_err(cannot_write(&incomplete))?;
+        OsDisk.create_dir(&incomplete).map_err(CliError::cannot_write(&incomplete))?;
         self.content(from, &incomplete)?;
         let folder = narad_core::internal::parent_of(to);
         OsDisk.rename(&incomplete, to).and_then(|()| OsDisk.sync_dir(folder)).map_err(error)
@@ -225,7 +213,7 @@ impl Download {
             for entry in self.bucket.list(&from).map_err(cannot_read(&from))? {
                 let (from, to) = (from.join(&entry.name), to.join(&entry.name));
                 if entry.kind == FileKind::Directory {
-                    OsDisk.create_dir(&to).map_err(cannot_write(&to))?;
+                    OsDisk.create_dir(&to).map_err(CliError::cannot_write(&to))?;
                     unlisted.push((from, to));
                 } else {
                     let len = self.bucket.metadata(&from).map_err(cannot_read(&from))?.len;
@@ -237,14 +225,14 @@ impl Download {
         let sizes = copy_side_by_side(&files, |&(.., len)| len, |(from, to, _)| self.file(from, to))?;
         self.files += sizes.len() as u64;
         self.bytes += sizes.iter().sum::<u64>();
-        dirs.iter().rev().try_for_each(|dir| OsDisk.sync_dir(dir).map_err(cannot_write(dir)))
+        dirs.iter().rev().try_for_each(|dir| OsDisk.sync_dir(dir).map_err(CliError::cannot_write(dir)))
     }
 
     /// Returns the size of the file.
     fn file(&self, from: &Path, to: &Path) -> Result<u64, CliError> {
-        let (read_error, write_error) = (cannot_read(from), cannot_write(to));
+        let (read_error, write_error) = (cannot_read(from), CliError::cannot_write(to));
         let source = self.bucket.open(from, OpenMode::Read).map_err(&read_error)?;
-        let target = OsDisk.open(to, OpenMode::CreateNew).map_err(&write_error)?;
+        let target = OsDisk.open(to, OpenMode::CreateNew).map_err(write_error)?;
         let (mut buf, mut at) = (vec![0; STEP], 0);
         loop {
             let read = source.read_full_at(&mut buf, at).map_err(&read_error)?;
@@ -252,7 +240,7 @@ impl Download {
             target.write_all_at(content, at).map_err(|(_, error)| write_error(error))?;
             at += read as u64;
         }
-        target.sync_data().map_err(&write_error)?;
+        target.sync_data().map_err(write_error)?;
         Ok(at)
     }
 }

@@ -84,11 +84,7 @@ fn unusable_bucket(settings: &Settings) -> Option<String> {
 
 fn schema(builder: &Builder, out: &mut Output) -> Result<Outcome, CliError> {
     let schema = config::schema(builder.registry(), &builder.sections().all());
-    if out.is_json() {
-        out.object(&schema)?;
-    } else {
-        out.line(format_args!("{schema:#}"))?;
-    }
+    out.result(&schema, format_args!("{schema:#}"))?;
     Ok(Outcome::Complete)
 }
 

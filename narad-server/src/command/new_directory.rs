@@ -12,7 +12,7 @@ use crate::serve::COPY_OF_BUCKET;
 
 /// Creates `dir` if it is missing, and fails if it has files.
 pub(super) fn create_empty_directory(dir: &Path) -> Result<(), CliError> {
-    let error = |source| CliError::CannotWrite { path: dir.to_owned(), source };
+    let error = CliError::cannot_write(dir);
     OsDisk.create_dir_all_durable(dir).map_err(error)?;
     if OsDisk.list(dir).map_err(error)?.iter().any(|entry| entry.name != "lost+found") {
         return Err(error(io::Error::other("it has files; give a new or empty directory")));
@@ -26,7 +26,7 @@ pub(super) fn fill_new_directory<T>(
     dir: &Path,
     fill: impl FnOnce() -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let error = |source| CliError::CannotWrite { path: dir.to_owned(), source };
+    let error = CliError::cannot_write(dir);
     create_empty_directory(dir)?;
     let incomplete = dir.join(COPY_OF_BUCKET);
     let marked = OsDisk.open(&incomplete, OpenMode::CreateNew).and_then(|file| {

@@ -14,5 +14,5 @@ pub(super) fn check_url(_: &str) -> Result<(), String> {
 
 /// Refuses every URL.
 pub(super) fn open(url: &str) -> Result<Arc<dyn Disk>, CliError> {
-    Err(CliError::CannotInspect { dir: url.into(), reason: NOT_BUILT.to_owned() })
+    Err(CliError::cannot_inspect(url, NOT_BUILT))
 }

@@ -104,11 +104,8 @@ pub(super) fn run(
         let one = OneTopic { topic: &topic, name, is_copy: new_name.is_some(), data_dir: &data_dir };
         one.restore(&from, config, builder).await
     })?;
-    if out.is_json() {
-        out.object(&json!({ "from": from, "topic": name, "dir": path }))?;
-    } else {
-        out.line(format!("restored topic {topic} to {}", path.display()))?;
-    }
+    let object = json!({ "from": from, "topic": name, "dir": path });
+    out.result(&object, format!("restored topic {topic} to {}", path.display()))?;
     out.flush()?;
     let outcome = report_damage(&damaged, &data_dir, out);
     if is_in_use(&data_dir) {
@@ -143,13 +140,13 @@ fn lock_out_other_restores(topics: &Path) -> Result<fs::File, CliError> {
         Err(fs::TryLockError::WouldBlock) => Err(io::Error::other("another restore is running: wait for it")),
         Err(fs::TryLockError::Error(error)) => Err(error),
     });
-    locked.map_err(|source| CliError::CannotWrite { path: topics.to_owned(), source })
+    locked.map_err(CliError::cannot_write(topics))
 }
 
 /// Opens a backup and reads its manifest.
 fn open(from: &str) -> Result<(BackupDir, Manifest), CliError> {
     let backup = if from.contains("://") {
-        backup_folder(from).map_err(|reason| CliError::CannotInspect { dir: from.into(), reason })?
+        backup_folder(from).map_err(|reason| CliError::cannot_inspect(from, reason))?
     } else {
         BackupDir { disk: Arc::new(OsDisk), dir: from.into(), can_link: false }
     };
@@ -164,9 +161,7 @@ fn cannot_read(from: &str) -> impl Fn(io::Error) -> CliError {
 /// Blames `to` for errors that only a write can cause, and the backup for all others.
 fn cannot_copy(from: &str, to: &Path) -> impl Fn(io::Error) -> CliError {
     move |source| match source.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            CliError::CannotWrite { path: to.to_owned(), source }
-        }
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => CliError::cannot_write(to)(source),
         _ => cannot_read(from)(source),
     }
 }
@@ -189,20 +184,12 @@ fn restore_all(
         }
     };
     let topics = manifest.topics.len();
-    if out.is_json() {
-        let taken_at_ms = manifest.taken_at_ms;
-        out.object(&json!({
-            "from": from, "dir": data_dir, "bucket": bucket, "topics": topics, "files": files, "bytes": bytes,
-            "taken_at_ms": taken_at_ms,
-        }))?;
-    } else {
-        out.line(format!(
-            "restored {} ({} in {files} files) to {}",
-            counted(topics as u64, "topic"),
-            human_bytes(bytes),
-            to.display()
-        ))?;
-    }
+    let object = json!({
+        "from": from, "dir": data_dir, "bucket": bucket, "topics": topics, "files": files, "bytes": bytes,
+        "taken_at_ms": manifest.taken_at_ms,
+    });
+    let what = format!("{} ({} in {files} files)", counted(topics as u64, "topic"), human_bytes(bytes));
+    out.result(&object, format!("restored {what} to {}", to.display()))?;
     if let (Some(_), Some(dir)) = (bucket, data_dir) {
         out.remark(format!("start the broker, or one of the nodes, with --data-dir {}", dir.display()));
     }
@@ -250,8 +237,8 @@ impl OneTopic<'_> {
     ) -> Result<(PathBuf, Vec<String>), CliError> {
         let topics = self.data_dir.join("topics");
         if OsDisk.metadata(&topics).is_err() {
-            let reason = "it is not the data directory of a broker: it has no folder `topics`".to_owned();
-            return Err(CliError::CannotInspect { dir: self.data_dir.to_owned(), reason });
+            let reason = "it is not the data directory of a broker: it has no folder `topics`";
+            return Err(CliError::cannot_inspect(self.data_dir, reason));
         }
         let no_name = |_| CliError::Usage(format!("\"{}\" cannot be the name of a topic", self.name));
         TopicName::new(self.name).map_err(no_name)?;
@@ -278,14 +265,10 @@ impl OneTopic<'_> {
         config: Option<PathBuf>,
         builder: Builder,
     ) -> Result<(PathBuf, Vec<String>), CliError> {
-        let cannot_write = |path: &Path| {
-            let path = path.to_owned();
-            move |source| CliError::CannotWrite { path, source }
-        };
         if OsDisk.metadata(to).is_ok() {
             let reason =
                 format!("{NAME_TAKEN}. If a delete has left this directory, adopt it and delete it again");
-            return Err(cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, reason)));
+            return Err(CliError::cannot_write(to)(io::Error::new(io::ErrorKind::AlreadyExists, reason)));
         }
         let overrides = Overrides { config, data_dir: Some(scratch.to_owned()), ..Overrides::default() };
         let read = builder.settings(&overrides, &[]).map_err(|errors| CliError::Other(errors.into()));
@@ -326,7 +309,7 @@ impl OneTopic<'_> {
             OsDisk.rename(&found, to)?;
             OsDisk.sync_dir(parent_of(to))
         })
-        .map_err(cannot_write(to))?;
+        .map_err(CliError::cannot_write(to))?;
         Ok((to.to_owned(), damaged))
     }
 }

@@ -47,7 +47,7 @@ impl FailedFile {
                 Self { written: Some((path.to_owned(), file)), former: None, is_piped }
             })
         };
-        open().map_err(cannot_write(path))
+        open().map_err(CliError::cannot_write(path))
     }
 
     /// Returns the path of the file that has the failed lines, if there is one.
@@ -69,13 +69,13 @@ impl FailedFile {
     pub(super) fn keep(&mut self, line: &[u8]) -> Result<(), CliError> {
         let Some((path, file)) = &mut self.written else { return Ok(()) };
         // One write per line, so that a signal in between does not join two lines.
-        file.write_all(&[line, b"\n"].concat()).map_err(cannot_write(path))
+        file.write_all(&[line, b"\n"].concat()).map_err(CliError::cannot_write(path))
     }
 
     /// Saves a line that is too long to send.
     pub(super) fn keep_long(&mut self, line: &Spooled) -> Result<(), CliError> {
         let Some((path, file)) = &mut self.written else { return Ok(()) };
-        line.copy_to(file).and_then(|()| file.write_all(b"\n")).map_err(cannot_write(path))
+        line.copy_to(file).and_then(|()| file.write_all(b"\n")).map_err(CliError::cannot_write(path))
     }
 
     /// Gives the requested file the failed lines. If it had content, returns a note that says where that is now.
@@ -107,7 +107,7 @@ impl FailedFile {
         };
         let (replaced, saved) = replace().map_err(|error| {
             let reason = format!("{error}; the failed lines are in {}", draft.display());
-            cannot_write(former)(io::Error::new(error.kind(), reason))
+            CliError::cannot_write(former)(io::Error::new(error.kind(), reason))
         })?;
         let note = format!(
             "the lines that {} had before are in {}; delete it once they are all sent",
@@ -129,10 +129,6 @@ fn save_copy(path: &Path) -> io::Result<PathBuf> {
     copy.sync_all()?;
     File::open(saved.with_file_name("."))?.sync_all()?;
     Ok(saved)
-}
-
-fn cannot_write(path: &Path) -> impl FnOnce(io::Error) -> CliError {
-    move |source| CliError::CannotWrite { path: path.to_owned(), source }
 }
 
 /// Returns true if both paths lead to the same file.

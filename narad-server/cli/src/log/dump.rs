@@ -215,8 +215,7 @@ pub(super) fn run(args: &DumpArgs, reader: &Reader<'_>, out: &mut Output) -> Res
         ControlFlow::Continue(())
     });
     written?;
-    let summary = walked
-        .map_err(|error| CliError::CannotInspect { dir: args.dir.clone(), reason: error.to_string() })?;
+    let summary = walked.map_err(|error| CliError::cannot_inspect(&args.dir, error))?;
     out.object(&Line::from(summary))?;
     Ok(Outcome::Complete)
 }

@@ -26,12 +26,9 @@ pub(super) struct Target {
 /// Finds the partitions in `dir`, ordered by shard, topic and number. Includes the journals and the old produce logs of a
 /// data directory. The names are relative to `root`.
 pub(super) fn find(disk: &dyn Disk, dir: &Path, root: &Path) -> Result<Vec<Target>, CliError> {
-    let cannot = |reason: String| CliError::CannotInspect { dir: dir.to_owned(), reason };
-    let logs = log_dirs(disk, dir).map_err(|error| cannot(why(&error)))?.ok_or_else(|| {
-        cannot(
-            "it is no partition (NNNNNNNNNNNNNNNNNNNN.log), topic (p00000) or data directory (topics)".into(),
-        )
-    })?;
+    let unknown = "it is no partition (NNNNNNNNNNNNNNNNNNNN.log), topic (p00000) or data directory (topics)";
+    let logs = log_dirs(disk, dir).map_err(|error| unreadable(dir, &error))?;
+    let logs = logs.ok_or_else(|| CliError::cannot_inspect(dir, unknown))?;
     Ok(logs
         .into_iter()
         .map(|log| {
@@ -48,11 +45,10 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path, root: &Path) -> Result<Vec<Targe
 
 /// Returns an error if the directory holds several partitions. A dump would otherwise look empty.
 pub(super) fn require_single(disk: &dyn Disk, dir: &Path) -> Result<(), CliError> {
-    let cannot = |reason: String| CliError::CannotInspect { dir: dir.to_owned(), reason };
-    match log_dirs(disk, dir).map_err(|error| cannot(why(&error)))? {
+    match log_dirs(disk, dir).map_err(|error| unreadable(dir, &error))? {
         Some(logs) if logs != [dir] => {
             let one = logs.first().map(|log| format!(", as {}", log.display())).unwrap_or_default();
-            Err(cannot(format!("it is no partition; give the directory of one{one}")))
+            Err(CliError::cannot_inspect(dir, format!("it is no partition; give the directory of one{one}")))
         }
         _ => Ok(()),
     }
@@ -63,12 +59,11 @@ pub(super) fn is_journal(dir: &Path) -> bool {
     JOURNALS.iter().any(|name| dir.ends_with(name))
 }
 
-fn why(error: &io::Error) -> String {
+fn unreadable(dir: &Path, error: &io::Error) -> CliError {
+    let missing = "it does not exist; a partition has no directory before its first message";
     match error.kind() {
-        io::ErrorKind::NotFound => {
-            "it does not exist; a partition has no directory before its first message".to_owned()
-        }
-        _ => error.to_string(),
+        io::ErrorKind::NotFound => CliError::cannot_inspect(dir, missing),
+        _ => CliError::cannot_inspect(dir, error),
     }
 }
 
