@@ -20,18 +20,14 @@ mod topic_record;
 mod write;
 
 pub use self::{
-    linked::damaged_segments,
+    linked::{damaged_in_backup, damaged_segments},
     manifest::{FileRecord, Manifest},
     report::{BackupReport, BackupState},
-    restore::{Restored, restore},
+    restore::{Restored, UNFINISHED, restore, restore_until},
     side_by_side::copy_side_by_side,
     target::{BackupDir, is_full_path, is_inside},
     topic_record::TopicRecord,
-    write::{Part, Progress, clean_up, finish, write, write_part},
+    write::{FROM_BACKUP, Part, Progress, TABLES, clean_up, finish, write, write_part},
 };
-pub use crate::{
-    linked::damaged_in_backup,
-    restore::{UNFINISHED, restore_until},
-    write::{FROM_BACKUP, TABLES},
-};
-use manifest::{DATA, MANIFEST, hex};
+
+use manifest::{DATA, MANIFEST};

@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashSet,
-    fmt::Write as _,
     io,
     path::{Component, Path, PathBuf},
 };
@@ -138,7 +137,7 @@ impl Manifest {
 /// and if another version knows more fields or fewer.
 fn checksum(fields: &mut Value) -> String {
     fields.sort_all_objects();
-    hex(&Sha256::digest(fields.to_string()))
+    hex::encode(Sha256::digest(fields.to_string()))
 }
 
 /// Reads a whole file without asking for its length, which an object store does not report.
@@ -155,13 +154,4 @@ fn read_to_end(file: &dyn File) -> io::Result<Vec<u8>> {
 
 fn is_below(path: &str) -> bool {
     !path.is_empty() && Path::new(path).components().all(|part| matches!(part, Component::Normal(_)))
-}
-
-/// Returns the hexadecimal digits of a checksum.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        // Writing to a string cannot fail.
-        _ = write!(text, "{byte:02x}");
-        text
-    })
 }

@@ -11,7 +11,7 @@ use narad_core::{
 };
 use sha2::{Digest, Sha256};
 
-use crate::{BackupDir, FileRecord, Manifest, copy_side_by_side, hex};
+use crate::{BackupDir, FileRecord, Manifest, copy_side_by_side};
 
 /// The size of the copy buffer, in bytes.
 const STEP: usize = 1 << 20;
@@ -27,8 +27,6 @@ pub struct Restored {
     pub files: u64,
     /// Their total size in bytes.
     pub bytes: u64,
-    /// Files without a checksum in the manifest: sealed segments, whose frames have checksums.
-    pub unchecked: u64,
 }
 
 /// Copies the files and directories whose paths `wants` selects to the existing directory `to`, and checks them. They
@@ -58,7 +56,6 @@ pub fn restore_until(
     to: &Path,
     is_stopped: &(dyn Fn() -> bool + Sync),
 ) -> io::Result<Restored> {
-    let mut restored = Restored::default();
     let dirs: Vec<PathBuf> =
         manifest.dirs.iter().filter(|dir| wants(dir.as_ref())).map(|dir| to.join(dir)).collect();
     for dir in &dirs {
@@ -70,15 +67,11 @@ pub fn restore_until(
         |file| file.len,
         |file| copy(backup, file, disk, &to.join(&file.path), is_stopped).map_err(named(file.path.as_ref())),
     )?;
-    for file in files {
-        restored.files += 1;
-        restored.bytes += file.len;
-        restored.unchecked += u64::from(file.sha256.is_none());
-    }
+
     for dir in dirs.iter().map(PathBuf::as_path).chain([to]) {
         disk.sync_dir(dir).map_err(named(dir))?;
     }
-    Ok(restored)
+    Ok(Restored { files: files.len() as u64, bytes: files.iter().map(|file| file.len).sum() })
 }
 
 fn copy(
@@ -115,7 +108,7 @@ fn copy(
     if at != file.len {
         return Err(damaged(&format!("the file has {at} bytes, not {}", file.len)));
     }
-    if file.sha256.as_ref().is_some_and(|expected| *expected != hex(&checksum.finalize())) {
+    if file.sha256.as_ref().is_some_and(|expected| *expected != hex::encode(checksum.finalize())) {
         return Err(damaged("the checksum of the file is wrong"));
     }
     to.sync_data()

@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::hex;
-
 /// The name of the file.
 const FILE: &str = "restored.json";
 /// Begins the last field, which has the checksum of the text before it. Releases up to 388f939d wrote none.
@@ -206,5 +204,5 @@ impl TopicRecord {
 
 /// Ends a JSON object that lacks its closing brace with the field of its checksum.
 fn sealed(open: &str) -> String {
-    format!("{open}{CHECKSUM}\"{}\"}}", hex(&Sha256::digest(open)))
+    format!("{open}{CHECKSUM}\"{}\"}}", hex::encode(Sha256::digest(open)))
 }

@@ -15,7 +15,7 @@ use narad_core::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, copy_side_by_side, hex};
+use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, copy_side_by_side};
 
 /// The file with the tables of a shard's coordinators.
 pub const TABLES: &str = "coordinators/tables";
@@ -194,7 +194,7 @@ impl Writer<'_> {
         let path = text(&self.place.join(path))?;
         self.disk.open(&self.data.join(&path), OpenMode::CreateNew)?.sync_data()?;
         self.progress.files.fetch_add(1, Relaxed);
-        Ok(FileRecord { path, len: 0, sha256: Some(hex(&Sha256::new().finalize())) })
+        Ok(FileRecord { path, len: 0, sha256: Some(hex::encode(Sha256::new().finalize())) })
     }
 
     /// Copies a file, and returns the checksum.
@@ -227,7 +227,7 @@ impl Writer<'_> {
         if !self.can_link {
             to.sync_data()?;
         }
-        Ok(hex(&checksum.finalize()))
+        Ok(hex::encode(checksum.finalize()))
     }
 
     fn check(&self) -> io::Result<()> {

@@ -124,8 +124,7 @@ pub fn with_other_secret(mut network: Http2, secret: &Secret) -> Http2 {
 
 /// Returns the header that shows `secret`. It has a digest, because a secret can have bytes that a header cannot.
 fn token_of(secret: &Secret) -> Option<HeaderValue> {
-    let hex: Vec<_> = Sha256::digest(secret.expose()).iter().map(|byte| format!("{byte:02x}")).collect();
-    HeaderValue::try_from(format!("Bearer {}", hex.concat())).ok()
+    HeaderValue::try_from(format!("Bearer {}", hex::encode(Sha256::digest(secret.expose())))).ok()
 }
 
 #[async_trait]

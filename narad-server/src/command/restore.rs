@@ -174,7 +174,7 @@ fn restore_all(
 ) -> Result<Outcome, CliError> {
     // The arguments have at least one of the two.
     let to = bucket.map(Path::new).or(data_dir).unwrap_or(Path::new(""));
-    let (manifest, Restored { files, bytes, .. }, damaged) = match bucket {
+    let (manifest, Restored { files, bytes }, damaged) = match bucket {
         Some(url) => to_bucket::restore_all(from, url, data_dir)?,
         None => {
             let (backup, manifest) = open(from)?;

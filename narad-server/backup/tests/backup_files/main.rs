@@ -74,6 +74,11 @@ fn target(seed: u64) -> (SimDisk, BackupDir) {
     (disk.clone(), BackupDir { disk: Arc::new(disk), dir: "/backup".into(), can_link: false })
 }
 
+fn linked_files(target: &BackupDir) -> u64 {
+    let manifest = Manifest::read(&*target.disk, &target.dir).unwrap();
+    manifest.files.iter().filter(|file| file.sha256.is_none()).count() as u64
+}
+
 /// Restores to a directory on the disk of the backup.
 fn put_back(target: &BackupDir, to: &str) -> io::Result<Restored> {
     let manifest = Manifest::read(&*target.disk, &target.dir)?;
@@ -88,10 +93,10 @@ fn a_complete_backup_survives_a_power_loss_and_so_does_what_is_restored() {
     source.back_up(&target, 0).unwrap();
     disk.power_loss_keeping(Survival::Nothing);
 
-    let restored = put_back(&target, "/restored").unwrap();
+    put_back(&target, "/restored").unwrap();
     disk.power_loss_keeping(Survival::Nothing);
 
-    assert_eq!(restored.unchecked, 0);
+    assert_eq!(linked_files(&target), 0);
     source.is_restored(&disk, "/restored");
 }
 
@@ -104,9 +109,9 @@ fn a_backup_on_the_disk_of_the_broker_has_links_and_survives_a_power_loss() {
     source.back_up(&target, 0).unwrap();
     source.disk.power_loss_keeping(Survival::Nothing);
 
-    let restored = put_back(&target, "/restored").unwrap();
+    put_back(&target, "/restored").unwrap();
 
-    assert_eq!(restored.unchecked, SEGMENTS - 1, "sealed segments are linked");
+    assert_eq!(linked_files(&target), SEGMENTS - 1, "sealed segments are linked");
     assert!(files(&source.disk, "/restored") == expected);
 }
 

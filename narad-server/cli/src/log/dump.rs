@@ -120,7 +120,7 @@ impl<'a> Message<'a> {
             created_at_ms,
             headers: Some(headers).filter(|headers| !headers.is_empty()),
             payload_len: payload.map(<[u8]>::len),
-            payload_sha256: payload.map(|payload| hex(&Sha256::digest(payload))),
+            payload_sha256: payload.map(|payload| hex::encode(Sha256::digest(payload))),
             codec: None,
             segment: None,
             payload: with_payload.then(|| payload.map(|payload| BASE64_STANDARD.encode(payload))),
@@ -218,10 +218,6 @@ pub(super) fn run(args: &DumpArgs, reader: &Reader<'_>, out: &mut Output) -> Res
     let summary = walked.map_err(|error| CliError::cannot_inspect(&args.dir, error))?;
     out.object(&Line::from(summary))?;
     Ok(Outcome::Complete)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ impl NewBucket {
         let mut copy = |shard: u32, disk: &BucketDisk| {
             // The disk writes the markers of local topics itself.
             let wants = |path: &Path| shard_of(path) == shard && !path.ends_with(NOT_IN_BUCKET);
-            let Restored { files, bytes, .. } = restore(backup, manifest, wants, disk, dir)?;
+            let Restored { files, bytes } = restore(backup, manifest, wants, disk, dir)?;
             all.files += files;
             all.bytes += bytes;
             io::Result::Ok(())
