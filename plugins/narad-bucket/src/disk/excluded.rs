@@ -238,7 +238,7 @@ mod tests {
     use narad_core::{
         internal::{
             Replica,
-            testkit::{Failure, Fault, scaled},
+            testkit::{Failure, Fault},
         },
         testkit::SimDisk,
     };
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use crate::{
         BucketDisk,
-        disk::tests::{DIR, content_of, is_from_a_loss, own_directory, simulate},
+        disk::tests::{DIR, content_of, for_seeds, is_from_a_loss, own_directory, simulate},
         testkit::{Faults, SimBucket},
     };
 
@@ -441,20 +441,12 @@ mod tests {
 
     #[test]
     fn sh_03_a_directory_that_is_included_is_there_as_a_whole_or_not_at_all() {
-        let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-        let (first, cases) = (number("NARAD_SEED"), number("NARAD_CASES").unwrap_or(300));
-        let mut total = [0; 3];
-        for seed in first.map_or(0..cases, |seed| seed..seed + 1) {
-            let run = || simulate(async { timeout(Duration::from_secs(3600), history(seed)).await.unwrap() });
-            let counts = std::panic::catch_unwind(run);
-            let counts = counts.unwrap_or_else(|_| panic!("repeat it with NARAD_SEED={seed}"));
-            total = std::array::from_fn(|index| total[index] + counts[index]);
-            let least = number("NARAD_CASES").unwrap_or(scaled(cases));
-            if seed + 1 >= least && total.iter().all(|&count| count > 0) {
-                break;
-            }
-        }
-        println!("{total:?}");
-        assert!(first.is_some() || total.iter().all(|&count| count > 0), "{total:?}");
+        let run = |seed| simulate(async { timeout(Duration::from_secs(3600), history(seed)).await.unwrap() });
+        let has_each: fn(&[[usize; 3]]) -> bool =
+            |all| (0..3).all(|event| all.iter().any(|counts| counts[event] > 0));
+
+        let counts = for_seeds(3, run, has_each);
+
+        assert!(counts.len() == 1 || has_each(&counts), "{counts:?}");
     }
 }

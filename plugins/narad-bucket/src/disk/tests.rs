@@ -213,7 +213,7 @@ async fn checkpoint(shared: &Arc<Shared>) -> Result<(), Error> {
 
 /// Runs a history for one in `every` of 1,000 seeds, or of `NARAD_CASES`, or only for `NARAD_SEED`.
 /// Without `NARAD_ALL_SEEDS`, stops after a quarter of the 1,000 as soon as the results are enough for the test.
-fn for_seeds<T>(
+pub(super) fn for_seeds<T>(
     every: u64,
     history: impl Fn(u64) -> T + RefUnwindSafe,
     is_enough: fn(&[T]) -> bool,
@@ -254,32 +254,28 @@ async fn segment(shared: &Arc<Shared>) -> Vec<u8> {
     directory_of(shared).await.unwrap().remove("0.log").flatten().unwrap()
 }
 
-#[test]
-fn sh_02_a_local_copy_that_a_power_loss_has_damaged_is_not_served() {
-    simulate(async {
-        let (bucket, content) = with_a_segment().await;
-        for seed in 0..50 {
-            let disk = SimDisk::new(seed);
-            fetch_all(&own_directory(&disk, &bucket).await.unwrap()).await;
-            disk.power_loss();
-            assert!(segment(&own_directory(&disk, &bucket).await.unwrap()).await == content, "seed {seed}");
-        }
-    });
+#[tokio::test(start_paused = true)]
+async fn sh_02_a_local_copy_that_a_power_loss_has_damaged_is_not_served() {
+    let (bucket, content) = with_a_segment().await;
+    for seed in 0..50 {
+        let disk = SimDisk::new(seed);
+        fetch_all(&own_directory(&disk, &bucket).await.unwrap()).await;
+        disk.power_loss();
+        assert!(segment(&own_directory(&disk, &bucket).await.unwrap()).await == content, "seed {seed}");
+    }
 }
 
-#[test]
-fn sh_02_a_start_that_was_interrupted_can_be_repeated() {
-    simulate(async {
-        let (bucket, content) = with_a_segment().await;
-        let disk = SimDisk::new(0);
-        // The second write to the file is the last step of a start.
-        disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("BUCKET").at(2));
-        assert!(own_directory(&disk, &bucket).await.is_err());
-        // An entry of the directory, as a start leaves it.
-        disk.plant(Path::new(DIR).join("0.log"), "");
-        disk.crash_process();
-        assert!(segment(&own_directory(&disk, &bucket).await.unwrap()).await == content);
-    });
+#[tokio::test(start_paused = true)]
+async fn sh_02_a_start_that_was_interrupted_can_be_repeated() {
+    let (bucket, content) = with_a_segment().await;
+    let disk = SimDisk::new(0);
+    // The second write to the file is the last step of a start.
+    disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("BUCKET").at(2));
+    assert!(own_directory(&disk, &bucket).await.is_err());
+    // An entry of the directory, as a start leaves it.
+    disk.plant(Path::new(DIR).join("0.log"), "");
+    disk.crash_process();
+    assert!(segment(&own_directory(&disk, &bucket).await.unwrap()).await == content);
 }
 
 #[test]

@@ -34,23 +34,21 @@ fn sh_02_a_checkpoint_has_no_trace_of_a_file_that_was_removed_meanwhile() {
     }
 }
 
-#[test]
-fn sh_05_an_owner_that_was_replaced_deletes_nothing() {
-    simulate(async {
-        let (bucket, content) = with_a_segment().await;
-        let old = owner(&SimDisk::new(1), &bucket).await;
-        create(&old, "state", b"abc");
-        old.shared.send().await.unwrap();
-        own_directory(&SimDisk::new(2), &bucket).await.unwrap();
+#[tokio::test(start_paused = true)]
+async fn sh_05_an_owner_that_was_replaced_deletes_nothing() {
+    let (bucket, content) = with_a_segment().await;
+    let old = owner(&SimDisk::new(1), &bucket).await;
+    create(&old, "state", b"abc");
+    old.shared.send().await.unwrap();
+    own_directory(&SimDisk::new(2), &bucket).await.unwrap();
 
-        let checkpoint = checkpoint(&old.shared).await;
-        assert!(matches!(checkpoint, Err(Error::Replaced)), "{checkpoint:?}");
+    let checkpoint = checkpoint(&old.shared).await;
+    assert!(matches!(checkpoint, Err(Error::Replaced)), "{checkpoint:?}");
 
-        let last = own_directory(&SimDisk::new(3), &bucket).await.unwrap();
-        let found = directory_of(&last).await.unwrap();
-        assert_eq!(found["state"].as_deref(), Some(&b"abc"[..]));
-        assert!(found["0.log"].as_deref() == Some(&content));
-    });
+    let last = own_directory(&SimDisk::new(3), &bucket).await.unwrap();
+    let found = directory_of(&last).await.unwrap();
+    assert_eq!(found["state"].as_deref(), Some(&b"abc"[..]));
+    assert!(found["0.log"].as_deref() == Some(&content));
 }
 
 /// Pauses the thread `writer` between changing a file and recording the change. The test resumes it by waiting on the
@@ -93,14 +91,12 @@ async fn sh_02_a_checkpoint_waits_for_a_change_that_has_begun() {
     checkpoint.await.unwrap().unwrap();
 }
 
-#[test]
-fn a_sync_of_an_uploaded_file_needs_no_change_to_end() {
-    simulate(async {
-        let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
-        disk.plant(path("state"), b"abc".to_vec());
-        let owned = owner(&disk, &bucket).await;
-        assert_eq!(owned.shared.state.lock().next, 0);
+#[tokio::test(start_paused = true)]
+async fn a_sync_of_an_uploaded_file_needs_no_change_to_end() {
+    let (disk, bucket) = (SimDisk::new(0), SimBucket::new(0, Faults::default()));
+    disk.plant(path("state"), b"abc".to_vec());
+    let owned = owner(&disk, &bucket).await;
+    assert_eq!(owned.shared.state.lock().next, 0);
 
-        owned.open(&path("state"), OpenMode::Read).unwrap().sync_data().unwrap();
-    });
+    owned.open(&path("state"), OpenMode::Read).unwrap().sync_data().unwrap();
 }

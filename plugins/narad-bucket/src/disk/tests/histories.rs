@@ -276,27 +276,14 @@ async fn history(seed: u64) -> Counts {
 
 #[test]
 fn sh_02_the_next_owner_finds_the_directory_as_it_was_after_a_change() {
-    let has_repairs: fn(&[Counts]) -> bool = |all| all.iter().any(|counts| counts.repairs > 0);
-    let (mut total, all) = (Counts::default(), for_seeds(1, |seed| simulate(history(seed)), has_repairs));
-    for counts in &all {
-        total = Counts {
-            changes: total.changes + counts.changes,
-            syncs: total.syncs + counts.syncs,
-            checkpoints: total.checkpoints + counts.checkpoints,
-            kept: total.kept + counts.kept,
-            fetched: total.fetched + counts.fetched,
-            looks: total.looks + counts.looks,
-            reads: total.reads + counts.reads,
-            repairs: total.repairs + counts.repairs,
-        };
-    }
-    println!("{total:?}");
-    if all.len() > 1 {
-        let Counts { changes, syncs, checkpoints, kept, fetched, looks, reads, repairs } = total;
-        assert!(
-            [changes, syncs, checkpoints, kept, fetched, looks, reads].iter().all(|&count| count > 0)
-                && repairs > 0,
-            "{total:?}"
-        );
-    }
+    let all = for_seeds(1, |seed| simulate(history(seed)), has_each_event);
+
+    assert!(all.len() == 1 || has_each_event(&all), "{all:?}");
+}
+
+fn has_each_event(all: &[Counts]) -> bool {
+    let events = |&Counts { changes, syncs, checkpoints, kept, fetched, looks, reads, repairs }: &Counts| {
+        [changes, syncs, checkpoints, kept, fetched, looks, reads, repairs as usize]
+    };
+    (0..8).all(|event| all.iter().any(|counts| events(counts)[event] > 0))
 }
