@@ -92,9 +92,10 @@ pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
 }
 
 /// Tells a broker that producers may pick the partitions of their keys, as those of Kafka do. Each topic then stores where
-/// its keys lie. Call it before any front end serves.
+/// its keys lie, and each partition indexes the create times. Call it before any front end serves.
 pub fn expect_records(broker: &Broker) {
     broker.0.topics.expects_records.store(true, std::sync::atomic::Ordering::Relaxed);
+    broker.0.shards.common.notes_times.store(true, std::sync::atomic::Ordering::Relaxed);
 }
 
 /// Lets files declare SQS queues. Call it once, before any front end serves.

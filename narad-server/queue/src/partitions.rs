@@ -1,11 +1,11 @@
 //! Looks up topics and their partitions. The fan-out does this before each commit.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use narad_core::{
     Error, Result,
-    format::Record,
+    format::{Offset, Record},
     identity::{Incarnation, PartitionId},
     log::Log,
     store::TopicSpec,
@@ -27,6 +27,11 @@ pub trait Partitions: Send + Sync + 'static {
     fn of_key(&self, topic: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
         _ = topic;
         crate::partitioner::of_key(key, partitions)
+    }
+
+    /// Learns that copies of `records` have got `offsets` in `log`. Never waits.
+    fn note_copies(&self, topic: &TopicSpec, log: &Log, offsets: Range<Offset>, records: &[&Record]) {
+        _ = (topic, log, offsets, records);
     }
 
     /// Commits copies of `records` to a partition that is in another store.

@@ -268,7 +268,7 @@ impl Messages {
         let begun = Instant::now();
         let entry = self.topics.get(topic).await?;
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
-        // The first search can take long. A hand-over ends it by closing the log.
+        // A search that builds the index can take long. A hand-over ends it by closing the log.
         drop(here.running);
         let found = here.shard.find_created(&here.hosted, partition, wanted).await;
         self.shards.partition_here(&entry.hosted, partition).await?;

@@ -147,7 +147,8 @@ impl Session {
 
     /// Finds a record by its create time. `None` if the partition has no such record.
     ///
-    /// The first search after a start reads the whole partition. A later one reads what is new, and a small part.
+    /// It reads the frames that hold about 256 KiB around its answer. A search also reads, once, the records that the
+    /// index lacks: it follows the commits only in a broker that serves Kafka's clients.
     ///
     /// # Errors
     /// As a partition in [`read_here`](Self::read_here).

@@ -53,6 +53,8 @@ pub(crate) struct Common {
     pub(crate) others: Others,
     /// Set if a serving thread may commit lone messages.
     pub(crate) thread_lender: OnceLock<Arc<ThreadLender>>,
+    /// Set if commits keep the index of create times up to date. Otherwise only searches do.
+    pub(crate) notes_times: std::sync::atomic::AtomicBool,
     /// See [`FirstMessages::of`].
     pub(super) first_messages: Arc<FirstMessages>,
     registry: Arc<Registry>,
@@ -72,8 +74,8 @@ impl Common {
     }
 
     fn with(registry: Arc<Registry>, settings: BrokerSettings, options: StoreOptions) -> Arc<Self> {
-        let (others, thread_lender, first_messages) = Default::default();
-        Arc::new(Self { settings, others, thread_lender, first_messages, registry, options })
+        let (others, thread_lender, notes_times, first_messages) = Default::default();
+        Arc::new(Self { settings, others, thread_lender, notes_times, first_messages, registry, options })
     }
 
     /// Returns the same plugins and settings for a shard of a backup in `data_dir`. It sends no notifications.

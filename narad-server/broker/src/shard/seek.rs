@@ -20,7 +20,8 @@ pub enum SeekTo {
     Earliest,
     /// The first one that is accepted afterwards.
     Latest,
-    /// The first one that was committed at or after this time, in Unix milliseconds.
+    /// The first one that was committed at or after this time, in Unix milliseconds. For an offset group, the create
+    /// time of a record counts, if it has one.
     Time(i64),
     /// The one at this offset, which lies between the partition's oldest offset and its end.
     Offset(Offset),

@@ -323,7 +323,12 @@ impl Copy<'_> {
                 let mut batch =
                     Batch::with_room(records.len(), records.iter().map(|record| record.size()).sum());
                 records.iter().for_each(|record| batch.push_parts(record.parts()));
-                async move { log.commit_async(batch).await.map(drop) }
+                let (child, records) = (&child, &records);
+                async move {
+                    let offsets = log.commit_async(batch).await?;
+                    self.shared.partitions.note_copies(child, &log, offsets, records);
+                    Ok(())
+                }
             };
             let (child, id) = (&self.link.child, self.link.child_id);
             (partition, on_log(&*self.shared.partitions, child, id, partition, commit).await)

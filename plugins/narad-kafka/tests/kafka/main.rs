@@ -17,6 +17,7 @@ mod memory;
 mod other_protocols;
 mod produce;
 mod rig;
+mod searches;
 mod security;
 mod sequence_histories;
 mod sequences;

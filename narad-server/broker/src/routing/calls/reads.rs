@@ -15,7 +15,7 @@ use crate::{
         At, HAND_OVER, RETRY, Shards, answered,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
-    shard::{Hosted, ReadRun, Replayed, Run},
+    shard::{Created, Hosted, ReadRun, Replayed, Run},
 };
 
 /// See [`crate::shard::Shard::read_run`].
@@ -137,6 +137,32 @@ impl PartitionCall for FindTime {
     }
 }
 
+/// Finds the first record that was created at or after a time, or else the end.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FindCreated {
+    pub(super) unix_ms: i64,
+}
+
+impl PartitionCall for FindCreated {
+    const NAME: &'static str = "offset_created_at";
+    type Answer = Offset;
+
+    async fn run(
+        self,
+        at: &At,
+        topic: &Arc<Hosted>,
+        partition: PartitionId,
+    ) -> Result<Self::Answer, BrokerError> {
+        let begun = Instant::now();
+        // Before the search, so that it has seen each record below.
+        let end = at.shard().offsets(topic, partition).await?.end;
+        match at.shard().find_created(topic, partition, Created::Since(self.unix_ms)).await? {
+            Some(found) => Ok(found.offset),
+            None => at.shard().confirm_end(topic, begun).await.map(|()| end),
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct EndOf;
 
@@ -180,6 +206,7 @@ answered!(
     ForPartition<Read>,
     ForPartition<ReadMany>,
     ForPartition<FindTime>,
+    ForPartition<FindCreated>,
     ForPartition<EndOf>,
     ForTopic<Starts>
 );

@@ -106,7 +106,7 @@ pub(in crate::shard) struct PartitionState {
     pub(in crate::shard) line: Mutex<Line>,
     /// Held across file I/O, so a task of tokio only tries it.
     pub(in crate::shard) sequences: Mutex<Sequences>,
-    pub(in crate::shard) create_times: OnceLock<Arc<tokio::sync::Mutex<CreateTimes>>>,
+    pub(in crate::shard) create_times: OnceLock<Arc<CreateTimes>>,
     pub(in crate::shard) counted: tokio::sync::Mutex<Counted>,
 }
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Cut, Hosted, Scope},
+    shard::{Cut, Hosted, Scope, create_times::CreateTimes},
 };
 
 /// The pauses between the attempts to read the files of readers.
@@ -86,9 +86,14 @@ impl Catalog {
             }
             let (store, queues) = (self.store.clone(), Arc::clone(&self.readers.queues));
             let topic = Arc::clone(spec);
+            let times = self.notes_times().then(|| Arc::clone(state.create_times.get_or_init(Arc::default)));
+            let runtime = self.runtime.clone();
+            let opened = log.clone();
             let work = move || {
+                times.iter().for_each(|times| times.learn_commit_time(&opened));
                 let children = children.iter().map(|link| link.cut(&store, &topic, partition, end));
-                children.fold(queues.cut(&topic, partition, end, &groups), Result::and)
+                let readers = children.fold(queues.cut(&topic, partition, end, &groups), Result::and);
+                readers.and(CreateTimes::before_commits(&runtime, &opened))
             };
             let mut pauses = PAUSES_MS.into_iter();
             while let Err(error) = self.runtime.run_blocking(&spec.name, work.clone()).await {

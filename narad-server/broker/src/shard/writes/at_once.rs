@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Appended, Hosted, Shard, Staged, topics::waiting},
+    shard::{Appended, Hosted, Shard, Staged, create_times::Times, topics::waiting},
 };
 
 impl Shard {
@@ -43,6 +43,7 @@ impl Shard {
         let writing = self.common.thread_lender.get().map(|lender| lender.begin_write());
         let held = (running, writing, hosted.state.writes.begin());
         let delays = waiting::delays(staged);
+        let times = self.catalog.notes_times().then(|| Times::of(staged.iter().map(Staged::parts)));
         let span = commit_span(&hosted, staged);
         let mut commit = Commit::default();
         commit.add(&log, batch_of(staged), None);
@@ -61,6 +62,9 @@ impl Shard {
                 state.health.worked(&hosted.topic.name, partition);
             }
             waiting::add(&self, &hosted, delays);
+            if let Some(times) = times {
+                self.catalog.note_times(&hosted, &log, offsets.clone(), times);
+            }
             Ok(Appended { offsets, oldest: Some(log.oldest_offset()), is_repeat: false })
         })
     }

@@ -21,6 +21,7 @@ use crate::{
     BrokerError,
     shard::{
         FirstRun, Hosted, Shard, Staged, ThreadLender,
+        create_times::Times,
         repeats::{idempotency, note_logs},
         topics::waiting,
     },
@@ -186,6 +187,7 @@ impl<'a> Write<'a> {
             match outcome {
                 Ok(offsets) => {
                     self.note_stored();
+                    self.note_times(&logs, &offsets);
                     return Ok(offsets);
                 }
                 Err(error) => Box::pin(self.after_failure(error, &logs, notes.as_ref())).await?,
@@ -229,6 +231,20 @@ impl<'a> Write<'a> {
         let may_give_up = self.first_runs().is_empty() && !matches!(self.kind, Kind::Round);
         // It may wait for an earlier commit, and then for its own.
         within(may_give_up.then_some(patience), bucket.hurry(patience / 2, pin!(started))).await
+    }
+
+    fn note_times(&self, logs: &[Log], offsets: &Offsets) {
+        let catalog = &self.shard.catalog;
+        if !catalog.notes_times() {
+            return;
+        }
+        let mut times: Each<Times> = logs.iter().map(|_| Times::default()).collect();
+        for (one, &part) in self.staged.iter().zip(&self.layout.part_of) {
+            times.get_mut(part as usize).into_iter().for_each(|times| times.add(one.parts()));
+        }
+        for ((log, offsets), times) in logs.iter().zip(offsets.iter()).zip(times) {
+            catalog.note_times(self.hosted, log, offsets.clone(), times);
+        }
     }
 
     fn note_stored(&self) {

@@ -3,7 +3,7 @@
 use narad_broker::{BrokerError, Message, PartitionId, Seek, SeekTo};
 
 use super::requests::{commit, enter, join};
-use crate::rig::Bed;
+use crate::rig::{Batch, Bed};
 
 /// Starts a broker whose topic `t` has five messages in each of its two partitions.
 async fn start() -> Bed {
@@ -72,4 +72,23 @@ async fn ka_54_a_group_is_moved_only_without_members() {
 
     assert!(matches!(refused, Err(BrokerError::GroupHasMembers(_))), "{refused:?}");
     assert_eq!(client.committed("g", "t").await, Ok(5));
+}
+
+#[tokio::test]
+async fn ka_33_a_seek_by_time_goes_by_the_timestamps_of_the_records() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut client = bed.client().await;
+    for base_timestamp in [10, 30, 20] {
+        client.put("t", Batch { base_timestamp, ..Batch::of_values(&["x"]) }).await.unwrap();
+    }
+    client.commit(commit("g", &[("t", 0, 2)])).await;
+
+    for (unix_ms, offset) in [(15, 1), (31, 3), (10, 0)] {
+        let to = SeekTo::Time(unix_ms);
+        let seek = Seek { group: Some("kafka:g".to_owned()), partition: None, to, is_dry_run: false };
+        bed.session.seek("t", seek).await.unwrap();
+
+        assert_eq!(client.committed("g", "t").await, Ok(offset));
+    }
 }

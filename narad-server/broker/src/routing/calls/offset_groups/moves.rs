@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::upkeep::coordinated_name;
 use crate::{
     BrokerError,
-    routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls, calls::reads::FindTime},
+    routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls, calls::reads::FindCreated},
     shard::{Hosted, PartitionReport, Position, Positions, Scope, Seek, SeekTo, change_of, no_such_offset},
 };
 
@@ -64,9 +64,7 @@ async fn offset_for(
     match to {
         SeekTo::Earliest => Ok(oldest),
         SeekTo::Latest => Ok(end),
-        SeekTo::Time(unix_ms) => {
-            Ok(shards.at_partition(&hosted.topic, partition, FindTime { unix_ms }).await?.offset)
-        }
+        SeekTo::Time(unix_ms) => shards.at_partition(&hosted.topic, partition, FindCreated { unix_ms }).await,
         SeekTo::Offset(offset) if (oldest..=end).contains(&offset) => Ok(offset),
         SeekTo::Offset(offset) => Err(no_such_offset(partition, oldest..end, offset)),
     }

@@ -1,10 +1,10 @@
 //! How the writes and the fan-out find their partitions in the catalog.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use narad_core::{
-    format::Record,
+    format::{Offset, Record},
     identity::{Incarnation, PartitionId},
     log::Log,
     store::TopicSpec,
@@ -14,7 +14,7 @@ use narad_queue::partitions::{Lookup, Partitions};
 use super::{Catalog, unavailable};
 use crate::{
     BrokerError,
-    shard::{Parcel, repeats::note_logs},
+    shard::{Parcel, create_times::Times, repeats::note_logs},
 };
 
 impl Catalog {
@@ -78,6 +78,14 @@ impl Partitions for Catalog {
             Some(cached) => cached.homes.partition(key, partitions),
             // It is deleted, and takes no copy.
             None => PartitionId(0),
+        }
+    }
+
+    fn note_copies(&self, topic: &TopicSpec, log: &Log, offsets: Range<Offset>, records: &[&Record]) {
+        if self.notes_times()
+            && let Some(child) = self.cached(&topic.name, topic.incarnation)
+        {
+            self.note_times(&child, log, offsets, Times::of(records.iter().map(|record| record.parts())));
         }
     }
 

@@ -1,0 +1,236 @@
+//! What a search by time reads, and that its index never makes it wrong.
+
+use std::time::Duration;
+
+use narad_broker::{ChildOf, Message, NewTopic, Offset, PartitionId};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, seed};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use serde_json::json;
+
+use crate::{
+    fetch::list,
+    produce::{create_compacted, keyed},
+    rig::{Batch, Bed, Rec, until},
+};
+
+const INDEX: &str = "/data/topics/t/p00000/times";
+const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
+const ENTRY_BYTES: usize = 36;
+const MIB: u64 = 1 << 20;
+const LATEST_TIME: i64 = -3;
+
+/// Returns a record of 100 kB. Two fill a span.
+fn record(key: &str, timestamp: i64) -> Batch {
+    Batch::of(&[Rec { timestamp, value: Some(vec![b'x'; 100_000].into()), ..keyed(key, "") }])
+}
+
+async fn with_topic() -> Bed {
+    let bed = Bed::start().await;
+    bed.create_topic_with("t", json!({"partitions": 1, "codec": "none"})).await;
+    bed
+}
+
+/// Writes a record for each time, and waits until `topic` has indexed all but the last two.
+async fn fill(bed: &Bed, topic: &str, times: impl IntoIterator<Item = i64>) {
+    let mut client = bed.client().await;
+    let mut last = 0;
+    for time in times {
+        last = client.put("t", record("k", time)).await.unwrap();
+    }
+    until(async || indexed_end(bed, topic) >= last - 1).await;
+}
+
+fn indexed_end(bed: &Bed, topic: &str) -> i64 {
+    let bytes = bed.disk.contents(format!("/data/topics/{topic}/p00000/times")).unwrap_or_default();
+    let last = bytes.as_chunks::<ENTRY_BYTES>().0.last();
+    last.map_or(0, |last| i64::from_be_bytes(last[8..16].try_into().unwrap()))
+}
+
+/// Returns the offset that a search finds, and how many bytes of the topic it reads.
+async fn search(bed: &Bed, topic: &str, unix_ms: i64) -> (i64, u64) {
+    let mut client = bed.client().await;
+    list(&mut client, 7, topic, -1).await;
+    bed.disk.take_calls();
+    let (error, offset, _) = list(&mut client, 7, topic, unix_ms).await;
+    assert_eq!(error, 0);
+    let dir = format!("/data/topics/{topic}");
+    let calls = bed.disk.take_calls();
+    let reads = calls.iter().filter(|call| call.kind == CallKind::Read && call.path.starts_with(&dir));
+    (offset, reads.map(|call| call.bytes).sum())
+}
+
+async fn assert_finds_cheaply(bed: &Bed, topic: &str, unix_ms: i64, expected: i64) {
+    let (offset, bytes) = search(bed, topic, unix_ms).await;
+    assert_eq!(offset, expected, "at {unix_ms}");
+    assert!(bytes < MIB, "{bytes} bytes at {unix_ms}");
+}
+
+#[tokio::test]
+async fn ka_33_the_first_search_after_a_stop_or_a_kill_reads_less_than_a_mebibyte() {
+    let mut bed = with_topic().await;
+    fill(&bed, "t", (0..50).map(|number| if number == 20 { 35 } else { number })).await;
+
+    for (unix_ms, offset) in [(30, 20), (45, 45), (49, 49), (50, -1), (LATEST_TIME, 49)] {
+        bed = if offset % 2 == 0 { bed.kill().await } else { bed.restart().await };
+
+        assert_finds_cheaply(&bed, "t", unix_ms, offset).await;
+    }
+}
+
+#[tokio::test]
+async fn ka_33_a_child_is_indexed_too() {
+    let bed = with_topic().await;
+    let parent = Some(ChildOf { parent: bed.session.topic("t").await.unwrap(), delay_ms: 0 });
+    let settings = serde_json::from_value(json!({"partitions": 1, "codec": "none"})).unwrap();
+    let child = NewTopic { name: "child".to_owned(), parent, settings, ..NewTopic::default() };
+    bed.session.create_topic(child).await.unwrap();
+    fill(&bed, "child", 0..20).await;
+
+    until(async || bed.session.bounds_here("child", PartitionId(0)).await.unwrap().end.get() == 20).await;
+    assert_eq!(search(&bed, "child", 15).await.0, 15);
+}
+
+#[tokio::test]
+async fn ka_33_messages_without_a_timestamp_are_found_although_the_clock_has_gone_back() {
+    let mut bed = with_topic().await;
+    let produce = async |bed: &Bed| {
+        let message = Message { payload: vec![b'x'; 300_000].into(), ..Message::default() };
+        bed.session.producer("t").unwrap().produce(message).await.unwrap();
+    };
+    produce(&bed).await;
+    bed.clock.advance(Duration::from_secs(60));
+    let newest_ms = bed.broker.unix_ms();
+    bed.client().await.put("t", record("k", 5)).await.unwrap();
+    bed.clock.set_unix_ms(newest_ms - 30_000);
+    bed = bed.restart().await;
+
+    for _ in 0..8 {
+        produce(&bed).await;
+    }
+
+    until(async || indexed_end(&bed, "t") == 10).await;
+    assert_finds_cheaply(&bed, "t", newest_ms, 2).await;
+    assert_finds_cheaply(&bed, "t", newest_ms + 1, -1).await;
+}
+
+#[tokio::test]
+async fn ka_33_a_search_builds_an_index_that_is_missing_or_damaged() {
+    let damages: [fn(&mut Vec<u8>); 4] = [
+        Vec::clear,
+        |bytes| bytes.truncate(2 * ENTRY_BYTES + 5),
+        |bytes| bytes[ENTRY_BYTES + 23] ^= 1,
+        // Only the newer records are indexed, as after an upgrade.
+        |bytes| drop(bytes.drain(..3 * ENTRY_BYTES)),
+    ];
+    let mut bed = with_topic().await;
+    fill(&bed, "t", 0..30).await;
+
+    for damage in damages {
+        let disk = bed.disk.clone();
+        bed = bed.restart_after(|| disk.alter(INDEX, damage)).await;
+
+        assert_eq!(search(&bed, "t", 1).await.0, 1);
+        assert_eq!(search(&bed, "t", 27).await.0, 27);
+        bed = bed.restart().await;
+        assert_finds_cheaply(&bed, "t", 25, 25).await;
+    }
+}
+
+#[tokio::test]
+async fn ka_33_an_index_that_cannot_be_written_stops_no_produce_and_no_search() {
+    let bed = with_topic().await;
+    let fault = bed.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("times").onwards());
+    let mut client = bed.client().await;
+    for time in 0..20 {
+        client.put("t", record("k", time)).await.unwrap();
+    }
+
+    assert_finds_cheaply(&bed, "t", 15, 15).await;
+
+    assert!(bed.disk.fired(fault) > 0);
+    bed.disk.remove_fault(fault);
+    fill(&bed, "t", 20..23).await;
+    assert_finds_cheaply(&bed.kill().await, "t", 15, 15).await;
+}
+
+#[tokio::test]
+async fn ka_33_new_records_do_not_get_the_times_of_lost_ones() {
+    let bed = with_topic().await;
+    fill(&bed, "t", [1; 12]).await;
+    let disk = bed.disk.clone();
+    let bed = bed.restart_after(|| disk.alter(SEGMENT, |bytes| bytes.truncate(250_000))).await;
+    let mut client = bed.client().await;
+
+    let first = client.put("t", Batch { base_timestamp: 7, ..Batch::of_values(&["x"; 20]) }).await.unwrap();
+
+    assert_eq!(first, 2);
+    assert_eq!(search(&bed.restart().await, "t", 7).await.0, first);
+}
+
+#[tokio::test]
+async fn ka_33_a_large_index_is_read_in_blocks_and_drops_those_of_deleted_records() {
+    const ENTRIES: i64 = 4095;
+    let bed = with_topic().await;
+    let records = Vec::from_iter((0..ENTRIES).map(|timestamp| Rec { timestamp, ..Rec::of("x") }));
+    bed.client().await.put("t", Batch::of(&records)).await.unwrap();
+    let entry = |offset: i64| {
+        let numbers = [offset, offset + 1, offset, offset].map(i64::to_be_bytes).concat();
+        [&numbers, &crc_fast::crc32_iscsi(&numbers).to_be_bytes()[..]].concat()
+    };
+    let disk = bed.disk.clone();
+    let bed = bed.restart_after(|| disk.plant(INDEX, Vec::from_iter((0..ENTRIES).flat_map(entry)))).await;
+
+    assert_eq!(search(&bed, "t", 1500).await.0, 1500);
+    bed.disk.take_calls();
+    assert_eq!(list(&mut bed.client().await, 7, "t", LATEST_TIME).await.1, ENTRIES - 1);
+    let calls = bed.disk.take_calls();
+    let reads = calls.iter().filter(|call| call.kind == CallKind::Read && call.is_on("times"));
+    assert!(reads.map(|call| call.bytes).sum::<u64>() < 40_000);
+
+    let topic = bed.session.topic("t").await.unwrap();
+    bed.session.trim(&topic, PartitionId(0), Offset::from(2100)).await.unwrap();
+    fill(&bed, "t", 5000..5004).await;
+
+    until(async || bed.disk.contents(INDEX).unwrap().len() < 2100 * ENTRY_BYTES).await;
+    for (unix_ms, offset) in [(0, 2100), (3500, 3500), (5001, ENTRIES + 1)] {
+        assert_finds_cheaply(&bed, "t", unix_ms, offset).await;
+    }
+}
+
+#[tokio::test]
+async fn ka_33_a_search_agrees_with_fetch_through_compactions_trims_and_crashes() {
+    let seed = seed();
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut bed = Bed::start().await;
+    create_compacted(&bed, "t").await;
+
+    for _ in 0..12 {
+        let mut client = bed.client().await;
+        for _ in 0..6 {
+            let key = rng.random_range(0..20).to_string();
+            client.put("t", record(&key, rng.random_range(0..100))).await.unwrap();
+        }
+        let topic = bed.session.topic("t").await.unwrap();
+        let kept = bed.session.bounds_here("t", PartitionId(0)).await.unwrap();
+        match rng.random_range(0..4) {
+            0 => drop(bed.session.compact(&topic).await.unwrap()),
+            1 => _ = bed.session.trim(&topic, PartitionId(0), kept.start.saturating_add(3)).await.unwrap(),
+            2 => bed = bed.crash().await,
+            _ => bed = bed.kill().await,
+        }
+
+        let mut client = bed.client().await;
+        let oldest = list(&mut client, 7, "t", -2).await.1;
+        let all = client.get("t", oldest).await;
+        let first_since = |unix_ms| {
+            let mut all = all.offsets.iter().zip(&all.records);
+            let found = all.find(|(_, record)| record.timestamp >= unix_ms);
+            found.map_or((0, -1, -1), |(&offset, record)| (0, offset, record.timestamp))
+        };
+        let latest_ms = all.records.iter().map(|record| record.timestamp).max().unwrap();
+        assert_eq!(list(&mut client, 7, "t", LATEST_TIME).await, first_since(latest_ms), "seed {seed}");
+        for unix_ms in [0, 50, 80, 90, 95, 99] {
+            assert_eq!(list(&mut client, 7, "t", unix_ms).await, first_since(unix_ms), "seed {seed}");
+        }
+    }
+}
