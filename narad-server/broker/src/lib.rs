@@ -70,9 +70,9 @@ pub use self::{
         Received, RosterWatch, Session,
     },
     shard::{
-        Appended, Attendance, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey, MessageCount, Once,
-        PartitionReport, PartitionRun, PartitionStatus, Place, Position, RECORD_OVERHEAD_BYTES, ReadRun,
-        Readiness, Replayed, Run, Seek, SeekTo, Sequence, check_plugins,
+        Appended, Attendance, Compressed, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey,
+        MessageCount, Once, PartitionReport, PartitionRun, PartitionStatus, Place, Position,
+        RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run, Seek, SeekTo, Sequence, check_plugins,
     },
     topics::{Child, ChildOf, ConsumerGroup, Description, MAX_SCHEMA_VERSIONS, NewTopic, Page, TopicEdit},
     users::{NewToken, NewUser},

@@ -16,7 +16,10 @@ use narad_broker::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Settings, budget::Payer, groups::Groups, metrics::Counts, produce::Unconfirmed, share};
+use crate::{
+    Settings, batch::SharedBatches, budget::Payer, groups::Groups, metrics::Counts, produce::Unconfirmed,
+    share,
+};
 
 /// The state that all connections share.
 pub(crate) struct Shared {
@@ -27,6 +30,7 @@ pub(crate) struct Shared {
     pub(crate) groups: Groups,
     pub(crate) share: share::Directory,
     pub(crate) unconfirmed: Unconfirmed,
+    pub(crate) batches: SharedBatches,
     /// The budget of members and share sessions. It is as large as that of requests.
     member_memory: Memory,
     /// `None` once the front end has ended.
@@ -45,6 +49,7 @@ pub(crate) struct Connection {
     pub(crate) tls_name: Option<String>,
     pub(crate) share: share::Sessions,
     pub(crate) told_damage: crate::fetch::ToldDamage,
+    pub(crate) codecs: crate::fetch::Codecs,
     has_ended: watch::Sender<bool>,
 }
 
@@ -71,6 +76,7 @@ impl Shared {
         let counts = Counts::publish(&broker);
         Self {
             member_memory: Memory::new(broker.memory().bytes()),
+            batches: SharedBatches::new(broker.memory()),
             broker,
             stop,
             settings,
@@ -116,6 +122,7 @@ impl Connection {
             tls_name,
             share: share::Sessions::default(),
             told_damage: Default::default(),
+            codecs: Default::default(),
             has_ended: watch::Sender::new(false),
         }
     }

@@ -1,6 +1,12 @@
-//! Counts requests by their name and by the first error of their answer.
+//! Counts requests by their name and by the first error of their answer, and the batches that were compressed.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use kafka_protocol::ResponseError;
 use narad_broker::{
@@ -14,10 +20,18 @@ const REQUESTS: Metric = Metric {
     kind: Kind::Counter,
     help: "Requests of Kafka clients that were answered.",
 };
+const COMPRESSED: Metric = Metric {
+    name: "narad_kafka_compressed_batches_total",
+    kind: Kind::Counter,
+    help: "Batches that were compressed for Kafka's consumers.",
+};
 
-/// The number of requests by name and error code.
 #[derive(Default, Clone)]
-pub(crate) struct Counts(Arc<Mutex<BTreeMap<(&'static str, i16), u64>>>);
+pub(crate) struct Counts {
+    /// By name and error code.
+    requests: Arc<Mutex<BTreeMap<(&'static str, i16), u64>>>,
+    compressed_batches: Arc<AtomicU64>,
+}
 
 impl Counts {
     /// Returns counts that are a part of the metrics of `broker`.
@@ -25,15 +39,20 @@ impl Counts {
         let counts = Self::default();
         let published = counts.clone();
         broker.add_series(move |out| {
-            for (&(request, code), &count) in published.0.lock().iter() {
+            for (&(request, code), &count) in published.requests.lock().iter() {
                 out.add(REQUESTS, &Labels::new([("request", request), ("code", &code_name(code))]), count);
             }
+            out.add(COMPRESSED, &Labels::none(), published.compressed_batches.load(Ordering::Relaxed));
         });
         counts
     }
 
     pub(crate) fn add(&self, request: &'static str, code: i16) {
-        *self.0.lock().entry((request, code)).or_default() += 1;
+        *self.requests.lock().entry((request, code)).or_default() += 1;
+    }
+
+    pub(crate) fn add_compressed_batch(&self) {
+        self.compressed_batches.fetch_add(1, Ordering::Relaxed);
     }
 }
 

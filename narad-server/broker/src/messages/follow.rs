@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Created, CreatedAt, News, PartitionRun, Shard},
+    shard::{Compressed, Created, CreatedAt, News, PartitionRun, Shard},
     topics::TopicEntry,
 };
 
@@ -315,6 +315,7 @@ impl Followed<'_> {
         traced::link_senders(&span, run.records.iter().map(|record| &record.headers));
         let mut payload_bytes = 0;
         for record in &mut run.records {
+            run.compressed.extend(Compressed::of(record));
             hide_own(record);
             payload_bytes += record.payload.len() as u64;
         }

@@ -4,7 +4,7 @@ use narad_core::{
     format::{Headers, Record},
     internal::Header,
 };
-use narad_queue::headers::{DELIVER_AT, DUE, PREFIX, PRODUCER, remove};
+use narad_queue::headers::{COMPRESSED, DELIVER_AT, DUE, PREFIX, PRODUCER, remove};
 
 use crate::BrokerError;
 
@@ -77,6 +77,7 @@ pub(super) fn hide_own(record: &mut Record) {
     if !record.headers.is_empty() {
         remove(&mut record.headers, DUE);
         remove(&mut record.headers, PRODUCER);
+        remove(&mut record.headers, COMPRESSED);
     }
 }
 

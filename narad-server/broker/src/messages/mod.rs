@@ -6,6 +6,7 @@
 //! `records.rs` and `follow.rs` do the same for protocols that append batches of records and read many partitions.
 
 mod check;
+mod compressed;
 mod consume;
 mod dead_letters;
 mod encrypted;

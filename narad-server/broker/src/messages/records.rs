@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
 use super::{
-    MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Messages, Payer,
+    MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Messages, Payer, compressed,
     headers::check_name,
     produce::reason,
     staging::check_takes_produce,
@@ -69,12 +69,15 @@ pub struct RecordBatch {
     pub sequence: Option<Sequence>,
     /// How long to wait for a rate limit before the batch is refused.
     pub max_throttle: Duration,
+    /// The front end's number for the compression in which the batch has come. It changes nothing of the records, and
+    /// comes back in [`PartitionRun::compressed`](crate::PartitionRun::compressed).
+    pub compression: Option<u8>,
 }
 
 impl RecordBatch {
     /// Creates a batch without a sequence, which does not wait for a rate limit.
     pub fn new(partition: PartitionId, records: Vec<NewRecord>) -> Self {
-        Self { partition, records, sequence: None, max_throttle: Duration::ZERO }
+        Self { partition, records, sequence: None, max_throttle: Duration::ZERO, compression: None }
     }
 }
 
@@ -133,7 +136,7 @@ impl Messages {
         payer: &Payer,
         span: &Span,
     ) -> Result<(Placed, Flow, Duration), BrokerError> {
-        let RecordBatch { partition, records, sequence, max_throttle } = batch;
+        let RecordBatch { partition, records, sequence, max_throttle, compression } = batch;
         let count = u32::try_from(records.len())
             .ok()
             .filter(|&count| (1..=MAX_BATCH_RECORDS).contains(&(count as usize)));
@@ -166,7 +169,10 @@ impl Messages {
             admitted = self.count_against_quotas(entry, &staged, payer).await;
         }
         let records = match admitted.inspect_err(|refusal| self.note_refusal(entry, &staged, refusal)) {
-            Ok(()) => Ok(staged),
+            Ok(()) => {
+                compression.into_iter().for_each(|compression| compressed::mark(&mut staged, compression));
+                Ok(staged)
+            }
             // A repeat gets its first answer, whatever the topic's settings, schema and quotas say by now.
             Err(refusal) if sequence.is_some() => Err(refusal),
             Err(refusal) => return Err(refusal),

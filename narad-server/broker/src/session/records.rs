@@ -131,6 +131,14 @@ impl Session {
         })
     }
 
+    /// Counts `bytes` as an unsent response, as far as there is room. Use it while you make an answer of records that
+    /// [`read_here`](Self::read_here) has returned, if that takes a wait.
+    pub fn hold_response(&self, bytes: usize) -> Held {
+        let mut held = Held::default();
+        self.parts.response_memory.cover(&mut held, bytes, &self.identity());
+        held
+    }
+
     /// Returns the offsets that a partition keeps: from the oldest one to the high watermark.
     ///
     /// # Errors

@@ -58,7 +58,7 @@ pub use self::{
         stats::{Gauges, PartitionReport, PartitionStatus},
     },
     seek::{Seek, SeekTo},
-    tails::{PartitionRun, RECORD_OVERHEAD_BYTES},
+    tails::{Compressed, PartitionRun, RECORD_OVERHEAD_BYTES},
     writes::Place,
 };
 pub(crate) use self::{

@@ -33,8 +33,22 @@ pub struct PartitionRun {
     pub high_watermark: Offset,
     /// True if the read was to begin below `oldest` or above `high_watermark`. It has no records then.
     pub is_out_of_range: bool,
+    /// The marks among the records, by offset. A compressed batch has one in its last record, and one each 8 KiB.
+    pub compressed: Vec<Compressed>,
     /// The memory that the records of the last step keep alive, in bytes.
     pub(crate) frame_bytes: usize,
+}
+
+/// Says that a record, and some before it, came in a compressed batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Compressed {
+    /// The record.
+    pub offset: Offset,
+    /// The [`compression`](crate::RecordBatch::compression) of its batch.
+    pub compression: u8,
+    /// True if it was the last record of that batch.
+    pub ends_batch: bool,
 }
 
 /// Why the wait for a partition has ended.

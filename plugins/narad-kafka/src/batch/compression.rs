@@ -1,27 +1,35 @@
-//! Decompresses the records of a batch. It stops at a limit, whatever size or window a header announces.
+//! Compresses the records of a batch, and decompresses them. That stops at a limit, whatever size or window a header announces.
 
-use std::{fmt::Display, io::Read};
+use std::{
+    fmt::Display,
+    io::{self, Read, Write},
+};
 
 use kafka_protocol::ResponseError;
-use narad_http::decompress::{Failure, fitted, gzip, zstd};
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+use narad_http::decompress::{self, Failure, fitted};
 
 use super::records::Refusal;
 
 /// How Java's framing of snappy begins. Two version numbers follow.
 const JAVA_SNAPPY: &[u8] = b"\x82SNAPPY\0";
 const JAVA_SNAPPY_HEADER_BYTES: usize = 16;
+/// The default levels take up to twice the time, and save a twentieth of JSON at most.
+const GZIP_LEVEL: u32 = 4;
+const ZSTD_LEVEL: i32 = 1;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Compression {
-    Gzip,
-    Snappy,
-    Lz4,
-    Zstd,
+/// Each has the number that stands for it in a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Compression {
+    Gzip = 1,
+    Snappy = 2,
+    Lz4 = 3,
+    Zstd = 4,
 }
 
 impl Compression {
     /// Returns the compression that a batch's attributes name. `None` if it is not compressed.
-    pub(super) fn numbered(number: u16) -> Result<Option<Self>, Refusal> {
+    pub(crate) fn numbered(number: u16) -> Result<Option<Self>, Refusal> {
         match number {
             0 => Ok(None),
             1 => Ok(Some(Self::Gzip)),
@@ -32,6 +40,43 @@ impl Compression {
                 ResponseError::UnsupportedCompressionType,
                 format!("there is no compression {number}"),
             )),
+        }
+    }
+
+    /// Returns the compression that a value of `compression.type` names.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        match name {
+            "gzip" => Some(Self::Gzip),
+            "snappy" => Some(Self::Snappy),
+            "lz4" => Some(Self::Lz4),
+            "zstd" => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+
+    /// Returns true if compressing so many bytes takes about a millisecond at most.
+    pub(super) fn is_quick_for(self, bytes: usize) -> bool {
+        bytes <= if self == Self::Gzip { 32 << 10 } else { 256 << 10 }
+    }
+
+    pub(super) fn compress(self, bytes: &[u8]) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Gzip => {
+                let mut encoder =
+                    flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::new(GZIP_LEVEL));
+                encoder.write_all(bytes)?;
+                encoder.finish()
+            }
+            // Without Java's framing, as librdkafka writes it.
+            Self::Snappy => Ok(snap::raw::Encoder::new().compress_vec(bytes)?),
+            Self::Lz4 => {
+                // The blocks are independent, or Java could not read them.
+                let frame = FrameInfo::new().block_size(BlockSize::Max64KB);
+                let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
+                encoder.write_all(bytes)?;
+                Ok(encoder.finish()?)
+            }
+            Self::Zstd => zstd::bulk::compress(bytes, ZSTD_LEVEL),
         }
     }
 
@@ -49,10 +94,10 @@ impl Compression {
         max_blocks: usize,
     ) -> Result<Vec<u8>, Failure> {
         match self {
-            Self::Gzip => gzip(bytes, limit, max_blocks),
+            Self::Gzip => decompress::gzip(bytes, limit, max_blocks),
             Self::Snappy => snappy(bytes, limit),
             Self::Lz4 => lz4(bytes, limit),
-            Self::Zstd => zstd(bytes, limit, max_blocks),
+            Self::Zstd => decompress::zstd(bytes, limit, max_blocks),
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The first 61 bytes of a batch.
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::ResponseError;
-use narad_broker::MAX_BATCH_RECORDS;
+use narad_broker::{MAX_BATCH_RECORDS, Offset};
 
 use super::{MAX_BATCH_BYTES, compression::Compression, records::Refusal};
 
 pub(super) const SIZE: usize = 61;
+const LENGTH_AT: usize = 8;
 /// The length of a batch counts the bytes from here on.
 const LENGTH_END: usize = 12;
 /// Where all formats have their number.
@@ -14,6 +15,8 @@ const MAGIC_AT: usize = 16;
 const MAGIC: u8 = 2;
 /// The checksum covers the bytes from here on.
 const CHECKSUM_END: usize = 21;
+/// The last offset delta follows the attributes.
+const ATTRIBUTES_END: usize = 23;
 
 /// Where the producer id, the epoch and the sequence begin.
 const SEQUENCE_AT: usize = 43;
@@ -121,10 +124,9 @@ impl Received {
 impl Sent {
     /// Writes this header to the start of `batch`, whose records follow it.
     pub(super) fn write(self, batch: &mut [u8]) {
-        let length = u32::try_from(batch.len() - LENGTH_END).unwrap_or(u32::MAX);
         let mut header = &mut *batch;
         header.put_u64(self.base_offset);
-        header.put_u32(length);
+        header.put_u32(0); // The length.
         header.put_i32(-1); // The leader epoch.
         header.put_u8(MAGIC);
         header.put_u32(0); // The checksum.
@@ -134,11 +136,37 @@ impl Sent {
         header.put_i64(self.max_time);
         header.put_bytes(0xff, 14); // No producer id, epoch or sequence.
         header.put_i32(self.count);
-        let checksum = checksum(batch).to_be_bytes();
-        if let Some(field) = batch.get_mut(MAGIC_AT + 1..CHECKSUM_END) {
-            field.copy_from_slice(&checksum);
+        seal(batch);
+    }
+}
+
+/// Sets the length and the checksum of a batch.
+fn seal(batch: &mut [u8]) {
+    let length = u32::try_from(batch.len() - LENGTH_END).unwrap_or(u32::MAX);
+    for (end, number) in [(LENGTH_END, length), (CHECKSUM_END, checksum(batch))] {
+        if let Some(field) = batch.get_mut(..end).and_then(<[u8]>::last_chunk_mut) {
+            *field = number.to_be_bytes();
         }
     }
+}
+
+/// Corrects the header of a batch whose records were replaced by compressed ones.
+pub(super) fn mark_compressed(batch: &mut [u8], compression: Compression) {
+    if let Some(attributes) = batch.get_mut(ATTRIBUTES_END - 1) {
+        *attributes |= compression as u8;
+    }
+    seal(batch);
+}
+
+/// Splits what a [`Writer`](super::Writer) has written. Returns each batch with its last offset.
+pub(crate) fn batches(mut all: Bytes) -> impl Iterator<Item = (Offset, Bytes)> {
+    std::iter::from_fn(move || {
+        let header = all.get(..SIZE)?;
+        let base = Offset::from_i64(header.get(..LENGTH_AT)?.get_i64())?;
+        let size = header.get(LENGTH_AT..)?.get_u32() as usize + LENGTH_END;
+        let last = base.saturating_add(header.get(ATTRIBUTES_END..)?.get_u32().into());
+        Some((last, all.split_to(size.min(all.len()))))
+    })
 }
 
 /// Returns the sequence that the header of `batch` names, even if the batch is refused.

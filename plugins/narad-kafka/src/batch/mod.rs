@@ -10,15 +10,18 @@ mod header;
 mod names;
 mod read;
 mod records;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod varint;
 mod write;
 
 pub(crate) use self::{
-    header::{Sequence, claimed_sequence},
+    compression::Compression,
+    header::{Sequence, batches, claimed_sequence},
     read::read,
     records::Refusal,
+    shared::SharedBatches,
     write::Writer,
 };
 

@@ -38,6 +38,8 @@ const RECORD_BYTES: usize = size_of::<NewRecord>() + Memory::RECORD;
 pub(crate) struct Batch {
     /// At least one.
     pub(crate) records: Vec<NewRecord>,
+    /// How the producer had compressed them.
+    pub(crate) compression: Option<Compression>,
     /// The memory of the records. Keep it until they are stored.
     pub(crate) held: Held,
 }
@@ -65,7 +67,7 @@ pub(crate) async fn read(context: &Context, topic: &str, batch: Bytes) -> Result
     let held = reserve(context, new_bytes + count * RECORD_BYTES).await?;
     let is_quick = new_bytes <= super::MAX_BATCH_BYTES && count <= QUICK_RECORDS;
     let records = run(context, is_quick, move || records::read(&header, &bytes)).await??;
-    Ok(Batch { records, held })
+    Ok(Batch { records, compression: header.compression, held })
 }
 
 /// Decompresses with growing limits, so that a usual batch does not reserve the memory of the largest one.
@@ -104,7 +106,8 @@ async fn reserve(context: &Context, bytes: usize) -> Result<Held, Refusal> {
     context.reserve(bytes).await.map_err(|error| Refusal { fault: error.into(), record: None })
 }
 
-async fn run<T: Send + 'static>(
+/// Does quick work here, and other work on a thread that may block.
+pub(super) async fn run<T: Send + 'static>(
     context: &Context,
     is_quick: bool,
     work: impl FnOnce() -> T + Send + 'static,

@@ -10,6 +10,8 @@ use super::{
 
 /// A batch takes no further record once it has so many bytes. Clients check and keep a batch as a whole.
 const FULL_BATCH_BYTES: usize = 1 << 20;
+/// A smaller batch goes on behind the end of a producer's batch. Compressing it alone would cost more, and save less.
+const SMALL_BATCH_BYTES: usize = 8 << 10;
 
 /// Writes the field `records` of one partition. Offsets may have gaps.
 #[derive(Debug, Default)]
@@ -83,6 +85,13 @@ impl Writer {
             write_field(value, out);
         }
         true
+    }
+
+    /// Ends the batch where that of the producer has ended. Consumers then get the same batches, wherever they begin.
+    pub(crate) fn end_batch(&mut self) {
+        if self.open.is_some_and(|open| self.out.len() - open.start >= SMALL_BATCH_BYTES) {
+            self.close();
+        }
     }
 
     /// Tells the consumer that no further record lies below the offset `next`, so that it goes on there.

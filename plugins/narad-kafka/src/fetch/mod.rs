@@ -1,8 +1,9 @@
 //! Fetch and ListOffsets. They read by offset, so they move no lease and show every message of a partition.
 
+mod compress;
 mod damage;
 mod list_offsets;
 mod request;
 
-pub(crate) use self::{list_offsets::list_offsets, request::fetch};
+pub(crate) use self::{compress::Codecs, list_offsets::list_offsets, request::fetch};
 pub(crate) use damage::ToldDamage;

@@ -15,6 +15,7 @@ use kafka_protocol::{
 use narad_broker::{BrokerError, Exceeded, Offset, PartitionRun, ReadFrom, ReadLimits};
 use tokio::time::{Instant, sleep_until};
 
+use super::compress::compress;
 use crate::{
     batch::Writer,
     context::Context,
@@ -51,6 +52,8 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     let Some(runs) = runs else { return response };
 
     // The read has counted the memory of the records. Nothing awaits from here until the answer is counted.
+    let marks = runs.iter().map(|run| run.as_ref().map(|run| run.compressed.clone()).unwrap_or_default());
+    let marks = marks.collect();
     let mut answer = Answer { context, max_bytes: limits.max_bytes, bytes: 0 };
     let mut runs = wanted.iter().zip(runs);
     for topic in &request.topics {
@@ -60,6 +63,8 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
         let answered = FetchableTopicResponse::default().with_topic(topic.topic.clone());
         response.responses.push(answered.with_partitions(partitions.collect()));
     }
+    let _held = context.session.hold_response(answer.bytes);
+    compress(context, &mut response, marks).await;
     response
 }
 
@@ -161,7 +166,11 @@ impl Answer<'_> {
         }
         let limit = wanted.max_bytes.min(self.max_bytes.saturating_sub(self.bytes));
         let mut writer = Writer::for_records(&run.records, limit);
+        let mut ends = run.compressed.iter().filter(|mark| mark.ends_batch).peekable();
         let has_all = run.records.iter().all(|record| {
+            if ends.next_if(|end| end.offset < record.offset).is_some() {
+                writer.end_batch();
+            }
             let is_first = self.bytes == 0 && writer.size() == 0;
             writer.push(record, if is_first { usize::MAX } else { limit })
         });

@@ -140,6 +140,7 @@ impl Request {
         let read = batch::read(context, topic, sent.records.unwrap_or_default()).await?;
         let mut batch = RecordBatch::new(partition_id(sent.index), read.records);
         batch.sequence = arrival.map(|arrival| arrival.sequence);
+        batch.compression = read.compression.map(|compression| compression as u8);
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
         self.throttled += appending.throttled();

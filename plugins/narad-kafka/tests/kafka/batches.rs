@@ -9,9 +9,9 @@ use kafka_protocol::ResponseError::{self, CorruptMessage, InvalidRecord, Message
 use crate::rig::{Batch, Bed, Client, Rec, occupy_a_blocking_thread, produce_request};
 
 /// The name of a compression, its number, and a function that compresses.
-type Compression = (&'static str, u16, fn(&[u8]) -> Vec<u8>);
+pub(crate) type Compression = (&'static str, u16, fn(&[u8]) -> Vec<u8>);
 
-const COMPRESSIONS: [Compression; 5] = [
+pub(crate) const COMPRESSIONS: [Compression; 5] = [
     ("gzip", 1, gzip),
     ("snappy", 2, snappy),
     ("Java's snappy", 2, java_snappy),
@@ -55,7 +55,7 @@ fn zstd(bytes: &[u8]) -> Vec<u8> {
     frame
 }
 
-fn compressed(batch: Batch, (_, attributes, compress): Compression) -> Batch {
+pub(crate) fn compressed(batch: Batch, (_, attributes, compress): Compression) -> Batch {
     Batch { attributes, body: compress(&batch.body), ..batch }
 }
 

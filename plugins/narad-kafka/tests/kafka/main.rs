@@ -5,6 +5,7 @@
 mod admin;
 mod batches;
 mod cluster;
+mod compression;
 mod conformance;
 mod connections;
 mod encryption;

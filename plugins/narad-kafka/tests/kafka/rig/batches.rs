@@ -1,5 +1,7 @@
 //! Writes and reads record batches as Kafka's documentation describes them.
 
+use std::io::Read;
+
 use bytes::{Buf, BufMut, Bytes};
 
 /// A record. `None` is null.
@@ -10,6 +12,9 @@ pub(crate) struct Rec {
     pub(crate) headers: Vec<(Bytes, Option<Bytes>)>,
     pub(crate) timestamp: i64,
 }
+
+/// The bits of the attributes that name the compression.
+const COMPRESSION: u16 = 0b111;
 
 /// A batch of a producer. Each field can be given a false value.
 #[derive(Debug, Clone)]
@@ -29,6 +34,8 @@ pub(crate) struct Batch {
 /// What a consumer finds in the batches of a partition.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fetched {
+    /// The number of each batch's compression.
+    pub(crate) compressions: Vec<u16>,
     pub(crate) offsets: Vec<i64>,
     pub(crate) records: Vec<Rec>,
     /// The offset after the last batch.
@@ -116,12 +123,16 @@ pub(crate) fn fetched(records: &Option<Bytes>) -> Fetched {
         let mut batch = rest.split_to(length as usize);
         assert_eq!((batch.get_i32(), batch.get_u8()), (-1, 2), "the leader epoch and the magic");
         assert_eq!(batch.get_u32(), crc_fast::crc32_iscsi(&batch));
-        assert_eq!(batch.get_u16(), 0, "not compressed, and with create times");
+        let attributes = batch.get_u16();
+        assert_eq!(attributes & !COMPRESSION, 0, "with create times");
         fetched.next_offset = Some(base_offset + i64::from(batch.get_i32()) + 1);
         let base_timestamp = batch.get_i64();
         let max_timestamp = batch.get_i64();
         batch.advance(14);
-        for _ in 0..batch.get_i32() {
+        let count = batch.get_i32();
+        fetched.compressions.push(attributes & COMPRESSION);
+        let mut batch = decompressed(attributes & COMPRESSION, batch);
+        for _ in 0..count {
             let mut bytes = get_field(&mut batch).unwrap();
             bytes.advance(1);
             let timestamp = base_timestamp + get_number(&mut bytes);
@@ -137,6 +148,18 @@ pub(crate) fn fetched(records: &Option<Bytes>) -> Fetched {
         assert!(batch.is_empty());
     }
     fetched
+}
+
+fn decompressed(compression: u16, bytes: Bytes) -> Bytes {
+    let mut out = Vec::new();
+    match compression {
+        0 => return bytes,
+        1 => _ = flate2::read::GzDecoder::new(&*bytes).read_to_end(&mut out).unwrap(),
+        2 => out = snap::raw::Decoder::new().decompress_vec(&bytes).unwrap(),
+        3 => _ = lz4_flex::frame::FrameDecoder::new(&*bytes).read_to_end(&mut out).unwrap(),
+        _ => out = zstd::decode_all(&*bytes).unwrap(),
+    }
+    out.into()
 }
 
 impl Fetched {

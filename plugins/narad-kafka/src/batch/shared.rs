@@ -1,0 +1,93 @@
+//! Compresses the batches of consumers, and keeps the newest results. Consumers of the same records share them.
+//!
+//! The header of a batch has its offsets and its checksum. So a result is never used for records that have changed.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use narad_broker::{Incarnation, front_end::Memory};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use super::{compression::Compression, header, read::run};
+use crate::context::Context;
+
+/// The results take this part of the budget for requests, in addition to it.
+const SHARE: u64 = 16;
+/// What a result takes without its batch, in bytes.
+const ENTRY_BYTES: usize = 512;
+/// Compression would save next to nothing of a smaller batch.
+const LEAST_BYTES: usize = header::SIZE + 64;
+
+/// The topic, the partition, and the header of the plain batch.
+type Key = (Incarnation, i32, [u8; header::SIZE], Compression);
+
+/// The compressed batches of a front end.
+#[derive(Debug)]
+pub(crate) struct SharedBatches {
+    max_bytes: usize,
+    kept: Mutex<Kept>,
+}
+
+#[derive(Debug, Default)]
+struct Kept {
+    /// A result is `None` if compression has not made the batch smaller.
+    results: HashMap<Key, Arc<OnceCell<Option<Bytes>>>>,
+    /// The finished ones with their sizes, oldest first.
+    finished: VecDeque<(Key, usize)>,
+    bytes: usize,
+}
+
+impl SharedBatches {
+    pub(crate) fn new(budget: &Memory) -> Self {
+        Self {
+            max_bytes: usize::try_from(budget.bytes() / SHARE).unwrap_or(usize::MAX),
+            kept: Mutex::default(),
+        }
+    }
+
+    /// Returns the batch `plain` of a partition compressed, if that is smaller.
+    pub(crate) async fn compress(
+        &self,
+        context: &Context,
+        (topic, partition): (Incarnation, i32),
+        plain: &Bytes,
+        compression: Compression,
+    ) -> Option<Bytes> {
+        let key =
+            (topic, partition, *plain.first_chunk().filter(|_| plain.len() >= LEAST_BYTES)?, compression);
+        let result = Arc::clone(self.kept.lock().results.entry(key).or_default());
+        let compress = || async {
+            let is_quick = compression.is_quick_for(plain.len());
+            let plain = plain.clone();
+            let batch = run(context, is_quick, move || compressed(&plain, compression)).await.ok().flatten();
+            context.shared.counts.add_compressed_batch();
+            self.finish(key, batch.as_ref().map_or(0, Bytes::len) + ENTRY_BYTES);
+            batch
+        };
+        result.get_or_init(compress).await.clone()
+    }
+
+    fn finish(&self, key: Key, bytes: usize) {
+        let mut kept = self.kept.lock();
+        kept.finished.push_back((key, bytes));
+        kept.bytes += bytes;
+        while kept.bytes > self.max_bytes
+            && let Some((oldest, bytes)) = kept.finished.pop_front()
+        {
+            kept.results.remove(&oldest);
+            kept.bytes -= bytes;
+        }
+    }
+}
+
+fn compressed(plain: &[u8], compression: Compression) -> Option<Bytes> {
+    let (header, records) = plain.split_at_checked(header::SIZE)?;
+    let records = compression.compress(records).ok().filter(|packed| packed.len() < records.len())?;
+    let mut batch = [header, &records].concat();
+    header::mark_compressed(&mut batch, compression);
+    Some(batch.into())
+}

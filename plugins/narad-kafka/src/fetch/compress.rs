@@ -1,0 +1,79 @@
+//! Decides how each batch of an answer is compressed: as its topic says, or else as its producer had compressed it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use kafka_protocol::messages::FetchResponse;
+use narad_broker::{Compressed, Offset};
+
+use crate::{
+    batch::{Compression, batches},
+    context::Context,
+    partitions::short_name,
+};
+
+/// Where a topic's table has its `compression.type`.
+const TYPE: &str = "kafka.compression.type";
+/// The first version whose clients may get zstd.
+const KNOWS_ZSTD: i16 = 10;
+/// How the names of the libraries begin that bring all codecs along. For others, these are separate packages.
+const WITH_ALL_CODECS: [&str; 5] = ["apache-kafka-java", "librdkafka", "confluent-kafka-", "kgo", "sarama"];
+
+/// The codecs that the client of a connection can read. Every client has gzip.
+#[derive(Debug, Default)]
+pub(crate) struct Codecs {
+    has_all: AtomicBool,
+}
+
+impl Codecs {
+    /// Notes the name that the client's library has given itself in ApiVersions.
+    pub(crate) fn learn(&self, library: &str) {
+        self.has_all.store(WITH_ALL_CODECS.iter().any(|name| library.starts_with(name)), Ordering::Relaxed);
+    }
+
+    fn nearest(&self, wanted: Compression, version: i16) -> Compression {
+        let is_known = wanted != Compression::Zstd || version >= KNOWS_ZSTD;
+        if is_known && self.has_all.load(Ordering::Relaxed) { wanted } else { Compression::Gzip }
+    }
+}
+
+/// Compresses the batches of `response`. `marks` has those of each partition, in the order of the response.
+pub(super) async fn compress(context: &Context, response: &mut FetchResponse, marks: Vec<Vec<Compressed>>) {
+    let mut marks = marks.into_iter();
+    for answered in &mut response.responses {
+        let has_records =
+            answered.partitions.iter().any(|one| one.records.as_ref().is_some_and(|all| !all.is_empty()));
+        let topic = match has_records {
+            true => context.session.shared_topic(short_name(&answered.topic)).await.ok(),
+            false => None,
+        };
+        for (partition, marks) in answered.partitions.iter_mut().zip(marks.by_ref()) {
+            let Some((topic, plain)) = topic.as_ref().zip(partition.records.as_mut()) else { continue };
+            let of_topic =
+                topic.table.get(TYPE).filter(|name| *name != "producer").map(|name| Compression::named(name));
+            let wanted = |last| of_topic.unwrap_or_else(|| of_producer(&marks, last));
+            if wanted(Offset::MAX).is_none() {
+                continue;
+            }
+            let mut parts: Vec<Bytes> = Vec::new();
+            for (last, batch) in batches(plain.clone()) {
+                // An answer can have thousands of batches.
+                tokio::task::coop::consume_budget().await;
+                let mut compressed = None;
+                if let Some(wanted) = wanted(last) {
+                    let compression = context.connection.codecs.nearest(wanted, context.version);
+                    let place = (topic.id, partition.partition_index);
+                    compressed = context.shared.batches.compress(context, place, &batch, compression).await;
+                }
+                parts.push(compressed.unwrap_or(batch));
+            }
+            *plain = parts.concat().into();
+        }
+    }
+}
+
+/// Returns the compression of a batch that ends at `last`. The read may have ended before the mark of that record.
+fn of_producer(marks: &[Compressed], last: Offset) -> Option<Compression> {
+    let mark = marks.get(marks.partition_point(|mark| mark.offset < last)).or(marks.last())?;
+    Compression::numbered(mark.compression.into()).ok().flatten()
+}
