@@ -108,7 +108,7 @@ static APIS: &[Api] = &[
     pipelined!(Produce, 3..=9, crate::produce::produce),
     in_turn!(InitProducerId, 0..=4, crate::produce::init_producer_id),
     in_turn!(Fetch, 4..=12, crate::fetch::fetch),
-    in_turn!(ListOffsets, 1..=7, crate::fetch::list_offsets),
+    in_turn!(ListOffsets, 1..=9, crate::fetch::list_offsets),
     // Topics and the cluster.
     in_turn!(Metadata, 0..=12, admin::metadata),
     in_turn!(DescribeCluster, 0..=1, admin::describe_cluster),

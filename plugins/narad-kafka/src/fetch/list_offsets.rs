@@ -22,8 +22,9 @@ use crate::{
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-/// The first version that has [`MAX_TIMESTAMP`].
-const KNOWS_MAX_TIMESTAMP: i16 = 7;
+/// Narad has no remote tier: a bucket is a copy of the whole log.
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 /// How many partitions are asked together. Opening one can wait for an fsync, and they share the check of their bucket.
 const AT_ONCE: usize = 64;
 
@@ -49,6 +50,17 @@ pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest)
     response
 }
 
+/// Returns the first version of the request that may have this timestamp.
+fn first_version(timestamp: i64) -> i16 {
+    match timestamp {
+        EARLIEST.. => 1,
+        MAX_TIMESTAMP => 7,
+        EARLIEST_LOCAL => 8,
+        LATEST_TIERED => 9,
+        _ => i16::MAX,
+    }
+}
+
 async fn answer(
     context: &Context,
     topic: &str,
@@ -60,14 +72,19 @@ async fn answer(
     let failed = |error| read_error(&fault_of(error, is_node(context))).code();
     let wanted = match asked.timestamp {
         _ if is_repeated => return answer.with_error_code(ResponseError::InvalidRequest.code()),
-        end @ (LATEST | EARLIEST) => {
+        question if context.version < first_version(question) => {
+            return answer.with_error_code(ResponseError::UnsupportedVersion.code());
+        }
+        question @ (LATEST | EARLIEST | EARLIEST_LOCAL | LATEST_TIERED) => {
             return match context.session.bounds_here(topic, partition).await {
-                Ok(kept) => answer.with_offset(if end == LATEST { kept.end } else { kept.start }.to_i64()),
+                Ok(_) if question == LATEST_TIERED => answer,
+                Ok(kept) => {
+                    answer.with_offset(if question == LATEST { kept.end } else { kept.start }.to_i64())
+                }
                 Err(error) => answer.with_error_code(failed(error)),
             };
         }
-        MAX_TIMESTAMP if context.version >= KNOWS_MAX_TIMESTAMP => Created::Last,
-        ..0 => return answer.with_error_code(ResponseError::UnsupportedVersion.code()),
+        MAX_TIMESTAMP => Created::Last,
         unix_ms => Created::Since(unix_ms),
     };
     let found = tokio::select! {

@@ -274,7 +274,7 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
     assert_eq!(list(&mut client, 7, "t", -3).await, (0, 0, 900));
     bed.session.trim(&bed.session.topic("t").await.unwrap(), PartitionId(0), Offset::from(1)).await.unwrap();
 
-    for version in 1..=7 {
+    for version in 1..=9 {
         assert_eq!(list(&mut client, version, "t", -2).await, (0, 1, -1));
         assert_eq!(list(&mut client, version, "t", -1).await, (0, 6, -1));
         assert_eq!(list(&mut client, version, "t", 0).await, (0, 1, 20));
@@ -282,7 +282,11 @@ async fn ka_33_each_version_lists_the_ends_and_the_first_record_at_or_after_a_ti
         assert_eq!(list(&mut client, version, "t", 71).await, (0, -1, -1));
     }
     assert_eq!(list(&mut client, 7, "t", -3).await, (0, 4, 70));
-    assert_eq!(list(&mut client, 6, "t", -3).await.0, UnsupportedVersion.code());
+    assert_eq!(list(&mut client, 8, "t", -4).await, (0, 1, -1), "the earliest local offset");
+    assert_eq!(list(&mut client, 9, "t", -5).await, (0, -1, -1), "the latest tiered offset");
+    for (version, question) in [(6, -3), (7, -4), (8, -5), (9, -6)] {
+        assert_eq!(list(&mut client, version, "t", question).await.0, UnsupportedVersion.code());
+    }
     let message = Message { payload: "v1".into(), ..Message::default() };
     bed.session.producer("t").unwrap().produce(message).await.unwrap();
     assert_eq!(list(&mut client, 7, "t", 71).await, (0, 6, bed.broker.unix_ms()));
