@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::{
     cluster::{Nodes, cluster_id, cluster_operations, topic_operations},
+    reserved::is_reserved,
     topics::{default_partitions, partitions},
 };
 use crate::{
@@ -135,6 +136,9 @@ async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool, created: 
     }
     if *created >= MAX_CREATED {
         return Err(Fault::new(ResponseError::LeaderNotAvailable, "a later request creates the topic"));
+    }
+    if is_reserved(&context.shared.broker, name).await? {
+        return Err(missing.into());
     }
     let mut new = NewTopic { name: name.to_owned(), ..NewTopic::default() };
     new.settings.partitions = Some(partitions(default_partitions(session))?);

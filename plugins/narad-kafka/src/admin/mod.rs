@@ -3,12 +3,13 @@
 mod cluster;
 mod configs;
 mod metadata;
+mod reserved;
 mod storage;
 mod topics;
 
 pub(crate) use self::{
     cluster::describe_cluster,
-    configs::{alter_configs, describe_configs, incremental_alter_configs, max_batch_bytes},
+    configs::{RecordRules, alter_configs, describe_configs, incremental_alter_configs},
     metadata::metadata,
     storage::{delete_records, describe_log_dirs, list_partition_reassignments},
     topics::{create_partitions, create_topics, delete_topics},

@@ -60,7 +60,8 @@ async fn trim(session: &Session, topic: &Topic, asked: &DeleteRecordsPartition) 
     // This fails unless this node is the owner. In a cluster, the trim then goes through the leader, which checks the
     // caller's rights as for each other change.
     let end = session.bounds_here(&topic.name, partition).await?.end;
-    if !TopicConfigs::of(topic, session).cleanup().deletes {
+    let cleanup = TopicConfigs::of(topic, session).cleanup();
+    if cleanup.compacts && !cleanup.deletes {
         return Err(Fault::new(ResponseError::PolicyViolation, "the topic's cleanup.policy lacks delete"));
     }
     let before = if asked.offset == END { Some(end) } else { Offset::from_i64(asked.offset) };

@@ -1,6 +1,6 @@
 //! Creates topics, adds partitions to them, and deletes them. A change is done when it is answered.
 
-use std::hash::Hash;
+use std::{collections::HashSet, hash::Hash};
 
 use indexmap::IndexMap;
 use kafka_protocol::{
@@ -16,10 +16,13 @@ use kafka_protocol::{
         delete_topics_response::DeletableTopicResult,
     },
 };
-use narad_broker::{BrokerError, NewTopic, Session, TableChange, Topic, TopicEdit, UpTo};
+use narad_broker::{Action, BrokerError, NewTopic, Session, TableChange, Topic, TopicEdit, UpTo};
 use uuid::Uuid;
 
-use super::configs::{Change, Changes, TopicConfigs};
+use super::{
+    configs::{Change, Changes, TopicConfigs},
+    reserved,
+};
 use crate::{
     context::Context,
     fault::{Fault, Result},
@@ -33,9 +36,29 @@ const MAX_RESOURCES: usize = 10_000;
 
 pub(crate) async fn create_topics(context: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
-    for (asked, once) in distinct(&request.topics, |topic| topic.name.clone()) {
+    let broker = &context.shared.broker;
+    let topics = distinct(&request.topics, |topic| topic.name.clone());
+    let mut missing = Vec::new();
+    for (asked, _) in topics.iter().filter(|_| !request.validate_only).take(MAX_RESOURCES) {
+        if may_become_topic(&context.session, &asked.name).await {
+            missing.push(asked.name.as_str());
+        }
+    }
+    // One topic is created as quickly as its name could be reserved.
+    let mut released =
+        if missing.len() > 1 { reserved::update(broker, &[], &missing).await } else { Vec::new() };
+    let missing = HashSet::<&str>::from_iter(missing);
+    let mut refused = Vec::new();
+    for (asked, once) in topics {
         let created =
             async { create(&context.session, once.map(|()| asked)?, request.validate_only).await }.await;
+        match (&created, missing.get(asked.name.as_str())) {
+            (Err(fault), Some(&topic)) if fault.error != ResponseError::TopicAlreadyExists => {
+                tracing::warn!(topic, reason = fault.reason, "the topic of a Kafka client is not created");
+                refused.push(topic);
+            }
+            (_, topic) => released.extend(topic),
+        }
         let mut result =
             CreatableTopicResult::default().with_name(asked.name.clone()).with_error_message(None);
         match created {
@@ -56,7 +79,14 @@ pub(crate) async fn create_topics(context: &Context, request: CreateTopicsReques
         }
         response.topics.push(result);
     }
+    reserved::update(broker, &released, &refused).await;
     response
+}
+
+/// Returns true if the name is valid and free, and the caller may create it.
+async fn may_become_topic(session: &Session, name: &str) -> bool {
+    session.caller().may(Action::Create, name)
+        && matches!(session.topic(name).await, Err(BrokerError::NoTopic(_)))
 }
 
 async fn create(session: &Session, asked: &CreatableTopic, validate_only: bool) -> Result<Topic> {

@@ -4,7 +4,7 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::ResponseError;
 use narad_broker::{MAX_BATCH_RECORDS, Offset};
 
-use super::{MAX_BATCH_BYTES, compression::Compression, records::Refusal};
+use super::{compression::Compression, records::Refusal};
 
 pub(super) const SIZE: usize = 61;
 const LENGTH_AT: usize = 8;
@@ -53,6 +53,7 @@ pub(super) struct Sent {
     pub(super) base_time: i64,
     pub(super) max_time: i64,
     pub(super) count: i32,
+    pub(super) has_append_time: bool,
 }
 
 impl Received {
@@ -85,11 +86,6 @@ impl Received {
         }
         if size < batch.len() {
             return Err(Refusal::invalid("a partition has more than one batch"));
-        }
-        if size > MAX_BATCH_BYTES {
-            return Err(Refusal::too_large(format!(
-                "the batch has {size} bytes; at most {MAX_BATCH_BYTES} are taken"
-            )));
         }
         if checksum(batch) != claimed_checksum {
             return Err(Refusal::corrupt("the batch has a wrong checksum"));
@@ -130,7 +126,7 @@ impl Sent {
         header.put_i32(-1); // The leader epoch.
         header.put_u8(MAGIC);
         header.put_u32(0); // The checksum.
-        header.put_u16(0); // Not compressed, and the times are create times.
+        header.put_u16(if self.has_append_time { LOG_APPEND_TIME } else { 0 }); // Not compressed.
         header.put_i32(self.last_delta);
         header.put_i64(self.base_time);
         header.put_i64(self.max_time);

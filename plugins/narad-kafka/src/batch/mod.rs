@@ -25,5 +25,5 @@ pub(crate) use self::{
     write::Writer,
 };
 
-/// The largest batch as it is sent, in bytes: Kafka's default of `max.message.bytes`.
+/// The default of `max.message.bytes`, as in Kafka.
 pub(crate) const MAX_BATCH_BYTES: usize = 1_048_588;

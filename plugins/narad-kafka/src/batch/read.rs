@@ -16,7 +16,7 @@ use super::{
     header::{self, Received},
     records::{self, Refusal},
 };
-use crate::{admin::max_batch_bytes, context::Context};
+use crate::context::Context;
 
 /// The most bytes that the records of a batch have when they are decompressed.
 const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
@@ -44,13 +44,11 @@ pub(crate) struct Batch {
     pub(crate) held: Held,
 }
 
-/// Reads the field `records` of a partition in Produce. It must be exactly one batch.
-pub(crate) async fn read(context: &Context, topic: &str, batch: Bytes) -> Result<Batch, Refusal> {
-    // The append says why a topic is not found.
-    let most = context.session.shared_topic(topic).await.ok().and_then(|topic| max_batch_bytes(&topic));
-    if let Some(most) = most.filter(|most| batch.len() > *most) {
+/// Reads the field `records` of a partition in Produce. It must be exactly one batch, of at `most` bytes.
+pub(crate) async fn read(context: &Context, most: usize, batch: Bytes) -> Result<Batch, Refusal> {
+    if batch.len() > most {
         let reason =
-            format!("the batch has {} bytes, and the topic's max.message.bytes is {most}", batch.len());
+            format!("the batch has {} bytes, and the topic takes {most} (max.message.bytes)", batch.len());
         return Err(Refusal::too_large(reason));
     }
     let header = Received::check(&batch)?;

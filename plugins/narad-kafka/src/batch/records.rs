@@ -9,8 +9,6 @@ use crate::fault::Fault;
 
 /// The fewest bytes of a record.
 const MIN_RECORD_BYTES: usize = 7;
-/// The timestamp of a record that has none.
-const NO_TIME: i64 = -1;
 
 /// Why a batch is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +81,7 @@ fn read_one<'a>(
         return Err(malformed());
     }
     let mut new = NewRecord::new(key.map(|key| all.slice_ref(key)), value.map(|value| all.slice_ref(value)));
-    new.created_at_ms = (time != NO_TIME).then_some(time);
+    new.created_at_ms = Some(time);
     if !headers.is_empty() {
         new.headers = names::stored(headers).ok_or_else(|| Refusal::invalid("a header has an empty name"))?;
         headers.clear();

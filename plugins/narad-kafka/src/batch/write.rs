@@ -18,6 +18,8 @@ const SMALL_BATCH_BYTES: usize = 8 << 10;
 pub(crate) struct Writer {
     out: Vec<u8>,
     open: Option<Open>,
+    /// True to mark the batches `LogAppendTime`. Clients then give all records of a batch the same time.
+    pub(crate) has_append_time: bool,
 }
 
 /// The batch at the end of the output. Its header is written when it is closed.
@@ -33,7 +35,7 @@ impl Writer {
         /// What the numbers of a usual record take at most.
         const NUMBERS_BYTES: usize = 20;
         let size: usize = records.into_iter().map(|record| record.size() + NUMBERS_BYTES).sum();
-        Self { out: Vec::with_capacity(size.min(limit) + header::SIZE), open: None }
+        Self { out: Vec::with_capacity(size.min(limit) + header::SIZE), ..Self::default() }
     }
 
     /// Returns the size of the output so far, in bytes.
@@ -121,12 +123,20 @@ impl Writer {
         let open = self.open.filter(|open| self.out.len() - open.start < FULL_BATCH_BYTES)?;
         let offset_delta = i32::try_from(offset.checked_sub(open.header.base_offset)?).ok()?;
         let time_delta = time.checked_sub(open.header.base_time)?;
-        (offset_delta > open.header.last_delta).then_some((offset_delta, time_delta))
+        let fits_time = time_delta == 0 || !self.has_append_time;
+        (offset_delta > open.header.last_delta && fits_time).then_some((offset_delta, time_delta))
     }
 
     fn begin(&mut self, base_offset: u64, time: i64) {
         self.close();
-        let header = Sent { base_offset, last_delta: 0, base_time: time, max_time: time, count: 0 };
+        let header = Sent {
+            base_offset,
+            last_delta: 0,
+            base_time: time,
+            max_time: time,
+            count: 0,
+            has_append_time: self.has_append_time,
+        };
         self.open = Some(Open { start: self.out.len(), header });
         self.out.extend_from_slice(&[0; header::SIZE]);
     }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::compress::compress;
 use crate::{
+    admin::RecordRules,
     batch::Writer,
     context::Context,
     partitions::{code_of, fault_of, is_node, millis, partition_id, read_error, short_name},
@@ -46,6 +47,17 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
     let mut limits = ReadLimits::new(size(request.max_bytes).min(most), wait);
     limits.min_bytes = size(request.min_bytes);
+    let mut with_append_time = HashSet::new();
+    for topic in request.topics.iter().map(|topic| short_name(&topic.topic)) {
+        if context
+            .session
+            .shared_topic(topic)
+            .await
+            .is_ok_and(|found| RecordRules::of(&found).has_append_time)
+        {
+            with_append_time.insert(topic);
+        }
+    }
     let (runs, throttled) = read(context, &wanted, limits).await;
     let mut response = FetchResponse::default().with_throttle_time_ms(millis(throttled));
     // Kafka, too, names no partition in an answer that a quota has emptied.
@@ -54,7 +66,7 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     // The read has counted the memory of the records. Nothing awaits from here until the answer is counted.
     let marks = runs.iter().map(|run| run.as_ref().map(|run| run.compressed.clone()).unwrap_or_default());
     let marks = marks.collect();
-    let mut answer = Answer { context, max_bytes: limits.max_bytes, bytes: 0 };
+    let mut answer = Answer { context, with_append_time, max_bytes: limits.max_bytes, bytes: 0 };
     let mut runs = wanted.iter().zip(runs);
     for topic in &request.topics {
         let partitions = topic.partitions.iter().zip(runs.by_ref());
@@ -134,6 +146,8 @@ async fn read(
 /// Writes the partitions of an answer. The broker has estimated their sizes, and this keeps the limits exactly.
 struct Answer<'a> {
     context: &'a Context,
+    /// The topics that have `LogAppendTime`.
+    with_append_time: HashSet<&'a str>,
     max_bytes: usize,
     /// The size of the records so far.
     bytes: usize,
@@ -167,6 +181,7 @@ impl Answer<'_> {
         let limit = wanted.max_bytes.min(self.max_bytes.saturating_sub(self.bytes));
         let mut writer = Writer::for_records(&run.records, limit);
         let mut ends = run.compressed.iter().filter(|mark| mark.ends_batch).peekable();
+        writer.has_append_time = self.with_append_time.contains(wanted.topic);
         let has_all = run.records.iter().all(|record| {
             if ends.next_if(|end| end.offset < record.offset).is_some() {
                 writer.end_batch();

@@ -2,6 +2,7 @@
 
 mod producer_id;
 mod request;
+mod timestamps;
 mod unconfirmed;
 
 pub(crate) use self::{producer_id::init_producer_id, request::produce, unconfirmed::Unconfirmed};

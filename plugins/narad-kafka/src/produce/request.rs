@@ -15,8 +15,12 @@ use narad_broker::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::unconfirmed::Arrival;
+use super::{
+    timestamps::{self, NO_TIME},
+    unconfirmed::Arrival,
+};
 use crate::{
+    admin::RecordRules,
     batch::{self, Refusal},
     context::{Context, Shared},
     fault::{Fault, Reasons},
@@ -50,6 +54,8 @@ struct Placed {
     appending: Appending,
     /// See [`Arrival::is_behind`].
     is_behind: bool,
+    /// See [`timestamps::settle`].
+    append_time: i64,
     held: Held,
 }
 
@@ -92,6 +98,7 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
         for (name, partitions) in topics {
             let mut topic = TopicProduceResponse::default().with_name(name);
             for (index, arrival, placed) in partitions {
+                let append_time = placed.as_ref().map_or(NO_TIME, |placed| placed.append_time);
                 let outcome = match placed {
                     Ok(placed) => {
                         request.outcome(placed, until).await.map_err(|refusal| request.limit(&refusal))
@@ -101,7 +108,7 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
                 if let Some(arrival) = arrival {
                     request.note(arrival, &outcome);
                 }
-                topic.partition_responses.push(request.answer(outcome).with_index(index));
+                topic.partition_responses.push(request.answer(outcome, append_time).with_index(index));
             }
             response.responses.push(topic);
         }
@@ -137,18 +144,23 @@ impl Request {
         arrival: Option<Arrival>,
     ) -> Result<Placed, Refusal> {
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
-        let read = batch::read(context, topic, sent.records.unwrap_or_default()).await?;
+        // The append says why a topic is not found.
+        let found = context.session.shared_topic(topic).await;
+        let rules = found.map(|topic| RecordRules::of(&topic)).unwrap_or_default();
+        let mut read = batch::read(context, rules.max_batch_bytes, sent.records.unwrap_or_default()).await?;
+        let append_time = timestamps::settle(&mut read.records, rules, self.shared.broker.unix_ms())?;
         let mut batch = RecordBatch::new(partition_id(sent.index), read.records);
         batch.sequence = arrival.map(|arrival| arrival.sequence);
         batch.compression = read.compression.map(|compression| compression as u8);
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
         self.throttled += appending.throttled();
-        Ok(Placed { appending, is_behind: arrival.is_some_and(|arrival| arrival.is_behind), held: read.held })
+        let is_behind = arrival.is_some_and(|arrival| arrival.is_behind);
+        Ok(Placed { appending, is_behind, append_time, held: read.held })
     }
 
     async fn outcome(&mut self, placed: Placed, until: Instant) -> Result<Appended, Refusal> {
-        let Placed { appending, is_behind, held } = placed;
+        let Placed { appending, is_behind, held, .. } = placed;
         let mut commit = Box::pin(appending.stored());
         let Ok(stored) = timeout_at(until, &mut commit).await else {
             // The records stay in their partition's line, so their memory counts until the commit ends.
@@ -187,11 +199,12 @@ impl Request {
         Refusal { fault: fault_of(error, self.is_node), record }
     }
 
-    fn answer(&self, outcome: Result<Appended, Refusal>) -> PartitionProduceResponse {
+    fn answer(&self, outcome: Result<Appended, Refusal>, append_time: i64) -> PartitionProduceResponse {
         let answer = PartitionProduceResponse::default();
         match outcome {
             Ok(Appended { offsets, oldest, .. }) => answer
                 .with_base_offset(offsets.start.to_i64())
+                .with_log_append_time_ms(append_time)
                 .with_log_start_offset(oldest.map_or(-1, Offset::to_i64)),
             Err(Refusal { fault, record }) => {
                 let named = record.map(|index| {

@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::{acknowledge::Settled, session::Place, sessions::Handle};
 use crate::{
+    admin::RecordRules,
     batch::Writer,
     fault::{Fault, Reasons},
     ids,
@@ -87,6 +88,7 @@ impl Answer {
                 now,
             );
             let mut writer = Writer::for_records(of_partition.iter().map(|one| &one.record), MAX_BYTES);
+            writer.has_append_time = RecordRules::of(&topic).has_append_time;
             for delivery in of_partition {
                 writer.push(&delivery.record, usize::MAX);
             }

@@ -103,7 +103,7 @@ async fn ka_10_ka_14_each_compression_keeps_all_that_records_have() {
     let headers = headers.map(|(name, value)| (name.into(), value.map(Bytes::from))).into();
     let records = [
         Rec { key: sized(0), value: None, headers, timestamp: 5 },
-        Rec { key: None, value: sized(0), headers: Vec::new(), timestamp: i64::MAX },
+        Rec { key: None, value: sized(0), headers: Vec::new(), timestamp: -1 },
         // More than the first attempt to decompress expects.
         Rec { key: Some(b"\xff\0"[..].into()), value: sized(300_000), headers: Vec::new(), timestamp: -7 },
     ];

@@ -5,12 +5,13 @@ mod entry;
 mod group;
 mod keys;
 mod policies;
+mod records;
 mod requests;
 mod topic;
 
 pub(crate) use self::{
     entry::{Change, Changes},
-    keys::max_batch_bytes,
+    records::RecordRules,
     requests::{alter_configs, describe_configs, incremental_alter_configs},
     topic::TopicConfigs,
 };

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     entry::invalid,
-    keys::{MAX_LAG, MIN_LAG, RETENTION_BYTES, RETENTION_MS, TOMBSTONE_LIFE},
+    keys::{MAX_LAG, MIN_LAG, RETENTION_MS, TOMBSTONE_LIFE},
 };
 use crate::fault::Result;
 
@@ -80,29 +80,22 @@ impl Retention {
 
     /// Returns the settings that give a topic this retention. `sizes` are policies that stand for its bytes already.
     pub(super) fn settings(self, sizes: &[Value]) -> Result<GivenSettings> {
-        if self.ms.is_some_and(|ms| ms < HOUR_MS) {
-            return Err(invalid(
-                RETENTION_MS,
-                format!("Narad keeps records for at least an hour, which is {HOUR_MS}"),
-            ));
-        }
         let mut settings = GivenSettings::default();
         let size = match sizes {
             [] => json!({ "name": "size", "max": self.bytes }),
             [size] => size.clone(),
             _ => json!({ "name": "any", "of": sizes }),
         };
+        let age = json!({ "name": "age", "retention_ms": self.ms });
         match (self.ms, self.bytes) {
-            (_, Some(0)) => return Err(invalid(RETENTION_BYTES, "Narad takes -1 or a size, not 0")),
+            // `retention_ms` refuses less than an hour, because users of `/v1` might mean seconds.
+            (Some(..HOUR_MS), None) => settings.retention = Some(json!({ "name": "any", "of": [age] })),
             (ms, None) => {
                 let ms = UpTo::new(ms.unwrap_or(0)).map_err(|error| invalid(RETENTION_MS, error))?;
                 settings.retention_ms = Some(ms);
             }
             (None, Some(_)) => settings.retention = Some(size),
-            (Some(ms), Some(_)) => {
-                settings.retention =
-                    Some(json!({ "name": "any", "of": [{ "name": "age", "retention_ms": ms }, size] }));
-            }
+            (Some(_), Some(_)) => settings.retention = Some(json!({ "name": "any", "of": [age, size] })),
         }
         Ok(settings)
     }

@@ -78,7 +78,16 @@ async fn alter_topic(
 ) -> Result<()> {
     for _ in 0..ATTEMPTS {
         let topic = own_topic(session, name).await?;
-        let (settings, table) = TopicConfigs::of(&topic, session).change(changes)?;
+        let (settings, table) = TopicConfigs::of(&topic, session).change(changes).inspect_err(|fault| {
+            // MirrorMaker goes on after this refusal, and the audit log has only those of the broker.
+            if !validate_only {
+                tracing::warn!(
+                    topic = name,
+                    reason = fault.reason,
+                    "the settings of a Kafka client are refused"
+                );
+            }
+        })?;
         let edit = TopicEdit { settings, ..TopicEdit::default() };
         let changed = if validate_only || table.is_empty() && edit == TopicEdit::default() {
             session.check_update_topic(&topic, table, edit).await

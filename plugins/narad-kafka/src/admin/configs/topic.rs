@@ -81,7 +81,7 @@ impl TopicConfigs {
     fn follow_cleanup(&mut self, has_retention: bool) {
         let shown = self.cleanup();
         let (agrees, real) = match self.compaction.as_deref() {
-            None | Some(TOMBSTONES) => (!shown.compacts, "delete"),
+            None | Some(TOMBSTONES) => (!shown.compacts && (shown.deletes || !has_retention), "delete"),
             Some(LATEST) if has_retention => (shown.compacts && shown.deletes, "compact,delete"),
             Some(LATEST) => {
                 (shown.compacts && (!shown.deletes || self.retention() == Retention::default()), "compact")
@@ -160,9 +160,9 @@ impl TopicConfigs {
             }
         }
         let retention = new.retention();
-        if self.has_foreign_retention && (retention != self.retention() || new.only_compacts()) {
+        if self.has_foreign_retention && (retention != self.retention() || new.ignores_retention()) {
             let reason = "the topic has a retention policy of Narad's own; change it with `narad topic edit`";
-            return Err(invalid(if new.only_compacts() { CLEANUP_POLICY } else { RETENTION_MS }, reason));
+            return Err(invalid(if new.ignores_retention() { CLEANUP_POLICY } else { RETENTION_MS }, reason));
         }
         // A new topic with `latest` would not get the default retention by itself.
         if retention == self.retention() && (self.table.is_some() || policy.is_none()) {
@@ -178,7 +178,11 @@ impl TopicConfigs {
             new.set.retain(|name, _| self.from_v1.contains(name));
         }
         for &Change { name, operation } in &changes.list {
-            let key = keys::find(name)?;
+            let key = match keys::find(name) {
+                // MirrorMaker deletes each setting that has its default at the source, whichever Kafka that is.
+                Err(_) if operation == Operation::Delete => continue,
+                found => found?,
+            };
             let old = new.value(key.name);
             new.from_v1.remove(key.name);
             let value = match operation {
@@ -218,25 +222,25 @@ impl TopicConfigs {
         }
     }
 
-    /// Returns `None` for -1.
+    /// Returns `None` for a negative one.
     fn number(&self, name: &str) -> Option<u64> {
         self.value(name).parse().ok()
     }
 
-    /// Returns true if the settings stand for the policy `latest` without retention.
-    fn only_compacts(&self) -> bool {
-        self.compaction.as_deref() == Some(LATEST) && !self.cleanup().deletes
+    /// Returns true if `cleanup.policy` is empty, or stands for the policy `latest` without retention.
+    fn ignores_retention(&self) -> bool {
+        let Cleanup { compacts, deletes } = self.cleanup();
+        !deletes && (!compacts || self.compaction.as_deref() == Some(LATEST))
     }
 
     /// Returns the retention that the settings stand for.
     fn retention(&self) -> Retention {
-        if self.only_compacts() {
+        if self.ignores_retention() {
             return Retention::default();
         }
-        Retention {
-            ms: self.number(RETENTION_MS).filter(|ms| *ms <= LONGEST_MS),
-            bytes: self.number(RETENTION_BYTES),
-        }
+        // To Kafka, 0 is the least. To Narad, it is no limit.
+        let limit = |name| self.number(name).map(|limit| limit.max(1));
+        Retention { ms: limit(RETENTION_MS).filter(|ms| *ms <= LONGEST_MS), bytes: limit(RETENTION_BYTES) }
     }
 
     /// Returns the compaction policy that the settings stand for. Of a foreign one, that is only the name.

@@ -1,6 +1,6 @@
 //! The settings of topics and brokers.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::{
     ResponseError::{self, InvalidConfig, InvalidRequest, MessageTooLarge, TopicAuthorizationFailed},
@@ -11,7 +11,7 @@ use kafka_protocol::{
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     },
 };
-use narad_broker::{Action, TableChange, TopicEdit};
+use narad_broker::{Action, PartitionId, TableChange, TopicEdit};
 use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use serde_json::{Value, json};
 
@@ -101,10 +101,17 @@ async fn ka_43_ka_44_settings_become_policies_at_a_create_and_at_a_change_and_ar
     let size = json!({ "name": "size", "max": 5000 });
     let both = json!({ "name": "any", "of": [{ "name": "age", "retention_ms": WEEK }, size] });
     let latest = json!({ "name": "latest" });
+    let short = |ms: u64| json!({ "name": "any", "of": [{ "name": "age", "retention_ms": ms }] });
     let never = "9223372036854775807";
-    let cases: [(&[(&str, &str)], Value); 12] = [
+    let cases: [(&[(&str, &str)], Value); 18] = [
         (&[("retention.ms", "3600000")], json!([3_600_000, null, null])),
         (&[("retention.ms", "-1")], json!([0, null, null])),
+        (&[("retention.ms", "600000")], json!([0, short(600_000), null])),
+        (&[("retention.ms", "0")], json!([0, short(1), null])),
+        (&[("retention.bytes", "0"), ("retention.ms", "-1")], json!([0, { "name": "size", "max": 1 }, null])),
+        (&[("retention.bytes", "-2")], json!([WEEK, null, null])),
+        (&[("cleanup.policy", ""), ("retention.ms", "7200000")], json!([0, null, null])),
+        (&[("cleanup.policy", "compact,delete"), ("retention.ms", "5")], json!([0, short(5), latest])),
         (&[("retention.ms", never)], json!([0, null, null])),
         (&[("retention.bytes", "5000")], json!([0, both, null])),
         (&[("retention.bytes", "5000"), ("retention.ms", "-1")], json!([0, size, null])),
@@ -145,20 +152,18 @@ async fn ka_43_ka_44_settings_become_policies_at_a_create_and_at_a_change_and_ar
 async fn ka_43_a_refused_setting_is_named_and_nothing_changes() {
     let (bed, mut client) = start(&[]).await;
     let refused = [
-        (SET, "retention.ms", "3599999"),
-        (SET, "retention.ms", "0"),
+        (SET, "retention.ms", "-2"),
         (SET, "retention.ms", "soon"),
-        (SET, "retention.bytes", "0"),
+        (SET, "leader.replication.throttled.replicas", "0:1,2"),
         (SET, "cleanup.policy", "shred"),
         (SET, "compression.type", "brotli"),
         (SET, "min.cleanable.dirty.ratio", "1.5"),
         (SET, "min.compaction.lag.ms", "2000"),
-        (SET, "message.timestamp.type", "LogAppendTime"),
-        (SET, "max.message.bytes", "1048589"),
+        (SET, "message.timestamp.type", "WallTime"),
+        (SET, "max.message.bytes", "2147483648"),
         (SET, "preallocate", "yes"),
         (SET, "no.such.setting", "1"),
         (APPEND, "segment.ms", "1"),
-        (SUBTRACT, "cleanup.policy", "delete"),
     ];
 
     for change in refused {
@@ -185,7 +190,10 @@ async fn ka_43_settings_that_only_tune_kafkas_files_and_replicas_are_kept() {
         ("file.delete.delay.ms", "1000"),
         ("flush.messages", "1"),
         ("flush.ms", "12345"),
+        ("follower.replication.throttled.replicas", "0:1,1:2"),
+        ("leader.replication.throttled.replicas", "*"),
         ("preallocate", "TRUE"),
+        ("remote.storage.enable", "true"),
         ("segment.index.bytes", "52428800"),
         ("unclean.leader.election.enable", "true"),
     ];
@@ -205,6 +213,68 @@ async fn ka_43_max_message_bytes_limits_a_batch_as_it_is_sent() {
     assert_eq!(client.put("t", Batch::of_values(&["ab"])).await, Ok(0));
     assert_eq!(alter(&mut client, &[(DELETE, "max.message.bytes", "")]).await, None);
     assert_eq!(client.put("t", Batch::of_values(&["abc"])).await, Ok(1));
+}
+
+#[tokio::test]
+async fn ka_43_all_33_settings_of_kafka_are_taken_with_its_defaults() {
+    let defaults = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 compression.type=producer \
+        compression.zstd.level=3 delete.retention.ms=86400000 file.delete.delay.ms=60000 flush.messages=MAX flush.ms=MAX \
+        follower.replication.throttled.replicas= index.interval.bytes=4096 leader.replication.throttled.replicas= \
+        local.retention.bytes=-2 local.retention.ms=-2 max.compaction.lag.ms=MAX max.message.bytes=1048588 \
+        message.timestamp.after.max.ms=3600000 message.timestamp.before.max.ms=MAX message.timestamp.type=CreateTime \
+        min.cleanable.dirty.ratio=0.5 min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false \
+        remote.log.copy.disable=false remote.log.delete.on.disable=false remote.storage.enable=false retention.bytes=-1 \
+        retention.ms=604800000 segment.bytes=1073741824 segment.index.bytes=10485760 segment.jitter.ms=0 \
+        segment.ms=604800000 unclean.leader.election.enable=false"
+        .replace("MAX", &i64::MAX.to_string());
+    let defaults = Vec::from_iter(defaults.split(' ').map(|one| one.split_once('=').unwrap()));
+
+    let (bed, mut client) = start(&defaults).await;
+
+    assert_eq!(defaults.len(), 33);
+    assert_eq!(given(&mut client).await, json!(BTreeMap::from_iter(defaults)));
+    assert_eq!(policies(&bed).await, json!([WEEK, null, null]));
+}
+
+#[tokio::test]
+async fn ka_43_the_delete_of_an_unknown_setting_does_not_stop_the_other_changes() {
+    let (bed, mut client) = start(&[]).await;
+
+    let error =
+        alter(&mut client, &[(DELETE, "message.format.version", ""), (SET, "retention.ms", "-1")]).await;
+
+    assert_eq!((error, policies(&bed).await), (None, json!([0, null, null])));
+}
+
+#[tokio::test]
+async fn ka_43_a_retention_of_ten_minutes_deletes_within_the_hour() {
+    let (bed, mut client) = start(&[("retention.ms", "600000")]).await;
+    client.put("t", Batch::of_values(&["a"])).await.unwrap();
+    let end_ms = bed.broker.unix_ms() + 3_000_000;
+
+    bed.clock.advance(Duration::from_secs(21 * 60));
+
+    until(async || {
+        if bed.broker.unix_ms() < end_ms {
+            bed.clock.advance(Duration::from_secs(1));
+        }
+        bed.session.bounds_here("t", PartitionId(0)).await.unwrap().start.get() == 1
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn ka_43_a_larger_max_message_bytes_takes_larger_batches_and_names_a_record_that_is_too_large() {
+    let (_bed, mut client) = start(&[("max.message.bytes", "5000000")]).await;
+    let half = "x".repeat(600_000);
+
+    assert_eq!(client.put("t", Batch::of_values(&[&half, &half])).await, Ok(0));
+    client.send_batch("t", Batch::of_values(&["small", &half.repeat(2)])).await;
+
+    let refusal = client.batch_answer().await;
+    assert_eq!((error(refusal.error_code), refusal.record_errors[0].batch_index), (Some(MessageTooLarge), 1));
+    assert!(refusal.error_message.unwrap().contains("1048576"));
+    assert_eq!(client.get("t", 0).await.offsets, [0, 1]);
 }
 
 #[tokio::test]

@@ -2,6 +2,8 @@
 
 mod configs;
 mod metadata;
+mod moves;
 mod requests;
 mod storage;
+mod timestamps;
 mod topics;

@@ -4,6 +4,8 @@ use std::io::Read;
 
 use bytes::{Buf, BufMut, Bytes};
 
+const LOG_APPEND_TIME: u16 = 1 << 3;
+
 /// A record. `None` is null.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Rec {
@@ -40,6 +42,8 @@ pub(crate) struct Fetched {
     pub(crate) records: Vec<Rec>,
     /// The offset after the last batch.
     pub(crate) next_offset: Option<i64>,
+    /// True if the last batch is marked `LogAppendTime`.
+    pub(crate) has_append_time: bool,
 }
 
 impl Rec {
@@ -124,7 +128,8 @@ pub(crate) fn fetched(records: &Option<Bytes>) -> Fetched {
         assert_eq!((batch.get_i32(), batch.get_u8()), (-1, 2), "the leader epoch and the magic");
         assert_eq!(batch.get_u32(), crc_fast::crc32_iscsi(&batch));
         let attributes = batch.get_u16();
-        assert_eq!(attributes & !COMPRESSION, 0, "with create times");
+        assert_eq!(attributes & !(COMPRESSION | LOG_APPEND_TIME), 0);
+        fetched.has_append_time = attributes & LOG_APPEND_TIME != 0;
         fetched.next_offset = Some(base_offset + i64::from(batch.get_i32()) + 1);
         let base_timestamp = batch.get_i64();
         let max_timestamp = batch.get_i64();
@@ -135,7 +140,8 @@ pub(crate) fn fetched(records: &Option<Bytes>) -> Fetched {
         for _ in 0..count {
             let mut bytes = get_field(&mut batch).unwrap();
             bytes.advance(1);
-            let timestamp = base_timestamp + get_number(&mut bytes);
+            let own_timestamp = base_timestamp + get_number(&mut bytes);
+            let timestamp = if fetched.has_append_time { max_timestamp } else { own_timestamp };
             fetched.offsets.push(base_offset + get_number(&mut bytes));
             let key = get_field(&mut bytes);
             let value = get_field(&mut bytes);
