@@ -121,6 +121,7 @@ static APIS: &[Api] = &[
     in_turn!(DeleteRecords, 0..=2, admin::delete_records),
     in_turn!(DescribeLogDirs, 1..=4, admin::describe_log_dirs),
     in_turn!(ListPartitionReassignments, 0..=0, admin::list_partition_reassignments),
+    in_turn!(DescribeAcls, 1..=3, admin::describe_acls),
     // Consumer groups.
     in_turn!(FindCoordinator, 0..=6, groups::find_coordinator),
     in_turn!(JoinGroup, 0..=9, groups::join_group),
@@ -141,6 +142,8 @@ static APIS: &[Api] = &[
     in_turn!(ShareFetch, 1..=2, crate::share::fetch),
     in_turn!(ShareAcknowledge, 1..=2, crate::share::acknowledge),
     in_turn!(DescribeShareGroupOffsets, 0..=1, crate::share::describe_offsets),
+    in_turn!(AlterShareGroupOffsets, 0..=0, groups::alter_share_group_offsets),
+    in_turn!(DeleteShareGroupOffsets, 0..=0, groups::delete_share_group_offsets),
 ];
 
 /// Returns the request with this key.

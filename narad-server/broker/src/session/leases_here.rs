@@ -235,6 +235,16 @@ impl Consumer<'_> {
         let parts = &self.session.parts;
         Ok(parts.shards.home.group(&parts.topics.get(self.topic).await?.hosted, name).is_some())
     }
+
+    /// Returns the names of the topic's groups. Unlike [`groups`](Self::groups), it asks no other node.
+    ///
+    /// # Errors
+    /// `TopicName`, `NoTopic`.
+    pub async fn group_names(&self) -> Result<Vec<String>, BrokerError> {
+        let parts = &self.session.parts;
+        let groups = parts.shards.home.groups(&parts.topics.get(self.topic).await?.hosted);
+        Ok(groups.iter().map(|group| group.name.to_string()).collect())
+    }
 }
 
 /// Returns the partition of all `receipts`, or `None` if there are none.

@@ -7,6 +7,7 @@
 //! | `access` | finds the coordinator of a group, and checks the caller's grants |
 //! | `restore` | brings back the groups of an earlier coordinator |
 //! | `live` | keeps the groups that have members, stores these, and runs their timers |
+//! | `idle_shares` | finds and deletes the share groups that have no members |
 //! | `roster`, `record` | what is stored of a group, and of a member |
 //! | `catalog`, `pattern` | find the topics of a subscription; match a regular expression within limits |
 //! | `protocol` | a group of any of the three kinds |
@@ -20,6 +21,7 @@ mod consumer;
 mod embedded;
 #[cfg(test)]
 mod history;
+mod idle_shares;
 mod live;
 mod member;
 mod pattern;
@@ -43,6 +45,7 @@ pub(crate) use self::{
         fetch::offset_fetch,
         find::find_coordinator,
         share::share_group_heartbeat,
+        share_offsets::{alter_share_group_offsets, delete_share_group_offsets},
     },
     restore::restore_groups,
 };

@@ -38,7 +38,7 @@ impl Name {
     }
 
     /// Returns the name of the `/v1` group. `None` for the default group.
-    pub(super) fn in_v1(&self) -> Option<&str> {
+    pub(crate) fn in_v1(&self) -> Option<&str> {
         Some(self.id()).filter(|id| *id != DEFAULT)
     }
 

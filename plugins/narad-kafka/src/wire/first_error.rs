@@ -32,6 +32,7 @@ macro_rules! errors {
 
 errors! {
     AlterConfigsResponse: [responses];
+    AlterShareGroupOffsetsResponse: [] [responses.partitions];
     ApiVersionsResponse: [];
     ConsumerGroupDescribeResponse: [groups];
     ConsumerGroupHeartbeatResponse: [];
@@ -39,7 +40,9 @@ errors! {
     CreateTopicsResponse: [topics];
     DeleteGroupsResponse: [results];
     DeleteRecordsResponse: [topics.partitions];
+    DeleteShareGroupOffsetsResponse: [] [responses];
     DeleteTopicsResponse: [responses];
+    DescribeAclsResponse: [];
     DescribeClusterResponse: [];
     DescribeConfigsResponse: [results];
     DescribeGroupsResponse: [groups];

@@ -194,6 +194,6 @@ async fn one_round(bed: &Bed, inventor: &mut Inventor, key: i16, version: i16) {
         ListOffsetsRequest ListPartitionReassignmentsRequest MetadataRequest OffsetCommitRequest
         OffsetDeleteRequest OffsetFetchRequest ProduceRequest SaslAuthenticateRequest SaslHandshakeRequest
         ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
-        SyncGroupRequest
+        SyncGroupRequest AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest DescribeAclsRequest
     );
 }

@@ -1,4 +1,6 @@
-//! ListGroups and DeleteGroups. A group exists while it has members or offsets.
+//! ListGroups and DeleteGroups. A group exists while it has members or offsets, or while a topic has it as a share group.
+//!
+//! An id is one group. With offsets it is a consumer group, and deleting that leaves the `/v1` group of its name.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +11,13 @@ use kafka_protocol::{
         delete_groups_response::DeletableGroupResult, list_groups_response::ListedGroup,
     },
 };
+use tokio::sync::OnceCell;
 
 use crate::{
     context::Context,
     groups::{
         access::{Access, PREFIX, code_of, group_fault, topic_error},
+        idle_shares::IdleShares,
         protocol::Group,
     },
     ids::text,
@@ -41,12 +45,13 @@ async fn list(context: &Context) -> Result<Vec<ListedGroup>, ResponseError> {
     let mut ids: BTreeSet<_> =
         stored.iter().filter_map(|name| name.strip_prefix(PREFIX)).map(str::to_owned).collect();
     ids.extend(context.shared.groups.ids());
+    let shares = IdleShares::load(context).await?;
     let mut groups = Vec::new();
-    for id in &ids {
-        match listed(context, id).await {
+    for id in BTreeSet::from_iter(ids.iter().chain(shares.ids())) {
+        match listed(context, id, &shares).await {
             Ok(group) => groups.extend(group),
-            Err(error @ ResponseError::CoordinatorNotAvailable) => return Err(error),
-            // The caller may not see it, or another node has it by now.
+            Err(error @ ResponseError::CoordinatorNotAvailable) if ids.contains(id) => return Err(error),
+            // The caller may not see it, or another node has it, which may be away.
             Err(_) => {}
         }
         tokio::task::coop::consume_budget().await;
@@ -54,36 +59,48 @@ async fn list(context: &Context) -> Result<Vec<ListedGroup>, ResponseError> {
     Ok(groups)
 }
 
-async fn listed(context: &Context, id: &str) -> Result<Option<ListedGroup>, ResponseError> {
+async fn listed(
+    context: &Context,
+    id: &str,
+    shares: &IdleShares,
+) -> Result<Option<ListedGroup>, ResponseError> {
     let access = Access::open(context, id).await?;
     let has_offsets = !access.stored_topics().await?.is_empty();
     Ok(access.groups().read(id, |group| {
-        let listed = ListedGroup::default()
-            .with_group_id(GroupId(text(id)))
-            .with_group_type(text(group.kind()))
-            .with_protocol_type(text(group.protocol_type()))
-            .with_group_state(text(group.state()));
-        (has_offsets || group.has_members()).then_some(listed)
+        let listed =
+            ListedGroup::default().with_group_id(GroupId(text(id))).with_group_state(text(group.state()));
+        let (kind, protocol_type) = if has_offsets || group.has_members() {
+            (group.kind(), group.protocol_type())
+        } else {
+            shares.topics(&context.session, id).ok()?;
+            ("share", "share")
+        };
+        Some(listed.with_group_type(text(kind)).with_protocol_type(text(protocol_type)))
     }))
 }
 
 pub(crate) async fn delete_groups(context: &Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut results = Vec::new();
+    let shares = OnceCell::new();
     for id in request.groups_names {
-        let code = code_of(&delete(context, &id).await);
+        let code = code_of(&delete(context, &id, &shares).await);
         results.push(DeletableGroupResult::default().with_group_id(id).with_error_code(code));
     }
     DeleteGroupsResponse::default().with_results(results)
 }
 
-async fn delete(context: &Context, id: &str) -> Result<(), ResponseError> {
+async fn delete(context: &Context, id: &str, shares: &OnceCell<IdleShares>) -> Result<(), ResponseError> {
     let access = Access::open(context, id).await?;
     if access.groups().read(id, Group::has_members) {
         return Err(ResponseError::NonEmptyGroup);
     }
     let topics = access.stored_topics().await?;
     if topics.is_empty() {
-        return Err(ResponseError::GroupIdNotFound);
+        return shares
+            .get_or_try_init(|| IdleShares::load(context))
+            .await?
+            .delete(&context.session, id)
+            .await;
     }
     for topic in &topics {
         let remove = async {

@@ -9,4 +9,5 @@ pub(super) mod describe_share;
 pub(super) mod fetch;
 pub(super) mod find;
 pub(super) mod share;
+pub(super) mod share_offsets;
 mod subscription;

@@ -3,8 +3,8 @@
 use kafka_protocol::{
     ResponseError::*,
     messages::{
-        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatResponse, OffsetFetchRequest,
-        offset_fetch_request::OffsetFetchRequestGroup,
+        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatResponse, LeaveGroupRequest, OffsetFetchRequest,
+        leave_group_request::MemberIdentity, offset_fetch_request::OffsetFetchRequestGroup,
     },
 };
 use narad_broker::Action::Consume;
@@ -123,6 +123,23 @@ async fn ka_92_a_static_member_leaves_its_partitions_to_its_successor() {
 
     assert_eq!(error(early.error_code), Some(UnreleasedInstanceId));
     assert_eq!((later.member_epoch, later.assignment), (first.member_epoch, first.assignment));
+}
+
+#[tokio::test]
+async fn ka_92_an_admin_removes_a_static_member_that_is_away_and_can_then_move_the_group() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 2).await;
+    let mut client = bed.client().await;
+    let instance = || Some(text("one"));
+    client.call(1, enter("g", "m", "t").with_instance_id(instance())).await;
+    client.call(1, beat("g", "m", -2).with_instance_id(instance())).await;
+    let member = MemberIdentity::default().with_group_instance_id(instance());
+
+    let left =
+        client.call(5, LeaveGroupRequest::default().with_group_id(id("g")).with_members(vec![member])).await;
+
+    assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
+    assert_eq!(client.commit(commit("g", &[("t", 0, 0)])).await, [None]);
 }
 
 #[tokio::test]
