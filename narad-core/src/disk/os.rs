@@ -97,6 +97,11 @@ impl Disk for OsDisk {
         let stats = rustix::fs::statvfs(path)?;
         Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
     }
+
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        let stats = rustix::fs::statvfs(path)?;
+        Ok(stats.f_blocks.saturating_mul(stats.f_frsize))
+    }
 }
 
 /// Opens a file, and fails for anything but a regular one. Without `O_NONBLOCK`, opening a FIFO in a file's place would

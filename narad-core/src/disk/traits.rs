@@ -113,6 +113,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Returns how many bytes an ordinary user can still write to the file system that holds `path`.
     fn available_bytes(&self, path: &Path) -> io::Result<u64>;
 
+    /// Returns the size of the file system that holds `path`, in bytes. Only reports need it, so by default it fails.
+    fn total_bytes(&self, _path: &Path) -> io::Result<u64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Returns the replica of the files, such as a bucket, if the disk has one.
     fn replica(&self) -> Option<&dyn Replica> {
         None

@@ -218,6 +218,10 @@ impl Disk for SnapshotDisk {
         self.disk.available_bytes(path)
     }
 
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.disk.total_bytes(path)
+    }
+
     fn replica(&self) -> Option<&dyn Replica> {
         self.disk.replica()
     }

@@ -154,6 +154,12 @@ impl Disk for SimDisk {
         state.tree.lookup(path)?;
         Ok(state.free_bytes())
     }
+
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        let Entered { state, .. } = self.enter(CallKind::Available, &path.into())?;
+        state.tree.lookup(path)?;
+        Ok(state.capacity.unwrap_or(u64::MAX))
+    }
 }
 
 pub(super) fn id_of(node: NodeId) -> FileId {

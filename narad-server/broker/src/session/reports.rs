@@ -1,9 +1,12 @@
 //! The session's calls that report on topics, without the names that the caller has no grant for.
 
+use std::{sync::Arc, time::Duration};
+
 use futures_util::future::BoxFuture;
 use narad_core::internal::metrics::series::Families;
 use narad_meta::Topic;
 use narad_security::secrets::MASK;
+use tokio::time::timeout;
 
 use super::Session;
 use crate::shard::Readiness;
@@ -17,6 +20,18 @@ impl Session {
     /// Returns the metrics of the broker as a whole, and of the topics and groups that the caller may see.
     pub fn metrics(&self) -> BoxFuture<'_, Families> {
         Box::pin(self.parts.observer.series_for(&self.caller))
+    }
+
+    /// Returns the size of the disk that has this process's data directory, and how much of it is free, in bytes. Each is
+    /// `None` if the disk does not tell it within a second.
+    pub async fn disk_bytes(&self) -> (Option<u64>, Option<u64>) {
+        let runtime = &self.parts.runtime;
+        let disk = Arc::clone(runtime.disk());
+        let dir = self.parts.shards.common.settings.storage.data_dir.clone();
+        let look = move || (disk.total_bytes(&dir).ok(), disk.available_bytes(&dir).ok());
+        timeout(Duration::from_secs(1), runtime.run_blocking("broker/metrics", look))
+            .await
+            .unwrap_or_default()
     }
 
     /// Returns true if the codec of `topic` is known to encrypt new messages. `None` stands for a new topic with the

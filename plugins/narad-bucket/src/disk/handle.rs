@@ -309,6 +309,10 @@ impl Disk for BucketDisk {
         self.shared.local.available_bytes(path)
     }
 
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.shared.local.total_bytes(path)
+    }
+
     fn replica(&self) -> Option<&dyn Replica> {
         Some(self)
     }

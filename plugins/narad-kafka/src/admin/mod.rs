@@ -1,5 +1,6 @@
 //! Metadata, and the requests that manage topics. Any node takes them, except for DeleteRecords.
 
+mod acls;
 mod cluster;
 mod configs;
 mod metadata;
@@ -8,6 +9,7 @@ mod storage;
 mod topics;
 
 pub(crate) use self::{
+    acls::describe_acls,
     cluster::describe_cluster,
     configs::{RecordRules, alter_configs, describe_configs, incremental_alter_configs},
     metadata::metadata,

@@ -25,6 +25,8 @@ use crate::{
 
 /// The name of the one directory. Clients do not learn the server's paths.
 const DIRECTORY: &str = "/narad";
+/// The first version of DescribeLogDirs that has the size of the disk.
+const SHOWS_DISK: i16 = 4;
 /// The offset that stands for the high watermark.
 const END: i64 = -1;
 
@@ -76,6 +78,11 @@ pub(crate) async fn describe_log_dirs(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let mut directory = DescribeLogDirsResult::default().with_log_dir(text(DIRECTORY));
+    if context.version >= SHOWS_DISK {
+        let shown = |bytes: Option<u64>| bytes.map_or(-1, |bytes| bytes.try_into().unwrap_or(i64::MAX));
+        let (total, usable) = context.session.disk_bytes().await;
+        directory = directory.with_total_bytes(shown(total)).with_usable_bytes(shown(usable));
+    }
     // `None` stands for all partitions.
     let mut wanted: BTreeMap<String, Option<BTreeSet<i32>>> = BTreeMap::new();
     match request.topics {

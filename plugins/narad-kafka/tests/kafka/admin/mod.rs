@@ -1,5 +1,6 @@
 //! Metadata, and the requests that manage topics.
 
+mod acls;
 mod configs;
 mod metadata;
 mod moves;

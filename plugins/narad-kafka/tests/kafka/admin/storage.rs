@@ -87,3 +87,14 @@ async fn ka_47_one_directory_has_the_sizes_of_what_the_caller_may_see() {
     let moves = ann.call(0, ListPartitionReassignmentsRequest::default()).await;
     assert_eq!((moves.error_code, moves.topics.len()), (0, 0));
 }
+
+#[tokio::test]
+async fn ka_47_the_directory_has_the_size_of_its_disk_and_the_free_part() {
+    let bed = Bed::start().await;
+    bed.disk.set_capacity(Some(1 << 40));
+
+    let directory = bed.client().await.call(4, DescribeLogDirsRequest::default()).await.results.remove(0);
+
+    assert_eq!(directory.total_bytes, 1 << 40);
+    assert!((1 << 39..1 << 40).contains(&directory.usable_bytes), "{directory:?}");
+}
