@@ -4,6 +4,7 @@
 //! place in its partitions, and the reader goes on while they commit. A request that has begun always runs to its end,
 //! even if its client has left.
 
+mod closing;
 mod reader;
 mod serve;
 mod weight;

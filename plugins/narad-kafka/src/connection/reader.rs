@@ -63,7 +63,7 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
                     _ = &mut shutdown => return Err(Closed::Quietly),
                     () = self.started.closed() => return Err(Closed::Quietly),
                     begun = self.frames.begun() => begun?,
-                    () = idle(&self.turns) => return Err(Closed::Quietly),
+                    () = idle(&self.turns) => return Err(Closed::Idle),
                 }
                 let frame = self.read().await?;
                 self.start(frame).await

@@ -1,6 +1,6 @@
 //! Takes a connection from its TLS handshake to its end.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{io::ErrorKind, net::SocketAddr, sync::Arc};
 
 use narad_http::Tls;
 use tokio::{
@@ -10,7 +10,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{reader::Reader, writer};
+use super::{closing, reader::Reader, writer};
 use crate::{
     context::{Connection, Shared},
     login, share,
@@ -33,16 +33,17 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAd
     };
     let Halves { read_half, mut write_half, tls_name } = match halves {
         Ok(halves) => halves,
-        Err(error) => return tracing::debug!(%peer, %error, "the TLS handshake of a Kafka client failed"),
+        // A health check connects and leaves.
+        Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => return,
+        Err(error) => {
+            return closing::log(peer, &Closed::Because(format!("its TLS handshake failed: {error}")));
+        }
     };
     let connection = Arc::new(Connection::new(peer, local, tls_name));
     let mut frames = Frames::new(read_half);
     let (started, to_answer) = mpsc::unbounded_channel();
     let reading = async {
-        let reason = Reader::new(&shared, &connection, &mut frames, started).run().await;
-        if let Closed::Because(reason) = reason {
-            tracing::warn!(%peer, reason, "the connection of a Kafka client is closed");
-        }
+        closing::log(peer, &Reader::new(&shared, &connection, &mut frames, started).run().await);
         connection.end();
     };
     tokio::join!(reading, writer::run(&shared, &connection, &mut write_half, to_answer));

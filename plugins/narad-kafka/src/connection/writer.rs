@@ -11,11 +11,12 @@ use tokio::{
     time::timeout,
 };
 
+use super::closing;
 use crate::{
     context::{Connection, Shared},
     metrics::{code_name, is_failure},
     table::Running,
-    wire::Answer,
+    wire::{Answer, Closed},
 };
 
 /// How long a client may send no request, or leave an answer unread.
@@ -34,6 +35,7 @@ pub(super) struct Started {
 
 /// An answer that waits to be written.
 struct Finished {
+    name: &'static str,
     answer: Answer,
     turn: OwnedSemaphorePermit,
     /// The memory of its request. It covers the answer too, so a client that reads none must stop sending.
@@ -61,19 +63,20 @@ pub(super) async fn run(
             else => return,
         };
         // Produces that have shared an fsync share a write.
-        let Finished { mut answer, mut turn, mut held, timeout } = first;
+        let Finished { mut name, mut answer, mut turn, mut held, timeout } = first;
         while !answer.is_last
             && let Some(Some(next)) = running.next().now_or_never()
         {
             let mut bytes = Vec::from(answer.bytes);
             bytes.extend_from_slice(&next.answer.bytes);
-            answer.bytes = bytes.into();
-            answer.is_last = next.answer.is_last;
+            answer = Answer { bytes: bytes.into(), ..next.answer };
+            name = next.name;
             turn.merge(next.turn);
             held.extend(next.held);
         }
-        is_open = is_open && write(&mut out, &answer.bytes, timeout).await && !answer.is_last;
-        if !is_open {
+        if is_open && let Err(closed) = write(&mut out, name, &answer, timeout).await {
+            is_open = false;
+            closing::log(connection.peer, &closed);
             started.close();
             connection.end();
         }
@@ -85,14 +88,24 @@ async fn finish(shared: &Shared, request: Started) -> Finished {
     let answer = span.run(running).await;
     shared.counts.add(name, answer.code);
     span.answered(&code_name(answer.code), is_failure(answer.code));
-    Finished { answer, turn, held: vec![held], timeout }
+    Finished { name, answer, turn, held: vec![held], timeout }
 }
 
-/// Returns false if the client has left, or does not read.
-async fn write(out: &mut (impl AsyncWrite + Unpin), bytes: &[u8], limit: Duration) -> bool {
+/// Writes the answer to the request `name`. Fails if the connection must close.
+async fn write(
+    out: &mut (impl AsyncWrite + Unpin),
+    name: &str,
+    answer: &Answer,
+    limit: Duration,
+) -> Result<(), Closed> {
     let write = async {
-        out.write_all(bytes).await?;
+        out.write_all(&answer.bytes).await?;
         out.flush().await
     };
-    matches!(timeout(limit, write).await, Ok(Ok(())))
+    match timeout(limit, write).await {
+        // Also if the client has left: with `acks=0`, only the log tells that its records were refused.
+        _ if answer.is_last => Err(Closed::Because(format!("{name} failed with {}", code_name(answer.code)))),
+        Ok(written) => written.map_err(|_| Closed::Quietly),
+        Err(_) => Err(Closed::Because(format!("it did not read its answers within {limit:?}"))),
+    }
 }

@@ -15,8 +15,10 @@ pub(crate) use self::{
 /// Why the broker closes a connection.
 #[derive(Debug)]
 pub(crate) enum Closed {
-    /// The client has left or is idle, or the shutdown has begun.
+    /// The client has left, the shutdown has begun, or the writer has logged its own reason.
     Quietly,
+    /// The client has sent nothing for a long time. It connects again when it needs to.
+    Idle,
     /// The log gets this reason, because the protocol cannot tell it to the client.
     Because(String),
 }

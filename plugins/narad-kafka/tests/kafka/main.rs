@@ -4,6 +4,7 @@
 
 mod admin;
 mod batches;
+mod closing;
 mod cluster;
 mod compression;
 mod conformance;

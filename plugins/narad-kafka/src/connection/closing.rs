@@ -1,0 +1,16 @@
+//! Logs why the broker closes a connection. The client only sees that it is closed.
+
+use std::net::SocketAddr;
+
+use super::writer::IDLE;
+use crate::wire::Closed;
+
+const MESSAGE: &str = "the connection of a Kafka client is closed";
+
+pub(super) fn log(peer: SocketAddr, closed: &Closed) {
+    match closed {
+        Closed::Quietly => {}
+        Closed::Idle => tracing::info!(%peer, reason = format!("it was idle for {IDLE:?}"), "{MESSAGE}"),
+        Closed::Because(reason) => tracing::warn!(%peer, reason, "{MESSAGE}"),
+    }
+}
