@@ -39,6 +39,8 @@ pub struct BrokerSettings {
     pub shards: u32,
     /// The secrets of access keys are made from this. Without it, the broker makes no keys.
     pub access_key_secret: Option<narad_core::units::secret::Secret>,
+    /// If true, each new password also gets the keys for a login by SCRAM. They are cheaper to attack than its hash.
+    pub makes_scram_keys: bool,
     /// The memory budget that all front ends share, in bytes; `None` means 256 MiB. Unsent responses get as much again.
     pub max_request_memory_bytes: Option<u64>,
 }

@@ -18,6 +18,9 @@ pub struct User {
     pub root: bool,
     /// The hash of the user's password.
     pub password: PasswordHash,
+    /// The keys that check this password in a login by SCRAM, if the broker has made them.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub scram: Option<PasswordHash>,
     /// What the user may do.
     pub grants: Vec<Grant>,
     /// The user's API tokens, oldest first.
@@ -41,6 +44,7 @@ impl User {
             name: name.0,
             root: false,
             password,
+            scram: None,
             grants: Vec::new(),
             tokens: Vec::new(),
             limits: UserLimits::default(),
@@ -109,6 +113,8 @@ pub struct UserChange {
     pub limits: GivenUserLimits,
     /// The new password.
     pub password: Option<PasswordHash>,
+    /// The keys of the new password for SCRAM. Those of the old one end with it.
+    pub scram: Option<PasswordHash>,
     /// Refuses the change unless this is still the current password.
     pub if_password: Option<PasswordHash>,
     /// A token to add or to remove.
@@ -124,6 +130,7 @@ impl UserChange {
         }
         if let Some(password) = &self.password {
             user.password = password.clone();
+            user.scram.clone_from(&self.scram);
         }
         if let Some(token) = &self.token {
             token.apply(&mut user.tokens);

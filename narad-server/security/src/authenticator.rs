@@ -12,10 +12,12 @@ use narad_meta::{MetaError, MetaStore, PasswordHash, User, UserName};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use crate::{AccessKey, Caller, access_key, guesses::Guesses, hasher::Hasher, quotas::whole_seconds, token};
+use crate::{
+    AccessKey, Caller, access_key, guesses::Guesses, hasher::Hasher, quotas::whole_seconds, scram, token,
+};
 
 /// How long correct credentials are accepted without a new hash, counted from their last use.
-const REMEMBERED: Duration = Duration::from_secs(5 * 60);
+pub(crate) const REMEMBERED: Duration = Duration::from_secs(5 * 60);
 
 /// Why a password could not be checked.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -69,6 +71,7 @@ struct Known {
     current_at: u64,
     verified: Option<Verified>,
     guesses: Guesses,
+    scram: scram::Attempts,
     /// Only one password of a user is checked at a time, so that many clients that start together cost one hash.
     check_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -80,6 +83,7 @@ impl Known {
             current_at,
             verified: None,
             guesses: Guesses::default(),
+            scram: scram::Attempts::default(),
             check_lock: Arc::default(),
         }
     }
@@ -129,6 +133,39 @@ impl Authenticator {
         // Runs to its end even if the client leaves, so that every guess counts.
         let trying = tokio::spawn(async move { this.try_password(&user.name, password, digest).await });
         trying.await.map_err(|_| AuthError::Stopped)?
+    }
+
+    /// Begins a login by SCRAM. An unknown user gets a challenge too.
+    ///
+    /// # Errors
+    /// A failure of the metastore.
+    pub async fn challenge(
+        &self,
+        mechanism: scram::Mechanism,
+        name: &str,
+    ) -> Result<scram::Challenge, AuthError> {
+        let keys = self.find(name).await?.and_then(|user| user.scram.clone());
+        Ok(scram::Challenge::new(mechanism, name, keys.as_ref(), &self.0.key))
+    }
+
+    /// Ends a login by SCRAM. If `proof` is right, returns the user, and the signature that the client expects.
+    ///
+    /// # Errors
+    /// `Throttled`; a failure of the metastore.
+    pub async fn verify_proof(
+        &self,
+        challenge: &scram::Challenge,
+        proof: scram::Proof<'_>,
+    ) -> Result<Option<(Arc<User>, Vec<u8>)>, AuthError> {
+        let Some(user) = self.find(&challenge.name).await? else { return Ok(None) };
+        let Some(keys) = &user.scram else {
+            tracing::warn!(user = %user.name, "this user can log in by SCRAM only after its password is set again");
+            return Ok(None);
+        };
+        let Some(mut known) = self.0.known.get_mut(&user.name) else { return Ok(None) };
+        let checked = known.scram.check(keys, challenge.mechanism, proof, self.0.clock.monotonic());
+        let signature = checked.map_err(|wait| throttled(&user, wait))?;
+        Ok(signature.map(|signature| (user, signature)))
     }
 
     /// Returns the caller for an API token if the token is correct and has not expired.
@@ -216,6 +253,18 @@ impl Authenticator {
     /// `Busy`, `Hash`.
     pub async fn hash(&self, password: Secret) -> Result<PasswordHash, AuthError> {
         self.0.hasher.hash(password).await
+    }
+
+    /// Makes the keys of `password` for SCRAM, for a user's record that has the `former` ones.
+    ///
+    /// # Errors
+    /// `Busy`.
+    pub async fn scram_keys(
+        &self,
+        password: Secret,
+        former: Option<PasswordHash>,
+    ) -> Result<PasswordHash, AuthError> {
+        self.0.hasher.scram_keys(password, former).await
     }
 
     /// Returns how many hashes were computed since the start.
@@ -311,9 +360,13 @@ impl Inner {
     fn is_known_as_wrong(&self, user: &User, digest: &[u8; 32]) -> Result<bool, AuthError> {
         let now = self.clock.monotonic();
         let Some(mut known) = self.known.get_mut(&user.name) else { return Ok(false) };
-        known.guesses.is_repeat(digest, &user.password, now).map_err(|wait| AuthError::Throttled {
-            name: user.name.as_ref().to_owned(),
-            retry_after: Duration::from_secs(whole_seconds(wait)),
-        })
+        known.guesses.is_repeat(digest, &user.password, now).map_err(|wait| throttled(user, wait))
+    }
+}
+
+fn throttled(user: &User, wait: Duration) -> AuthError {
+    AuthError::Throttled {
+        name: user.name.as_ref().to_owned(),
+        retry_after: Duration::from_secs(whole_seconds(wait)),
     }
 }

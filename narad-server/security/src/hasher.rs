@@ -64,6 +64,18 @@ impl Hasher {
         .await?
     }
 
+    /// Makes the keys of `password` for SCRAM.
+    ///
+    /// # Errors
+    /// `Busy`.
+    pub(crate) async fn scram_keys(
+        &self,
+        password: Secret,
+        former: Option<PasswordHash>,
+    ) -> Result<PasswordHash, AuthError> {
+        self.run(move || crate::scram::make_keys(&password, former.as_ref())).await
+    }
+
     /// Returns true if `hash` was made from `password`.
     ///
     /// # Errors

@@ -6,7 +6,7 @@
 //! | module | what it does |
 //! | --- | --- |
 //! | `connection` | reads the requests of one client, runs them, and answers them in their order |
-//! | `login` | SASL PLAIN |
+//! | `login`, `scram` | SASL PLAIN and SCRAM |
 //! | `table` | names each request with its versions and its handler |
 //! | `admin` | Metadata, and the requests that manage topics |
 //! | `groups` | consumer groups: their coordinators and their offsets |
@@ -33,6 +33,7 @@ mod login;
 mod metrics;
 mod partitions;
 mod produce;
+mod scram;
 mod share;
 mod table;
 mod wire;

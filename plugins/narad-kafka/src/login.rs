@@ -1,6 +1,6 @@
-//! Logs a connection in by SASL PLAIN, and renews its grants for each request.
+//! Logs a connection in by SASL PLAIN or SCRAM, and renews its grants for each request.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{mem, net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -10,11 +10,18 @@ use kafka_protocol::{
         SaslHandshakeResponse,
     },
 };
-use narad_broker::{Broker, BrokerError, Identity, Secret, Session, security::Caller};
+use narad_broker::{
+    Broker, BrokerError, Identity, Secret, Session,
+    security::{
+        Caller,
+        scram::{Mechanism, Proof},
+    },
+};
 use tokio::time::Instant;
 
 use crate::{
     fault::Fault,
+    scram::{self, Exchange, Greeting},
     wire::{Answer, Closed, Head, decode},
 };
 
@@ -35,18 +42,22 @@ pub(crate) struct Login {
     /// `None` until the login, if security is on.
     caller: Option<Caller>,
     step: Step,
+    /// True after a handshake of version 0. The credentials then come in frames without a header.
+    is_bare: bool,
     deadline: Instant,
 }
 
 /// What the client may send next.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Handshake,
-    Authenticate,
-    /// After a handshake of version 0, the credentials come in a frame without a header.
-    BareCredentials,
+    Password,
+    Greeting(Mechanism),
+    Proof(Box<Exchange>),
     Done,
 }
+
+/// What the client gets for its credentials, or why they are refused.
+type Outcome = Result<String, Fault>;
 
 impl Login {
     pub(crate) fn new(broker: Broker, peer: SocketAddr) -> Self {
@@ -55,6 +66,7 @@ impl Login {
             broker,
             peer,
             step: Step::Handshake,
+            is_bare: false,
             deadline: Instant::now() + TIMEOUT,
         }
     }
@@ -66,7 +78,7 @@ impl Login {
 
     /// Returns true if the next frame is for [`bare_credentials`](Self::bare_credentials).
     pub(crate) fn expects_bare_credentials(&self) -> bool {
-        self.step == Step::BareCredentials
+        self.is_bare && !matches!(self.step, Step::Done)
     }
 
     /// Returns whose memory the connection's requests count against.
@@ -79,7 +91,7 @@ impl Login {
         let caller = match &self.caller {
             // This request does not use its session.
             None if key == ApiKey::ApiVersions => Caller::anybody(),
-            None => return Err(Closed::Because(format!("{key:?} came before a login by SASL PLAIN"))),
+            None => return Err(Closed::Because(format!("{key:?} came before a login by SASL"))),
             Some(caller) => {
                 let renewed = self.broker.renew(caller).await.map_err(cannot_check)?;
                 let renewed =
@@ -107,25 +119,34 @@ impl Login {
 
     /// Checks the credentials that follow a handshake of version 0. That version has no errors.
     pub(crate) async fn bare_credentials(&mut self, credentials: &[u8]) -> Result<Answer, Closed> {
-        let is_refused = self.check(credentials).await?.is_some();
-        let code = if is_refused { ResponseError::SaslAuthenticationFailed.code() } else { 0 };
-        let bytes = Bytes::from_static(if is_refused { &[] } else { &[0; 4] });
-        Ok(Answer { bytes, code, is_last: is_refused })
+        Ok(match self.take(credentials).await? {
+            Ok(reply) => {
+                let length = u32::try_from(reply.len()).unwrap_or(u32::MAX).to_be_bytes();
+                Answer { bytes: [&length, reply.as_bytes()].concat().into(), code: 0, is_last: false }
+            }
+            Err(fault) => Answer { bytes: Bytes::new(), code: fault.code(), is_last: true },
+        })
     }
 
     fn handshake(&mut self, request: &SaslHandshakeRequest, version: i16) -> SaslHandshakeResponse {
-        let response = SaslHandshakeResponse::default().with_mechanisms(vec![PLAIN.into()]);
-        if self.step != Step::Handshake {
+        // Without security any password is taken, but SCRAM needs the server to know it.
+        let scrams = if self.broker.guest().is_none() { &Mechanism::ALL[..] } else { &[] };
+        let names = [PLAIN].into_iter().chain(scrams.iter().map(|one| one.name()));
+        let response = SaslHandshakeResponse::default().with_mechanisms(names.map(Into::into).collect());
+        if !matches!(self.step, Step::Handshake) {
             return response.with_error_code(ResponseError::IllegalSaslState.code());
         }
         if self.caller.is_none() && self.broker.check_login().is_err() {
             let response = response.with_mechanisms(vec![NEEDS_TLS.into()]);
             return response.with_error_code(ResponseError::UnsupportedSaslMechanism.code());
         }
-        if request.mechanism.as_str() != PLAIN {
-            return response.with_error_code(ResponseError::UnsupportedSaslMechanism.code());
-        }
-        self.step = if version == 0 { Step::BareCredentials } else { Step::Authenticate };
+        let asked = request.mechanism.as_str();
+        self.step = match scrams.iter().find(|one| one.name() == asked) {
+            Some(mechanism) => Step::Greeting(*mechanism),
+            None if asked == PLAIN => Step::Password,
+            None => return response.with_error_code(ResponseError::UnsupportedSaslMechanism.code()),
+        };
+        self.is_bare = version == 0;
         response
     }
 
@@ -133,42 +154,80 @@ impl Login {
         &mut self,
         request: &SaslAuthenticateRequest,
     ) -> Result<SaslAuthenticateResponse, Closed> {
-        let fault = if self.step == Step::Authenticate {
-            self.check(&request.auth_bytes).await?
-        } else {
-            Some(Fault::new(ResponseError::IllegalSaslState, "SaslAuthenticate must follow SaslHandshake"))
-        };
-        Ok(SaslAuthenticateResponse::default()
-            .with_error_code(fault.as_ref().map_or(0, Fault::code))
-            .with_error_message(fault.as_ref().and_then(Fault::message)))
+        let response = SaslAuthenticateResponse::default();
+        Ok(match self.take(&request.auth_bytes).await? {
+            Ok(reply) => response.with_error_message(None).with_auth_bytes(reply.into()),
+            Err(fault) => response.with_error_code(fault.code()).with_error_message(fault.message()),
+        })
     }
 
-    /// Logs the connection in, or returns why not.
-    async fn check(&mut self, credentials: &[u8]) -> Result<Option<Fault>, Closed> {
-        self.step = Step::Done;
+    /// Takes the next step of the login.
+    ///
+    /// Clients give up after a refusal, but connect again after a close. So a throttled password, which may be right,
+    /// closes the connection.
+    async fn take(&mut self, credentials: &[u8]) -> Result<Outcome, Closed> {
+        let outcome = match mem::replace(&mut self.step, Step::Done) {
+            Step::Password => self.check_password(credentials).await,
+            Step::Greeting(mechanism) => self.greet(mechanism, credentials).await,
+            Step::Proof(exchange) => self.check_proof(&exchange, credentials).await,
+            Step::Handshake | Step::Done => Ok(Err(Fault::new(
+                ResponseError::IllegalSaslState,
+                "SaslAuthenticate must follow SaslHandshake",
+            ))),
+        };
+        outcome.map_err(cannot_check)
+    }
+
+    async fn check_password(&mut self, credentials: &[u8]) -> Result<Outcome, BrokerError> {
         // Security is off.
         if self.caller.is_some() {
-            return Ok(None);
+            return Ok(Ok(String::new()));
         }
-        let refuse = |reason: &str| {
-            tracing::warn!(peer = %self.peer, reason, "the login of a Kafka client was refused");
-            Ok(Some(Fault::new(ResponseError::SaslAuthenticationFailed, reason)))
-        };
         let Some((name, secret)) = parse(credentials) else {
-            return refuse("PLAIN takes a user and a password, and no other user to act as");
+            return Ok(self.refuse("PLAIN takes a user and a password, and no other user to act as"));
         };
-        let found = if name.as_bytes() == TOKEN_USER {
-            self.broker.authenticate_token(&secret).await
+        self.caller = if name.as_bytes() == TOKEN_USER {
+            self.broker.authenticate_token(&secret).await?
         } else {
-            self.broker.authenticate(name, &secret).await
+            self.broker.authenticate(name, &secret).await?
         };
-        match found {
-            Ok(Some(caller)) => self.caller = Some(caller),
-            Ok(None) => return refuse("wrong user, password or token"),
-            // Clients give up after a refusal, but connect again after a close. A throttled password may be right.
-            Err(error) => return Err(cannot_check(error)),
+        Ok(if self.caller.is_some() {
+            Ok(String::new())
+        } else {
+            self.refuse("wrong user, password or token")
+        })
+    }
+
+    async fn greet(&mut self, mechanism: Mechanism, message: &[u8]) -> Result<Outcome, BrokerError> {
+        let Some(greeting) = Greeting::parse(message) else {
+            return Ok(self
+                .refuse("SCRAM takes a user and a nonce, no channel binding, and no other user to act as"));
+        };
+        if greeting.user.as_bytes() == TOKEN_USER {
+            return Ok(self.refuse("an API token needs the mechanism PLAIN"));
         }
-        Ok(None)
+        let challenge = self.broker.challenge(mechanism, greeting.user).await?;
+        let (reply, exchange) = greeting.answer(challenge);
+        self.step = Step::Proof(Box::new(exchange));
+        Ok(Ok(reply))
+    }
+
+    async fn check_proof(&mut self, exchange: &Exchange, message: &[u8]) -> Result<Outcome, BrokerError> {
+        let Some((messages, bytes)) = exchange.proof(message) else {
+            return Ok(self.refuse("the last message of SCRAM does not fit the first ones"));
+        };
+        let proof = Proof { messages: messages.as_bytes(), bytes: &bytes };
+        let Some((caller, signature)) = self.broker.authenticate_proof(&exchange.challenge, proof).await?
+        else {
+            return Ok(self.refuse("wrong user or password, or the password must be set again for SCRAM"));
+        };
+        self.caller = Some(caller);
+        Ok(Ok(scram::confirmation(&signature)))
+    }
+
+    fn refuse(&self, reason: &str) -> Outcome {
+        tracing::warn!(peer = %self.peer, reason, "the login of a Kafka client was refused");
+        Err(Fault::new(ResponseError::SaslAuthenticationFailed, reason))
     }
 }
 

@@ -14,7 +14,11 @@ use narad_core::{
     runtime::Runtime,
     units::secret::Secret,
 };
-use narad_security::{Access, AccessKey, Caller, quotas::InFlightLimit};
+use narad_security::{
+    Access, AccessKey, Caller,
+    quotas::InFlightLimit,
+    scram::{Challenge, Mechanism, Proof},
+};
 use tracing::Instrument;
 
 use self::opening::Opening;
@@ -160,6 +164,30 @@ impl Broker {
     pub async fn authenticate_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
         self.check_login()?;
         self.0.users.log_in_with_token(token).instrument(step("login")).await
+    }
+
+    /// Begins a login by SCRAM. Only stored users can end it, and only if their passwords were set with
+    /// [`makes_scram_keys`](BrokerSettings::makes_scram_keys).
+    ///
+    /// # Errors
+    /// As [`check_login`](Self::check_login); a failure of the metastore.
+    pub async fn challenge(&self, mechanism: Mechanism, name: &str) -> Result<Challenge, BrokerError> {
+        self.check_login()?;
+        Ok(self.0.users.authenticator.challenge(mechanism, name).await?)
+    }
+
+    /// Returns the caller for a proof of SCRAM, with the signature that the client expects. `None` if the proof is wrong.
+    ///
+    /// # Errors
+    /// `Throttled`; a failure of the metastore.
+    pub async fn authenticate_proof(
+        &self,
+        challenge: &Challenge,
+        proof: Proof<'_>,
+    ) -> Result<Option<(Caller, Vec<u8>)>, BrokerError> {
+        let found =
+            self.0.users.authenticator.verify_proof(challenge, proof).instrument(step("login")).await?;
+        Ok(found.map(|(user, signature)| (Caller::user(user), signature)))
     }
 
     /// Returns the access key with this id, for a protocol whose clients sign their requests. `None` if there is no such

@@ -42,6 +42,7 @@ impl NewUser {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct NewPassword {
     hash: PasswordHash,
+    scram: Option<PasswordHash>,
     /// The change is refused unless the user still has this password.
     replaces: Option<PasswordHash>,
     /// True if the caller has given the password that it replaces.
@@ -160,13 +161,19 @@ impl Users {
             {
                 return Err(BrokerError::forbidden("current_password: wrong password"));
             }
-            Ok(self.authenticator.hash(new.clone()).await?)
+            self.hashes(new.clone(), user.scram.clone()).await
         };
         let is_own = caller.is(&user.name);
-        let hash = if is_own { hashing.await? } else { self.unless_revoked(caller, hashing).await?? };
+        let (hash, scram) =
+            if is_own { hashing.await? } else { self.unless_revoked(caller, hashing).await?? };
         let is_confirmed = current.is_some();
         // A user's own change must not undo a reset that runs beside it.
-        Ok(NewPassword { hash, replaces: (is_confirmed || is_own).then_some(user.password), is_confirmed })
+        Ok(NewPassword {
+            hash,
+            scram,
+            replaces: (is_confirmed || is_own).then_some(user.password),
+            is_confirmed,
+        })
     }
 
     /// # Errors
@@ -177,8 +184,12 @@ impl Users {
         new: NewPassword,
     ) -> Result<User, BrokerError> {
         let (users, name) = (Arc::clone(self), name.to_owned());
-        let change =
-            UserChange { password: Some(new.hash), if_password: new.replaces, ..UserChange::default() };
+        let change = UserChange {
+            password: Some(new.hash),
+            scram: new.scram,
+            if_password: new.replaces,
+            ..UserChange::default()
+        };
         let change = async move {
             let user = users.update(&name, change).await?;
             if user.root {
@@ -229,7 +240,23 @@ impl Users {
     }
 
     async fn record(&self, name: UserName, password: Secret) -> Result<User, BrokerError> {
-        Ok(User::new(name, self.authenticator.hash(password).await?, self.clock.unix_ms()))
+        let (hash, scram) = self.hashes(password, None).await?;
+        let mut user = User::new(name, hash, self.clock.unix_ms());
+        user.scram = scram;
+        Ok(user)
+    }
+
+    /// Returns the hash of a password, and its keys for SCRAM if the broker makes such.
+    async fn hashes(
+        &self,
+        password: Secret,
+        former_keys: Option<PasswordHash>,
+    ) -> Result<(PasswordHash, Option<PasswordHash>), BrokerError> {
+        let hash = self.authenticator.hash(password.clone()).await?;
+        if !self.shards.common.settings.makes_scram_keys {
+            return Ok((hash, None));
+        }
+        Ok((hash, Some(self.authenticator.scram_keys(password, former_keys).await?)))
     }
 }
 

@@ -19,6 +19,7 @@ mod memory;
 mod other_protocols;
 mod produce;
 mod rig;
+mod scram;
 mod searches;
 mod security;
 mod sequence_histories;

@@ -110,13 +110,14 @@ async fn ka_70_a_throttled_login_is_closed_and_not_called_wrong() {
 async fn ka_70_a_step_out_of_order_is_refused_and_the_handshake_always_lists_plain() {
     let (bed, mut ann) = with_ann().await;
 
-    let scram = bed.client().await.call(1, handshake("SCRAM-SHA-256")).await;
+    let unknown = bed.client().await.call(1, handshake("GSSAPI")).await;
     let credentials = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0ann\0{PASSWORD}").into());
     let without_handshake = bed.client().await.call(2, credentials).await;
     let again = ann.call(1, handshake("PLAIN")).await;
 
-    assert_eq!(scram.error_code, ResponseError::UnsupportedSaslMechanism.code());
-    assert_eq!([scram.mechanisms, again.mechanisms], [[text("PLAIN")], [text("PLAIN")]]);
+    assert_eq!(unknown.error_code, ResponseError::UnsupportedSaslMechanism.code());
+    let all = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].map(text);
+    assert_eq!([unknown.mechanisms, again.mechanisms], [all.clone(), all]);
     assert_eq!([without_handshake.error_code, again.error_code], [ResponseError::IllegalSaslState.code(); 2]);
 }
 
@@ -243,10 +244,12 @@ async fn a_client_of_another_machine_is_stopped_before_it_sends_its_password_in_
     let stopper = Stopper::default();
     tokio::spawn(settings.front_end().unwrap().unwrap().serve(listener, bed.broker.clone(), stopper.stop()));
 
-    let answer = Client::connect(addr).await.call(1, handshake("PLAIN")).await;
+    for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
+        let answer = Client::connect(addr).await.call(1, handshake(mechanism)).await;
 
-    assert_eq!(answer.error_code, ResponseError::UnsupportedSaslMechanism.code());
-    assert_eq!(answer.mechanisms, [text("PLAIN-OVER-TLS-ONLY")]);
+        assert_eq!(answer.error_code, ResponseError::UnsupportedSaslMechanism.code());
+        assert_eq!(answer.mechanisms, [text("PLAIN-OVER-TLS-ONLY")]);
+    }
 }
 
 #[tokio::test]
