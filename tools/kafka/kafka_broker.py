@@ -28,12 +28,13 @@ PATIENCE = 60
 
 @dataclasses.dataclass(frozen=True)
 class Target:
-    """What a client needs to connect. With a `user`, it logs in by SASL PLAIN over TLS."""
+    """What a client needs to connect. With a `user`, it logs in by SASL over TLS."""
 
     address: str
     user: str = ""
     password: str = ""
     ca_file: str = ""
+    mechanism: str = "PLAIN"
 
 
 class Broker(brokers.Broker):

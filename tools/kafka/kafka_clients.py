@@ -58,7 +58,7 @@ def decoded(key: bytes | None, value: bytes, headers: Any) -> Record:
 
 
 def librdkafka(target: Target) -> dict[str, Any]:
-    login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", "sasl.username": target.user, "sasl.password": target.password}
+    login = {"security.protocol": "SASL_SSL", "sasl.mechanism": target.mechanism, "sasl.username": target.user, "sasl.password": target.password}
     return {"bootstrap.servers": target.address, **({**login, "ssl.ca.location": target.ca_file} if target.user else {})}
 
 
@@ -66,7 +66,7 @@ def pure_python(target: Target) -> dict[str, Any]:
     """Returns the settings of kafka-python and aiokafka."""
     if not target.user:
         return {"bootstrap_servers": target.address}
-    login = {"security_protocol": "SASL_SSL", "sasl_mechanism": "PLAIN", "sasl_plain_username": target.user}
+    login = {"security_protocol": "SASL_SSL", "sasl_mechanism": target.mechanism, "sasl_plain_username": target.user}
     tls = ssl.create_default_context(cafile=target.ca_file)
     return {"bootstrap_servers": target.address, **login, "sasl_plain_password": target.password, "ssl_context": tls}
 

@@ -139,7 +139,7 @@ def transactions(broker: Broker) -> None:
 
 
 def logins(broker: Broker) -> None:
-    """Each client writes and reads with a password over TLS. A wrong password and a missing grant are refused."""
+    """Each client writes and reads with a password over TLS, by PLAIN and SCRAM. A wrong password and a missing grant are refused."""
     broker.admin("user", "add", "reader", "--grant=consume:*")
 
     def write_and_read(client: Client) -> None:
@@ -148,6 +148,9 @@ def logins(broker: Broker) -> None:
         require_same(client.read(client.name, client.name, 50), made_by(client.name))
 
     each_client(broker, write_and_read)
+    for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
+        broker.target = dataclasses.replace(broker.target, mechanism=mechanism)
+        each_client(broker, lambda client: client.write(client.name, made_by(client.name)))
     for password, code in ((PASSWORD, "TOPIC_AUTHORIZATION_FAILED"), ("a-wrong-password", "_AUTHENTICATION")):
         require_refusal(librdkafka(dataclasses.replace(broker.target, user="reader", password=password)), code)
 

@@ -1,6 +1,6 @@
 """Runs tools of Kafka's world with their default settings (KA-48). `bash .ci/kafka-tools [TOOL...]` runs it. Without a tool, all run.
 
-Each goes through a compaction that removes records, and a restart of the broker.
+Each but `mirror` and `scripts` goes through a compaction that removes records, and a restart of the broker.
 """
 
 import argparse
@@ -19,12 +19,16 @@ from kafka_broker import Broker, running
 from tool_connect import connect
 from tool_counters import faust, quix
 from tool_installs import Installed, Missing
+from tool_mirror import mirror
 from tool_programs import java, kaskade
+from tool_scripts import scripts
 
 Check = Callable[[Broker, Installed], None]
 # Each check, with what installs its tool. The slowest come first.
 ALL: dict[Check, Callable[[pathlib.Path], Installed]] = {
+    mirror: tool_installs.mirror,
     connect: tool_installs.connect,
+    scripts: tool_installs.scripts,
     java: tool_installs.java,
     faust: tool_installs.faust,
     quix: tool_installs.quix,
@@ -37,7 +41,7 @@ def outcome(check: Check, tool: Installed, narad: str) -> str:
     """Runs a check with a broker of its own."""
     begun, text = time.monotonic(), ""
     try:
-        with running(narad) as broker:
+        with running(narad, security=check is scripts) as broker:
             check(broker, tool)
     except Exception:  # noqa: BLE001 - the other checks still run, and the last line counts this one.
         text = traceback.format_exc()

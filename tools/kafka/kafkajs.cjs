@@ -6,7 +6,7 @@ const { CompressionTypes, Kafka, Partitioners, logLevel } = require("kafkajs");
 const job = JSON.parse(readFileSync(0, "utf8"));
 const login = job.user && {
   ssl: { ca: readFileSync(job.ca_file), servername: "" },
-  sasl: { mechanism: "plain", username: job.user, password: job.password },
+  sasl: { mechanism: job.mechanism.toLowerCase(), username: job.user, password: job.password },
 };
 const logCreator = () => (entry) => console.error(JSON.stringify(entry.log));
 const kafka = new Kafka({ brokers: [job.address], logLevel: logLevel.WARN, logCreator, ...login });

@@ -6,7 +6,7 @@ from typing import Any
 
 from kafka_broker import Broker, free_port, request, require
 from tool_installs import Installed
-from tool_steps import Tool, compact_and_restart, started
+from tool_steps import Tool, compact_and_restart, properties, started
 
 TOPICS = {f"{kind}.storage.topic": f"connect-{kind}" for kind in ("config", "offset", "status")}
 CONVERTER = "org.apache.kafka.connect.json.JsonConverter"
@@ -29,9 +29,7 @@ class Pipe:
         # All but the listener have no default.
         settings = {"bootstrap.servers": self.broker.target.address, "group.id": "connect", "listeners": f"http://127.0.0.1:{self.port}"}
         settings |= {"key.converter": CONVERTER, "value.converter": CONVERTER, **TOPICS}
-        properties = self.source.with_name("worker.properties")
-        properties.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        with started(self.broker, name, self.installed, str(properties)) as worker:
+        with started(self.broker, name, self.installed, properties(self.broker, "worker", settings)) as worker:
             worker.wait_until("the worker is healthy", lambda: self.rest("GET", "/health"))
             yield worker
 

@@ -61,3 +61,17 @@ def compact_and_restart(broker: Broker, *topics: str) -> None:
         require(broker.v1("POST", f"topics/{topic}/compact")["removed_messages"] > 0, f"the compaction removes records of {topic}")
     require(broker.end(signal.SIGTERM) == 0, "the broker stops in order")
     broker.begin()
+
+
+def output_of(broker: Broker, name: str, installed: Installed, *arguments: str) -> str:
+    """Runs a tool that must succeed."""
+    with started(broker, name, installed, *arguments) as tool:
+        tool.wait_until(f"{name} succeeds", lambda: tool.status() == 0)
+        return tool.log.read_text(errors="replace")
+
+
+def properties(broker: Broker, name: str, settings: dict[str, str]) -> str:
+    """Writes a file of Java's settings, and returns its path."""
+    path = broker.dir.parent / f"{name}.properties"
+    path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    return str(path)

@@ -79,6 +79,7 @@ final class Administration {
         int node = admin.describeCluster().controller().get().id();
         var directory = admin.describeLogDirs(List.of(node)).allDescriptions().get().get(node).values().iterator().next();
         Checks.same(true, directory.replicaInfos().get(first).size() > 0, "the partition has a size");
+        Checks.same(true, directory.totalBytes().getAsLong() > directory.usableBytes().getAsLong(), "the disk has a size");
 
         admin.deleteTopics(List.of(name)).all().get();
         Checks.same(Set.of(Clients.TOPIC), admin.listTopics().names().get(), "the topics");
