@@ -94,7 +94,7 @@ pub(crate) mod internal {
         journal::{JournalEntry, journal_entries},
         notify::Subscription,
         parts::Commit,
-        peek::{ClosedStats, peek, peek_segments},
+        peek::{PartitionStats, peek, peek_segments},
         results::Appended,
         retain::Swept,
     };

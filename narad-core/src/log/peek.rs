@@ -1,35 +1,68 @@
 //! Statistics of a partition, read without opening it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{
+    LogStats,
     listing::{Listed, SegmentFile, list, list_segments},
     trim::read_start,
     watermark::{self, Stated},
 };
 use crate::{
-    error::Result,
+    error::{Error, Result},
     format::{HEADER_LEN, Offset},
     plugin::SegmentInfo,
     runtime::Runtime,
 };
 
-/// The state of a partition according to its files. Nothing is opened or scanned for it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Statistics of a partition, with its log open or closed.
+#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
-pub struct ClosedStats {
+pub struct PartitionStats {
+    /// True if its log is open.
+    pub open: bool,
     /// Segment files.
     pub segments: usize,
     /// The oldest offset kept.
     pub oldest: Offset,
-    /// The high watermark if the files record it. `None` for a log that is open or was not closed.
+    /// The offset of the next record; `None` if the log would have to be opened to find it.
+    pub next: Option<Offset>,
+    /// The exclusive upper bound of what can be read; `None` when the files of a closed partition do not record it.
     pub high_watermark: Option<Offset>,
     /// Bytes of all segment files.
     pub bytes: u64,
-    /// Last write of the oldest segment, Unix milliseconds.
+    /// When the oldest segment was written, Unix milliseconds. For an open log, its first write; for a closed one, its
+    /// last write according to the file system.
     pub oldest_segment_ms: Option<i64>,
-    /// The directory.
-    pub dir: PathBuf,
+    /// The failure that poisoned the log, if it is poisoned.
+    #[serde(skip)]
+    pub poisoned: Option<Error>,
+    /// See [`LogStats::lost_at_open`]; 0 for a closed log.
+    #[serde(skip)]
+    pub lost_at_open: u64,
+}
+
+impl PartitionStats {
+    /// The statistics of a partition without records, whose log begins at `start`.
+    pub(crate) fn untouched(start: Offset) -> Self {
+        Self { oldest: start, next: Some(start), high_watermark: Some(start), ..Self::default() }
+    }
+}
+
+impl From<LogStats> for PartitionStats {
+    fn from(log: LogStats) -> Self {
+        Self {
+            open: true,
+            segments: log.segments,
+            oldest: log.oldest,
+            next: Some(log.next),
+            high_watermark: Some(log.high_watermark),
+            bytes: log.bytes,
+            oldest_segment_ms: log.oldest_segment_ms,
+            poisoned: log.poisoned,
+            lost_at_open: log.lost_at_open,
+        }
+    }
 }
 
 /// Returns the segments of a closed partition as a retention policy would see them, with the files' own times. Only
@@ -58,7 +91,7 @@ fn holds_records(segment: &SegmentFile) -> bool {
 ///
 /// # Errors
 /// `Io` when the directory cannot be listed (`NotFound` when there is none).
-pub fn peek(runtime: &Runtime, dir: &Path) -> Result<ClosedStats> {
+pub fn peek(runtime: &Runtime, dir: &Path) -> Result<PartitionStats> {
     let disk = &**runtime.disk();
     let Listed { segments, has_start, .. } = list(disk, dir)?;
     let start = if has_start { read_start(disk, dir)?.unwrap_or_default() } else { Offset::ZERO };
@@ -72,13 +105,13 @@ pub fn peek(runtime: &Runtime, dir: &Path) -> Result<ClosedStats> {
         Stated::Boundary(boundary) => Some(boundary).filter(|boundary| *boundary >= oldest),
         Stated::Missing | Stated::Empty | Stated::Journaled | Stated::Nonsense => None,
     };
-    Ok(ClosedStats {
+    Ok(PartitionStats {
         segments: segments.len(),
         oldest,
         // If there is no record, the boundary is the first offset of the newest segment.
         high_watermark: stated.or(is_empty.then_some(newest.max(start))),
         bytes: segments.iter().map(|segment| segment.len).sum(),
         oldest_segment_ms: segments.first().map(|segment| segment.modified_ms),
-        dir: dir.to_owned(),
+        ..PartitionStats::default()
     })
 }

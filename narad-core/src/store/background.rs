@@ -15,7 +15,7 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{Inner, consumer_state::TICK};
+use super::{Inner, cold_walk, consumer_state::TICK, maintenance};
 use crate::{Error, Result};
 
 /// The longest sleep of a thread. Bounded, so that a thread ends soon after its store is dropped.
@@ -26,6 +26,15 @@ const HANGS_AFTER: Duration = Duration::from_secs(60);
 const WATCH_INTERVAL: Duration = Duration::from_secs(15);
 /// The maximum number of hung threads that are replaced. Beyond that, the disk is considered dead, and this is logged.
 const MOST_REPLACED: u64 = 16;
+
+/// The progress of the threads that may hang.
+#[derive(Debug, Default)]
+pub(super) struct Beats {
+    pub(super) reaper: Beat,
+    pub(super) cold_walk: Beat,
+    /// Also that of compaction, which has the same thread.
+    pub(super) maintenance: Beat,
+}
 
 /// When the thread last showed progress.
 #[derive(Debug)]
@@ -69,18 +78,18 @@ struct Job {
 
 const JOBS: [Job; 5] = [
     Job { name: "narad-positions", step: write_positions, heeds_positions: true, beat: None },
-    Job { name: "narad-reaper", step: reap, heeds_positions: false, beat: Some(|store| &store.reaper.beat) },
+    Job { name: "narad-reaper", step: reap, heeds_positions: false, beat: Some(|store| &store.beats.reaper) },
     Job {
         name: "narad-cold-walk",
         step: walk,
         heeds_positions: false,
-        beat: Some(|store| &store.cold_walk.beat),
+        beat: Some(|store| &store.beats.cold_walk),
     },
     Job {
         name: "narad-maintain",
         step: maintain,
         heeds_positions: false,
-        beat: Some(|store| &store.maintenance.beat),
+        beat: Some(|store| &store.beats.maintenance),
     },
     Job { name: "narad-watch", step: watch, heeds_positions: false, beat: None },
 ];
@@ -95,11 +104,11 @@ fn reap(store: &Inner, now: Duration) -> Duration {
 }
 
 fn walk(store: &Inner, now: Duration) -> Duration {
-    store.cold_walk.step(store, now).map_or(LONGEST_SLEEP, |due| due.saturating_sub(now))
+    cold_walk::step(store, now).map_or(LONGEST_SLEEP, |due| due.saturating_sub(now))
 }
 
 fn maintain(store: &Inner, now: Duration) -> Duration {
-    store.maintenance.step(store, now).min(store.compactor.step(store, now)).saturating_sub(store.now())
+    maintenance::step(store, now).min(store.compactor.step(store, now)).saturating_sub(store.now())
 }
 
 fn watch(store: &Inner, now: Duration) -> Duration {
@@ -194,7 +203,7 @@ impl Background {
                     threads.running.splice(index..=index, [thread]).for_each(drop);
                     threads.replaced += 1;
                     job.beat.iter().for_each(|beat| beat(store).rests());
-                    store.counters.reaper_restarts.fetch_add(1, Ordering::Relaxed);
+                    store.counts.lock().reaper_restarts += 1;
                 }
                 Err(error) => tracing::error!(thread = job.name, %error, "could not start another"),
             }

@@ -6,57 +6,30 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::atomic::Ordering,
     time::Duration,
 };
 
-use parking_lot::Mutex;
-
 use super::{
-    Inner, TopicSpec, background::Beat, cold_partition::ColdPartition, directory::PartitionGuard,
-    layout::PartitionPaths, open_log::Frontier, topic::Topic,
+    Inner, TopicSpec, cold_partition::ColdPartition, directory::PartitionGuard, layout::PartitionPaths,
+    open_log::Frontier, topic::Topic,
 };
 use crate::{Result, format::Offset, identity::PartitionId, log::peek_segments, plugin::SegmentInfo};
 
 /// How long to skip a partition after its visit panicked.
 const LEFT_ALONE: Duration = Duration::from_secs(30 * 60);
 
-/// When the next walk is due.
-#[derive(Debug)]
-pub(super) struct ColdWalk {
-    next: Mutex<Duration>,
-    pub(super) beat: Beat,
-}
-
-impl ColdWalk {
-    pub(super) fn new(first: Duration) -> Self {
-        Self { next: Mutex::new(first), beat: Beat::default() }
-    }
-
-    /// Runs a walk if one is due. Returns when the next is due, or `None` if closed partitions are never visited.
-    pub(super) fn step(&self, store: &Inner, now: Duration) -> Option<Duration> {
-        let interval = store.options.cold_walk?;
-        {
-            let mut next = self.next.lock();
-            if *next > now {
-                return Some(*next);
-            }
-            *next = now.saturating_add(interval);
-        }
-        let topics = store.topics.all();
-        for topic in topics {
+/// Runs a walk if one is due. Returns when the next is due, or `None` if closed partitions are never visited.
+pub(super) fn step(store: &Inner, now: Duration) -> Option<Duration> {
+    Some(store.cold_walk.as_ref()?.run_if_due(now, || {
+        for topic in store.topics.all() {
             let Some(spec) = topic.spec() else { continue };
-            for partition in spec.partitions_here() {
-                if store.check_open().is_err() {
-                    break;
-                }
-                self.beat.at_work(store.now());
+            for partition in spec.partitions_here().take_while(|_| store.check_open().is_ok()) {
+                store.beats.cold_walk.at_work(store.now());
                 visit(store, &topic, &spec, partition, now);
             }
         }
-        self.beat.rests();
-        Some(*self.next.lock())
-    }
+        store.beats.cold_walk.rests();
+    }))
 }
 
 /// Visits one partition. Errors and panics are logged and do not affect the others.
@@ -70,7 +43,7 @@ fn visit(store: &Inner, topic: &Topic, spec: &TopicSpec, partition: PartitionId,
         }
         Err(_) => {
             tracing::error!(topic = %topic.name(), %partition, "retention of a closed log panicked; leaving it alone for now");
-            store.counters.cold_panics.fetch_add(1, Ordering::Relaxed);
+            store.counts.lock().cold_panics += 1;
             let until = Some(now.saturating_add(LEFT_ALONE));
             topic.cold.lock().entry(partition).or_default().skip_until = until;
         }
@@ -182,7 +155,7 @@ fn sweep_once(
     match swept {
         Ok(swept) => {
             if swept?.segments > 0 {
-                store.counters.cold_swept.fetch_add(1, Ordering::Relaxed);
+                store.counts.lock().cold_swept += 1;
             }
         }
         Err(panic) => std::panic::resume_unwind(panic),

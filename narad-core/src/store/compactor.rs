@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::{Inner, Store, TopicSpec, topic::Topic};
+use super::{Inner, Store, TopicSpec, schedule::Schedule, topic::Topic};
 use crate::{
     Error, Result,
     format::Offset,
@@ -21,7 +21,7 @@ const RAREST: u32 = 64;
 /// When the policies are asked next.
 #[derive(Debug)]
 pub(super) struct Compactor {
-    next: Mutex<Duration>,
+    schedule: Schedule,
     /// For the logs whose last pass has failed: the number of steps since their first failure.
     failing: Mutex<HashMap<LogIdentity, u32>>,
 }
@@ -41,19 +41,16 @@ impl Store {
 }
 
 impl Compactor {
-    pub(super) fn new(first: Duration) -> Self {
-        Self { next: Mutex::new(first), failing: Mutex::default() }
+    pub(super) fn new(schedule: Schedule) -> Self {
+        Self { schedule, failing: Mutex::default() }
     }
 
     /// Runs the passes that the policies want, if that is due. Returns when the next step is due.
     pub(super) fn step(&self, store: &Inner, now: Duration) -> Duration {
-        {
-            let mut next = self.next.lock();
-            if *next > now {
-                return *next;
-            }
-            *next = now.saturating_add(store.options.sweep_interval);
-        }
+        self.schedule.run_if_due(now, || self.visit_all(store))
+    }
+
+    fn visit_all(&self, store: &Inner) {
         let failed = std::mem::take(&mut *self.failing.lock());
         for topic in store.topics.all() {
             let Some((policy, spec)) = topic.compaction().and_then(|policy| Some((policy, topic.spec()?)))
@@ -61,7 +58,7 @@ impl Compactor {
                 continue;
             };
             for partition in spec.partitions_here().take_while(|_| store.check_open().is_ok()) {
-                store.maintenance.beat.at_work(store.now());
+                store.beats.maintenance.at_work(store.now());
                 let log = identity((&spec, partition));
                 let steps = failed.get(&log).copied().unwrap_or(0);
                 let is_due = steps.is_power_of_two() || steps.is_multiple_of(RAREST);
@@ -71,8 +68,7 @@ impl Compactor {
                 self.failing.lock().insert(log, steps.wrapping_add(1));
             }
         }
-        store.maintenance.beat.rests();
-        *self.next.lock()
+        store.beats.maintenance.rests();
     }
 }
 
@@ -144,7 +140,7 @@ fn compact(
         // A pass counts as use, so that the log is not closed as idle.
         open.touch(store.now());
         if reach == Reach::AsDecided {
-            store.maintenance.beat.at_work(store.now());
+            store.beats.maintenance.at_work(store.now());
         }
         store.check_open()?;
         check_same_policy(policy, topic.compaction())

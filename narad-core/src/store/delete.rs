@@ -5,7 +5,7 @@
 use std::{path::Path, sync::atomic::Ordering};
 
 use super::{
-    Inner,
+    Inner, Store,
     directory::Tenant,
     files,
     incarnation::{self, Owner},
@@ -13,26 +13,35 @@ use super::{
 };
 use crate::{Error, Result, disk::FileKind, identity::Incarnation};
 
-impl Inner {
-    pub(super) fn delete_topic(&self, name: &str, id: Incarnation) -> Result<()> {
-        self.check_open()?;
-        let topic = self.topics.get_or_create(name)?;
-        let disk = &**self.runtime.disk();
+impl Store {
+    /// Closes the logs of a topic's incarnation and deletes its files. From now on, the store returns no log of that
+    /// incarnation and forgets its consumers' positions. Idempotent; works without opening any log.
+    ///
+    /// After a crash the topic is either complete or gone. The directory of another incarnation is left alone. If the
+    /// owner is unknown (a directory without a valid marker, a link, a file), the entry is kept as `<name>.stale-<id>`.
+    ///
+    /// # Errors
+    /// Fails when the directory could not be renamed; the topic's files are complete then. Files that cannot be removed
+    /// afterwards are not an error: the next start removes them.
+    pub fn delete_topic(&self, name: &str, id: Incarnation) -> Result<()> {
+        let store = &*self.inner;
+        let topic = store.topic(name)?;
+        let disk = &**store.runtime.disk();
         let doomed = {
             let mut guarded = topic.directory.lock();
-            self.forget_histories(name, id)?;
+            store.forget_histories(name, id)?;
             topic.retire(id);
-            for journal in &self.journals {
+            for journal in &store.journals {
                 journal.forget(|log| *log.name == *name && log.incarnation == Some(id));
             }
-            self.runtime.metrics().forget(name, id);
+            store.runtime.metrics().forget(name, id);
             guarded.look_again();
-            match incarnation::stated_owner(disk, &self.layout.topic(name)?)? {
+            match incarnation::stated_owner(disk, &store.layout.topic(name)?)? {
                 Owner::NoDirectory => None,
                 Owner::Of(found) if found == id => {
-                    let places = self.layout.deleted(name, id);
-                    let home = self.layout.topic(name)?;
-                    Some(incarnation::set_aside(disk, &self.layout, home.dir(), places)?)
+                    let places = store.layout.deleted(name, id);
+                    let home = store.layout.topic(name)?;
+                    Some(incarnation::set_aside(disk, &store.layout, home.dir(), places)?)
                 }
                 Owner::Of(found) => {
                     tracing::info!(topic = name, deleted = %id, %found, "the directory is another incarnation's");
@@ -41,19 +50,21 @@ impl Inner {
                 // The entry can be anything, including a link or a file. It is kept under another name, out of the way
                 // of the next topic of this name.
                 Owner::Unmarked | Owner::Illegible => {
-                    incarnation::quarantine(disk, &self.layout, name, id)?;
-                    self.count_error("quarantine");
+                    incarnation::quarantine(disk, &store.layout, name, id)?;
+                    store.count_error("quarantine");
                     None
                 }
             }
         };
         // The topic is gone, whether or not its files can be removed.
         if let Some(dir) = doomed {
-            self.remove_doomed(&dir);
+            store.remove_doomed(&dir);
         }
         Ok(())
     }
+}
 
+impl Inner {
     /// Removes a directory that was renamed for deletion. If some of it is left, the next sweep or start removes it.
     pub(super) fn remove_doomed(&self, dir: &Path) {
         if let Err(error) = files::remove_tree(&**self.runtime.disk(), self.runtime.reclaimer(), dir) {

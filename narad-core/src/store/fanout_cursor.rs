@@ -30,9 +30,7 @@ impl Store {
         child: &str,
     ) -> Result<Option<FanoutCursor>> {
         let store = &*self.inner;
-        store.check_open()?;
-        spec.check(partition)?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic_of(spec, partition)?;
         let guarded = topic.directory.lock_partition(partition);
         let Some(paths) = guarded.existing(store, spec.incarnation)? else { return Ok(None) };
         let (disk, path) = (&**store.runtime.disk(), paths.fanout_cursor(child)?);
@@ -60,9 +58,7 @@ impl Store {
         cursor: FanoutCursor,
     ) -> Result<()> {
         let store = &*self.inner;
-        store.check_open()?;
-        spec.check(partition)?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic_of(spec, partition)?;
         let disk = &**store.runtime.disk();
         let guarded = topic.directory.lock_partition(partition);
         let Some(paths) = guarded.owned(store, spec.incarnation)? else {
@@ -102,8 +98,7 @@ impl Store {
         epoch: u64,
     ) -> Result<()> {
         let store = &*self.inner;
-        store.check_open()?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic(&spec.name)?;
         let guarded = topic.directory.lock_partition(partition);
         let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(()) };
         let (disk, path) = (&**store.runtime.disk(), paths.fanout_cursor(child)?);

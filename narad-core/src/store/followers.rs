@@ -120,8 +120,7 @@ impl Store {
     /// The file could not be created. The store then keeps trying, as for any position.
     pub fn note_consumers(&self, spec: &TopicSpec, partition: PartitionId) -> Result<()> {
         let store = &*self.inner;
-        store.check_open()?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic(&spec.name)?;
         // Partitions open in parallel, and one file is enough.
         if store.has_consumers(&topic, spec.incarnation) == Some(true)
             || topic.consumed.lock().replace(true) == Some(true)

@@ -1,12 +1,11 @@
 //! `Store`: the handle of an open data directory, and the state that its clones share.
 
 use std::{
-    collections::BTreeSet,
     future::Future,
     path::{Path, PathBuf},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -14,17 +13,28 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    Ailment, ConsumerPosition, Followers, OpenFailure, PartitionStats, RecoveredPosition, StoreCounts,
-    StoreOptions, TopicSpec, background::Background, cold_walk::ColdWalk, compactor::Compactor,
-    consumer_state::Committer, files, followers::FollowersSeat, journals, layout::Layout,
-    maintenance::Maintenance, plugin_place::TopicPlugins, reaper::Reaper, topics::Topics,
+    ConsumerPosition, Followers, StoreCounts, StoreOptions, TopicSpec,
+    background::{Background, Beats},
+    cold_walk,
+    compactor::Compactor,
+    consumer_state::Committer,
+    files,
+    followers::FollowersSeat,
+    journals,
+    layout::Layout,
+    maintenance,
+    plugin_place::TopicPlugins,
+    reaper::Reaper,
+    schedule::Schedule,
+    topic::Topic,
+    topics::Topics,
 };
 use crate::{
     Error, Result,
     disk::{DiskExt, File, lock_dir},
-    format::{CodecNumber, Offset},
+    format::Offset,
     identity::{Incarnation, PartitionId},
-    log::{Journal, Log},
+    log::{Journal, Log, PartitionStats},
     plugin::PluginPlace,
     runtime::{Runtime, Scan},
 };
@@ -45,11 +55,13 @@ pub(super) struct Inner {
     pub(super) journals: Vec<Journal>,
     pub(super) committer: Committer,
     pub(super) reaper: Reaper,
-    pub(super) cold_walk: ColdWalk,
-    pub(super) maintenance: Maintenance,
+    pub(super) cold_walk: Option<Schedule>,
+    pub(super) maintenance: Schedule,
     pub(super) compactor: Compactor,
     pub(super) background: Background,
-    pub(super) counters: Counters,
+    pub(super) beats: Beats,
+    /// Without `open_logs`.
+    pub(super) counts: Mutex<StoreCounts>,
     pub(super) followers: FollowersSeat,
     /// True if files of deleted topics could not be removed yet.
     pub(super) has_leftovers: AtomicBool,
@@ -58,16 +70,6 @@ pub(super) struct Inner {
     closed: AtomicBool,
     /// Held as long as the store is open. It is the last field so that it is dropped last.
     lock: Mutex<Option<Box<dyn File>>>,
-}
-
-/// See [`StoreCounts`].
-#[derive(Debug, Default)]
-pub(super) struct Counters {
-    pub(super) evicted: AtomicU64,
-    pub(super) cold_swept: AtomicU64,
-    pub(super) cold_panics: AtomicU64,
-    pub(super) reaper_restarts: AtomicU64,
-    pub(super) lost_to_retention: AtomicU64,
 }
 
 impl Store {
@@ -90,20 +92,21 @@ impl Store {
         }
         // An earlier process may have died after it created these names and before they were durable.
         files::sync_dir(disk, data_dir)?;
-        let after = |interval: Duration| runtime.clock().monotonic().saturating_add(interval);
+        let every = |interval| Schedule::new(runtime.clock().monotonic(), interval);
         let inner = Inner {
             runtime: runtime.clone(),
             journals: journals::open(runtime, &layout, &options)?,
             layout,
-            reaper: Reaper::new(after(options.sweep_interval)),
-            cold_walk: ColdWalk::new(after(options.cold_walk.unwrap_or_default())),
-            maintenance: Maintenance::new(after(options.codec_maintenance)),
-            compactor: Compactor::new(after(options.sweep_interval)),
+            reaper: Reaper::new(every(options.sweep_interval)),
+            cold_walk: options.cold_walk.map(every),
+            maintenance: every(options.codec_maintenance),
+            compactor: Compactor::new(every(options.sweep_interval)),
             options,
             topics: Topics::default(),
             committer: Committer::default(),
             background: Background::default(),
-            counters: Counters::default(),
+            beats: Beats::default(),
+            counts: Mutex::default(),
             followers: FollowersSeat::default(),
             has_leftovers: AtomicBool::new(false),
             has_missing: AtomicBool::new(false),
@@ -182,31 +185,10 @@ impl Store {
         }
     }
 
-    /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: up to 8).
-    /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
-    pub fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {
-        self.inner.open_all(specs, parallelism)
-    }
-
-    /// Returns the statistics of a partition. Opens no log and creates nothing. Waits while a log of the topic is being
-    /// opened or closed.
-    pub fn stats(&self, spec: &TopicSpec, partition: PartitionId) -> Result<PartitionStats> {
-        self.inner.stats(spec, partition)
-    }
-
     /// Returns the statistics of an open partition, or `None` if its log is not open. Reads only memory, and does not
     /// count as use.
     pub fn open_stats(&self, spec: &TopicSpec, partition: PartitionId) -> Option<PartitionStats> {
         self.inner.unused(spec, partition).map(|log| log.stats().into())
-    }
-
-    /// Returns the bytes of all segment files of a topic. Opens no log. Cheap enough to be called once a second: looks
-    /// at the files of a closed partition only the first time. Blocking.
-    ///
-    /// # Errors
-    /// `Closed`; `Io` if a directory cannot be listed.
-    pub fn stored_bytes(&self, spec: &TopicSpec) -> Result<u64> {
-        self.inner.stored_bytes(spec)
     }
 
     /// Returns when a record of an open log was committed, in Unix milliseconds, or `None` if the log is not open or
@@ -214,12 +196,6 @@ impl Store {
     pub fn committed_at_ms(&self, spec: &TopicSpec, partition: PartitionId, offset: Offset) -> Option<i64> {
         let log = self.inner.unused(spec, partition)?;
         log.read(offset).ok().map(|record| record.committed_at_ms)
-    }
-
-    /// Returns the open logs that accept no messages now: poisoned or stuck ones, and those whose commit has run for `patience`.
-    /// Reads only memory, so it works while a disk hangs.
-    pub fn ailments(&self, patience: Duration) -> Vec<(Arc<str>, PartitionId, Ailment)> {
-        self.inner.ailments(patience)
     }
 
     /// Changes the settings of a topic. Never blocks on file I/O.
@@ -242,74 +218,15 @@ impl Store {
         self.inner.followers.set(followers);
     }
 
-    /// Returns the numbers of the codecs that the topic's frames on disk were written with, or `None` while that is not
-    /// known. The caller can forget every other codec of the topic, except the one for new frames. Call it some time
-    /// after a change of codec, and again when retention has deleted segments. If one codec wraps another, only the
-    /// outer one is returned.
-    ///
-    /// Reads the headers of all frames. The result is cached for sealed segments; the last segment of each partition is
-    /// read at each call. Blocks, gives commits precedence, and opens no log. Ignores quarantined segments.
-    ///
-    /// The result is unknown while appended records of an open log wait for a commit, while a log is poisoned, and
-    /// while there is a frame of a newer format.
-    ///
-    /// # Errors
-    /// `Missing` and `Io`. Keep every codec then.
-    pub fn codecs_in_use(&self, spec: &TopicSpec) -> Result<Option<BTreeSet<CodecNumber>>> {
-        self.inner.codecs_in_use(spec)
-    }
-
-    /// Closes the logs of a topic's incarnation and deletes its files. From now on, the store returns no log of that
-    /// incarnation and forgets its consumers' positions. Idempotent; works without opening any log.
-    ///
-    /// After a crash the topic is either complete or gone. The directory of another incarnation is left alone. If the
-    /// owner is unknown (a directory without a valid marker, a link, a file), the entry is kept as `<name>.stale-<id>`.
-    ///
-    /// # Errors
-    /// Fails when the directory could not be renamed; the topic's files are complete then. Files that cannot be removed
-    /// afterwards are not an error: the next start removes them.
-    pub fn delete_topic(&self, name: &str, incarnation: Incarnation) -> Result<()> {
-        self.inner.delete_topic(name, incarnation)
-    }
-
     /// Returns true if the last open of a partition has failed, or still runs. Does no I/O.
     pub fn is_unopened(&self, topic: &str, partition: PartitionId) -> bool {
         self.inner.topics.get(topic).is_some_and(|topic| topic.unopened.lock().contains(&partition))
     }
 
-    /// Makes sure that a new topic can use its name. A link, a file, or a directory whose marker is not a regular file
-    /// is durably renamed from `topics/<name>` to `<name>.stale-0000000000000000` and kept. Every other directory
-    /// stays. Call it before the topic's metadata are created: for an existing topic, the entry may be a link to its
-    /// data.
-    ///
-    /// # Errors
-    /// Fails when the entry cannot be examined or renamed. The error names its path.
-    pub fn free_name(&self, name: &str) -> Result<()> {
-        self.inner.free_name(name)
-    }
-
-    /// Checks again which incarnation owns a topic's directory. Call it when the topic's metadata have changed. Closes
-    /// logs of other incarnations than `spec`'s, forgets their consumers' positions, and quarantines a directory of
-    /// another incarnation. Idempotent. Waits while a log of the topic is being opened or closed.
-    ///
-    /// # Errors
-    /// As [`log`](Self::log), for a directory that cannot be examined or created.
-    pub fn check_incarnation(&self, spec: &TopicSpec) -> Result<()> {
-        self.inner.check_incarnation(spec)
-    }
-
     /// Returns counts of the store's work since it was opened.
     pub fn counts(&self) -> StoreCounts {
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let counters = &self.inner.counters;
-        StoreCounts {
-            evicted: count(&counters.evicted),
-            cold_swept: count(&counters.cold_swept),
-            cold_panics: count(&counters.cold_panics),
-            reaper_restarts: count(&counters.reaper_restarts),
-            lost_to_retention: count(&counters.lost_to_retention),
-            open_logs: self.inner.open_count(),
-        }
+        let open_logs = self.inner.topics.all().iter().map(|topic| topic.open_count()).sum();
+        StoreCounts { open_logs, ..*self.inner.counts.lock() }
     }
 
     /// Returns the position of the partition's consumers: the last recorded one, or the one in the files. If the log is
@@ -319,15 +236,6 @@ impl Store {
     /// `Io` when a file cannot be read. This is never treated as "nothing settled".
     pub fn consumer_position(&self, spec: &TopicSpec, partition: PartitionId) -> Result<ConsumerPosition> {
         self.recover_position(spec, partition).map(|recovered| recovered.position)
-    }
-
-    /// Like [`consumer_position`](Self::consumer_position), and also reports whether the position was out of bounds and
-    /// had to be corrected. Each correction is reported once.
-    ///
-    /// # Errors
-    /// As [`consumer_position`](Self::consumer_position).
-    pub fn recover_position(&self, spec: &TopicSpec, partition: PartitionId) -> Result<RecoveredPosition> {
-        self.inner.recover_position(spec, partition)
     }
 
     /// Returns the frontier, as last recorded or as the files state it: the highest offset at and below which
@@ -374,8 +282,8 @@ impl Store {
             store.background.replace_those_that_hang(store, now);
             let _ = store.committer.pass(store, now, false);
             store.reaper.step(store, now);
-            store.cold_walk.step(store, now);
-            store.maintenance.step(store, now);
+            cold_walk::step(store, now);
+            maintenance::step(store, now);
             store.compactor.step(store, now);
         }
     }
@@ -418,6 +326,19 @@ impl Inner {
 
     pub(super) fn check_open(&self) -> Result<()> {
         if self.closed.load(Ordering::SeqCst) { Err(Error::Closed) } else { Ok(()) }
+    }
+
+    /// Returns the state of a topic. Fails for an invalid name, and once the store is closed.
+    pub(super) fn topic(&self, name: &str) -> Result<Arc<Topic>> {
+        self.check_open()?;
+        self.topics.get_or_create(name)
+    }
+
+    /// Like [`topic`](Self::topic), and fails unless this store keeps `partition`.
+    pub(super) fn topic_of(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Arc<Topic>> {
+        self.check_open()?;
+        spec.check(partition)?;
+        self.topics.get_or_create(&spec.name)
     }
 
     pub(super) fn count_error(&self, kind: &'static str) {

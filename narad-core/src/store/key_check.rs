@@ -49,8 +49,7 @@ impl TopicFrames<'_> {
         each: &mut dyn FnMut(&FrameContext<'_>, &[u8]),
     ) -> Result<()> {
         let Self { store, spec } = *self;
-        store.check_open()?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic(&spec.name)?;
         topic.find(spec.incarnation, partition).map_or(Ok(()), |open| open.log.flush())?;
         let paths = topic.directory.lock_partition(partition).existing(store, spec.incarnation)?;
         let Some(paths) = paths else { return Ok(()) };

@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    Ailment, Inner, OpenFailure, PartitionStats, TopicSpec,
+    Ailment, Inner, OpenFailure, Store, TopicSpec,
     incarnation::Owner,
     open_log::OpenLog,
     side_by_side::{MOST_SYNCING, side_by_side},
@@ -23,11 +23,106 @@ use crate::{
     Error, Result,
     disk::{DescriptorHolder, check_unlocked},
     identity::PartitionId,
-    log::{self, Log},
+    log::{self, Log, PartitionStats},
 };
 
 /// The default number of logs opened, or topics closed, at the same time.
 const MOST_AT_ONCE: usize = 8;
+
+impl Store {
+    /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: up to 8).
+    /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
+    pub fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {
+        let store = &*self.inner;
+        for spec in specs {
+            if let Ok(topic) = store.topics.get_or_create(&spec.name) {
+                topic.learn(spec);
+            }
+        }
+        let mut partitions: Vec<_> =
+            specs.iter().flat_map(|spec| spec.partitions_here().map(move |one| (spec, one))).collect();
+        // Interleave the topics: a topic's first open claims its directory, and blocks its other opens.
+        partitions.sort_by_key(|&(_, partition)| partition);
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        let threads = parallelism.map_or(cores.min(MOST_AT_ONCE)..=MOST_AT_ONCE, |given| given..=given);
+        let failures = Mutex::new(Vec::new());
+        side_by_side(&**store.runtime.clock(), &partitions, threads, |&(spec, partition)| {
+            let Err(error) = store.log(spec, partition) else { return };
+            // Nothing is wrong with the partitions of a store that was closed meanwhile.
+            if !matches!(error, Error::Closed) {
+                tracing::error!(topic = %spec.name, %partition, %error, "could not open a partition");
+                store.count_error("open");
+            }
+            failures.lock().push(OpenFailure { topic: spec.name.clone(), partition, error });
+        });
+        let mut failures = failures.into_inner();
+        failures.sort_by(|one, other| (&one.topic, one.partition.0).cmp(&(&other.topic, other.partition.0)));
+        failures
+    }
+
+    /// Returns the statistics of a partition. Opens no log and creates nothing. Waits while a log of the topic is being
+    /// opened or closed.
+    pub fn stats(&self, spec: &TopicSpec, partition: PartitionId) -> Result<PartitionStats> {
+        let store = &*self.inner;
+        let topic = store.topic_of(spec, partition)?;
+        if let Some(open) = topic.find(spec.incarnation, partition) {
+            return Ok(open.log.stats().into());
+        }
+        // A log that is being closed is half written. The thread that closes it holds the guard.
+        let guarded = topic.directory.lock_partition(partition);
+        if let Some(open) = topic.find(spec.incarnation, partition) {
+            return Ok(open.log.stats().into());
+        }
+        match guarded.existing(store, spec.incarnation)? {
+            Some(paths) => log::peek(&store.runtime, paths.dir()),
+            None => {
+                let start = topic.directory.remembered(spec.incarnation, partition).start;
+                Ok(PartitionStats::untouched(start))
+            }
+        }
+    }
+
+    /// Returns the open logs that accept no messages now: poisoned or stuck ones, and those whose commit has run for `patience`.
+    /// Reads only memory, so it works while a disk hangs.
+    pub fn ailments(&self, patience: Duration) -> Vec<(Arc<str>, PartitionId, Ailment)> {
+        let store = &*self.inner;
+        let topics = store.topics.all();
+        let mut found = Vec::new();
+        for topic in topics {
+            for open in topic.open_logs() {
+                let ailment =
+                    match (open.log.failure(), open.log.committing_for().filter(|time| *time >= patience)) {
+                        (Some(error @ Error::Poisoned { .. }), _) => Some(Ailment::Poisoned(error)),
+                        (_, Some(time)) => Some(Ailment::Hangs(time)),
+                        (failure, None) => failure.map(Ailment::Stuck),
+                    };
+                found.extend(ailment.map(|ailment| (topic.name().clone(), open.partition, ailment)));
+            }
+        }
+        found.sort_by(|one, other| (&one.0, one.1.0).cmp(&(&other.0, other.1.0)));
+        found
+    }
+
+    /// Checks again which incarnation owns a topic's directory. Call it when the topic's metadata have changed. Closes
+    /// logs of other incarnations than `spec`'s, forgets their consumers' positions, and quarantines a directory of
+    /// another incarnation. Idempotent. Waits while a log of the topic is being opened or closed.
+    ///
+    /// # Errors
+    /// As [`log`](Self::log), for a directory that cannot be examined or created.
+    pub fn check_incarnation(&self, spec: &TopicSpec) -> Result<()> {
+        let store = &*self.inner;
+        let topic = store.topic(&spec.name)?;
+        let mut guarded = topic.directory.lock();
+        guarded.look_again();
+        match guarded.owner(store)? {
+            Owner::Of(found) if found != spec.incarnation => guarded.claim(store, spec.incarnation),
+            _ => {
+                topic.retire_others(spec.incarnation);
+                Ok(())
+            }
+        }
+    }
+}
 
 impl Inner {
     /// Returns the log if it is open. Touches no file and takes no guard.
@@ -90,91 +185,6 @@ impl Inner {
         }
         options.journal = self.journal_for(dir, spec, &options)?;
         Log::open(&self.runtime, dir, options)
-    }
-
-    pub(super) fn check_incarnation(&self, spec: &TopicSpec) -> Result<()> {
-        self.check_open()?;
-        let topic = self.topics.get_or_create(&spec.name)?;
-        let mut guarded = topic.directory.lock();
-        guarded.look_again();
-        match guarded.owner(self)? {
-            Owner::Of(found) if found != spec.incarnation => guarded.claim(self, spec.incarnation),
-            _ => {
-                topic.retire_others(spec.incarnation);
-                Ok(())
-            }
-        }
-    }
-
-    pub(super) fn stats(&self, spec: &TopicSpec, partition: PartitionId) -> Result<PartitionStats> {
-        self.check_open()?;
-        spec.check(partition)?;
-        let topic = self.topics.get_or_create(&spec.name)?;
-        if let Some(open) = topic.find(spec.incarnation, partition) {
-            return Ok(open.log.stats().into());
-        }
-        // A log that is being closed is half written. The thread that closes it holds the guard.
-        let guarded = topic.directory.lock_partition(partition);
-        if let Some(open) = topic.find(spec.incarnation, partition) {
-            return Ok(open.log.stats().into());
-        }
-        match guarded.existing(self, spec.incarnation)? {
-            Some(paths) => Ok(log::peek(&self.runtime, paths.dir())?.into()),
-            None => {
-                let start = topic.directory.remembered(spec.incarnation, partition).start;
-                Ok(PartitionStats::untouched(start))
-            }
-        }
-    }
-
-    pub(super) fn open_all(&self, specs: &[TopicSpec], parallelism: Option<usize>) -> Vec<OpenFailure> {
-        for spec in specs {
-            if let Ok(topic) = self.topics.get_or_create(&spec.name) {
-                topic.learn(spec);
-            }
-        }
-        let mut partitions: Vec<_> =
-            specs.iter().flat_map(|spec| spec.partitions_here().map(move |one| (spec, one))).collect();
-        // Interleave the topics: a topic's first open claims its directory, and blocks its other opens.
-        partitions.sort_by_key(|&(_, partition)| partition);
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        let threads = parallelism.map_or(cores.min(MOST_AT_ONCE)..=MOST_AT_ONCE, |given| given..=given);
-        let failures = Mutex::new(Vec::new());
-        side_by_side(&**self.runtime.clock(), &partitions, threads, |&(spec, partition)| {
-            let Err(error) = self.log(spec, partition) else { return };
-            // Nothing is wrong with the partitions of a store that was closed meanwhile.
-            if !matches!(error, Error::Closed) {
-                tracing::error!(topic = %spec.name, %partition, %error, "could not open a partition");
-                self.count_error("open");
-            }
-            failures.lock().push(OpenFailure { topic: spec.name.clone(), partition, error });
-        });
-        let mut failures = failures.into_inner();
-        failures.sort_by(|one, other| (&one.topic, one.partition.0).cmp(&(&other.topic, other.partition.0)));
-        failures
-    }
-
-    /// Returns how many logs are open.
-    pub(super) fn open_count(&self) -> usize {
-        self.topics.all().iter().map(|topic| topic.open_count()).sum()
-    }
-
-    pub(super) fn ailments(&self, patience: Duration) -> Vec<(Arc<str>, PartitionId, Ailment)> {
-        let topics = self.topics.all();
-        let mut found = Vec::new();
-        for topic in topics {
-            for open in topic.open_logs() {
-                let ailment =
-                    match (open.log.failure(), open.log.committing_for().filter(|time| *time >= patience)) {
-                        (Some(error @ Error::Poisoned { .. }), _) => Some(Ailment::Poisoned(error)),
-                        (_, Some(time)) => Some(Ailment::Hangs(time)),
-                        (failure, None) => failure.map(Ailment::Stuck),
-                    };
-                found.extend(ailment.map(|ailment| (topic.name().clone(), open.partition, ailment)));
-            }
-        }
-        found.sort_by(|one, other| (&one.0, one.1.0).cmp(&(&other.0, other.1.0)));
-        found
     }
 
     /// Closes the logs of `topics`, several at a time. Logs each failure, and returns the first of a log that `matters`.

@@ -35,9 +35,7 @@ impl Store {
     /// As [`log`](Self::log).
     pub fn leave_trace(&self, spec: &TopicSpec, partition: PartitionId) -> Result<()> {
         let store = &*self.inner;
-        store.check_open()?;
-        spec.check(partition)?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic_of(spec, partition)?;
         let mut guarded = topic.directory.lock_partition(partition);
         let paths = guarded.prepare(store, spec.incarnation)?;
         presence::leave_trace(&**store.runtime.disk(), &paths)
@@ -102,8 +100,7 @@ impl Store {
     /// `Io` when a partition cannot be examined; nothing is given up then.
     pub fn accept_loss(&self, spec: &TopicSpec) -> Result<Vec<PartitionId>> {
         let store = &*self.inner;
-        store.check_open()?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic(&spec.name)?;
         let history = topic.directory.history(spec.incarnation);
         let mut guarded = topic.directory.lock();
         guarded.look_again();

@@ -10,9 +10,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::Mutex;
-
-use super::{Inner, background::Beat, open_log::OpenLog, reaper::Turn, topic::Topic};
+use super::{Inner, open_log::OpenLog, reaper::Turn, topic::Topic};
 use crate::{
     format::{Offset, Record},
     plugin::{Codec, Sample},
@@ -23,38 +21,15 @@ const SAMPLE_RECORDS: usize = 1000;
 /// The maximum size of the keys, payloads and headers in a sample, in bytes.
 const SAMPLE_BYTES: usize = 1 << 20;
 
-/// When codecs are called next.
-#[derive(Debug)]
-pub(super) struct Maintenance {
-    next: Mutex<Duration>,
-    pub(super) beat: Beat,
-}
-
-impl Maintenance {
-    pub(super) fn new(first: Duration) -> Self {
-        Self { next: Mutex::new(first), beat: Beat::default() }
-    }
-
-    /// Calls every codec in use if that is due. Returns when the next call is due.
-    pub(super) fn step(&self, store: &Inner, now: Duration) -> Duration {
-        {
-            let mut next = self.next.lock();
-            if *next > now {
-                return *next;
-            }
-            *next = now.saturating_add(store.options.codec_maintenance);
+/// Calls every codec in use if that is due. Returns when the next call is due.
+pub(super) fn step(store: &Inner, now: Duration) -> Duration {
+    store.maintenance.run_if_due(now, || {
+        for topic in store.topics.all().iter().take_while(|_| store.check_open().is_ok()) {
+            store.beats.maintenance.at_work(store.now());
+            each_codec(store, topic);
         }
-        let topics = store.topics.all();
-        for topic in topics {
-            if store.check_open().is_err() {
-                break;
-            }
-            self.beat.at_work(store.now());
-            each_codec(store, &topic);
-        }
-        self.beat.rests();
-        *self.next.lock()
-    }
+        store.beats.maintenance.rests();
+    })
 }
 
 /// Calls each codec of a topic once. Its logs share one codec, except for a moment after a change.
@@ -108,7 +83,7 @@ fn sample(store: &Inner, codec: &dyn Codec, logs: Vec<&OpenLog>) -> Vec<Record> 
     let (share, bytes) = (SAMPLE_RECORDS / logs.len().max(1), SAMPLE_BYTES / logs.len().max(1));
     let (mut records, mut room) = (Vec::new(), SAMPLE_BYTES);
     for open in logs {
-        store.maintenance.beat.at_work(store.now());
+        store.beats.maintenance.at_work(store.now());
         let (end, oldest) = (open.log.high_watermark(), open.log.oldest_offset());
         let mut behind = end.get().saturating_sub(u64::try_from(share.max(1)).unwrap_or(u64::MAX));
         if !codec.encrypts() && open.log.can_decrypt() {

@@ -63,6 +63,7 @@ mod plugin_place;
 mod presence;
 mod quarantine;
 mod reaper;
+mod schedule;
 mod side_by_side;
 mod snapshot;
 mod spec;
@@ -86,6 +87,6 @@ pub(crate) mod internal {
         incarnation::mark_directory,
         layout::{RESTORING, check_topic_name},
         quarantine::TopicDirectory,
-        spec::{Ailment, OpenFailure, PartitionStats, StoreCounts},
+        spec::{Ailment, OpenFailure, StoreCounts},
     };
 }

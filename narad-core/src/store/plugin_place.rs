@@ -30,8 +30,7 @@ impl TopicPlugins {
     /// time.
     fn guarded(&self, work: impl FnOnce(&Inner, &mut Guarded<'_>) -> Result<()>) -> Result<()> {
         let store = self.store.upgrade().ok_or(Error::Closed)?;
-        store.check_open()?;
-        let topic = store.topics.get_or_create(&self.topic)?;
+        let topic = store.topic(&self.topic)?;
         let mut guarded = topic.directory.lock();
         if topic.directory.is_retired(self.incarnation) {
             let reason = format!("{} of topic {} is gone", self.incarnation, self.topic);

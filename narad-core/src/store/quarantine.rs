@@ -45,15 +45,15 @@ impl Store {
     /// # Errors
     /// Fails when a directory cannot be listed or its marker cannot be read.
     pub fn directories(&self) -> Result<Vec<TopicDirectory>> {
-        self.inner.directories()
+        self.inner.those_named(|_| true)
     }
 
-    /// Lists only the quarantined directories. Lists `topics/` and reads no other directory below it.
+    /// Lists only the quarantined directories. Reads no other directory below `topics/`: there may be thousands.
     ///
     /// # Errors
     /// As [`directories`](Self::directories).
     pub fn quarantined(&self) -> Result<Vec<TopicDirectory>> {
-        self.inner.quarantined()
+        self.inner.those_named(|name| layout::quarantined_topic(name).is_some())
     }
 
     /// Durably quarantines the directory `name`, if its marker names an incarnation. No topic may have that name.
@@ -84,32 +84,107 @@ impl Store {
     /// # Errors
     /// `Unusable` for a directory that is not quarantined, or whose marker no longer names its incarnation: it stays.
     pub fn reclaim(&self, directory: &TopicDirectory) -> Result<()> {
-        self.inner.reclaim(directory)
+        let store = &*self.inner;
+        store.check_open()?;
+        let (disk, paths) = (&**store.runtime.disk(), store.layout.entry(&directory.entry));
+        let refuse = |reason: &str| Err(files::unusable(paths.dir(), reason));
+        let (true, Some(id)) = (directory.quarantined, directory.incarnation) else {
+            return refuse("only what was quarantined, and says whose it was, is reclaimed");
+        };
+        if layout::quarantined_topic(&directory.entry) != Some(&*directory.topic) {
+            return refuse("this is not the name of a quarantined directory");
+        }
+        let doomed = {
+            let topic = store.topics.get_or_create(&directory.topic)?;
+            let _guarded = topic.directory.lock();
+            match incarnation::owner(disk, &paths)? {
+                Owner::NoDirectory => return Ok(()),
+                Owner::Of(found) if found == id => {}
+                Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {
+                    return refuse("its marker is not what it was");
+                }
+            }
+            let places = store.layout.deleted(&directory.topic, id);
+            incarnation::set_aside(disk, &store.layout, paths.dir(), places)?
+        };
+        tracing::info!(entry = %directory.entry, incarnation = %id, "reclaiming a quarantined directory");
+        store.remove_doomed(&doomed);
+        Ok(())
     }
 
     /// Assigns a directory to the topic of the same name. An unmarked directory gets a marker, and a quarantined one is
     /// moved back. Call it before the topic's metadata are created. After a crash in between, call it again.
     ///
     /// # Errors
-    /// `Unusable` when it belongs to another incarnation than `incarnation`, when the topic already has a directory, or
+    /// `Unusable` when it belongs to another incarnation than `id`, when the topic already has a directory, or
     /// when the journal of another store may have its newest messages.
-    pub fn adopt(&self, directory: &TopicDirectory, incarnation: Incarnation) -> Result<()> {
+    pub fn adopt(&self, directory: &TopicDirectory, id: Incarnation) -> Result<()> {
+        let store = &*self.inner;
         // A delete drops its entries only from memory, and this may bring its incarnation back.
-        self.inner.journals.iter().try_for_each(Journal::checkpoint)?;
-        self.inner.adopt(directory, incarnation)
+        store.journals.iter().try_for_each(Journal::checkpoint)?;
+        store.check_open()?;
+        // The journal may still have positions from before a delete, with higher sequences than these files.
+        store.committer.update_journal(store, id)?;
+        let (disk, from) = (&**store.runtime.disk(), store.layout.entry(&directory.entry));
+        let topic = store.topics.get_or_create(&directory.topic)?;
+        let mut guarded = topic.directory.lock();
+        let owner = incarnation::owner(disk, &from)?;
+        match owner {
+            Owner::Of(found) if found != id => {
+                return Err(files::unusable(from.dir(), &format!("it belongs to {found}, not to {id}")));
+            }
+            Owner::NoDirectory => return Err(files::unusable(from.dir(), "there is no such directory")),
+            Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {}
+        }
+        store.check_is_whole(&from, directory, id)?;
+        let home = store.layout.topic(&directory.topic)?;
+        if from.dir() != home.dir() {
+            if files::kind(disk, home.dir())?.is_some() {
+                return Err(files::unusable(home.dir(), "a directory is there already"));
+            }
+            disk.rename(from.dir(), home.dir()).map_err(|error| Error::io("rename", from.dir(), error))?;
+            files::sync_dir(disk, &store.layout.topics())?;
+        }
+        guarded.look_again();
+        topic.directory.restore(id);
+        match owner {
+            // A marker that names the incarnation is not written again. If that write failed, the directory would have
+            // no owner, and the next topic of that name would take it over.
+            Owner::Of(_) => incarnation::settle(disk, &home)?,
+            _ => incarnation::stamp(disk, &home, id)?,
+        }
+        tracing::info!(entry = %directory.entry, topic = %directory.topic, incarnation = %id, "adopted a directory");
+        Ok(())
+    }
+
+    /// Makes sure that a new topic can use its name. A link, a file, or a directory whose marker is not a regular file
+    /// is durably renamed from `topics/<name>` to `<name>.stale-0000000000000000` and kept. Every other directory
+    /// stays. Call it before the topic's metadata are created: for an existing topic, the entry may be a link to its
+    /// data.
+    ///
+    /// # Errors
+    /// Fails when the entry cannot be examined or renamed. The error names its path.
+    pub fn free_name(&self, name: &str) -> Result<()> {
+        let store = &*self.inner;
+        store.check_open()?;
+        let (disk, home) = (&**store.runtime.disk(), store.layout.topic(name)?);
+        if files::kind(disk, home.dir())?.is_some() {
+            let topic = store.topics.get_or_create(name)?;
+            let mut guarded = topic.directory.lock();
+            if let Err(error) = incarnation::owner(disk, &home) {
+                let Error::Unusable { .. } = error else { return Err(error) };
+                tracing::error!(topic = name, %error, "this is in the way of a new topic");
+                guarded.look_again();
+                incarnation::quarantine(disk, &store.layout, name, UNKNOWN)?;
+                store.count_error("quarantine");
+            }
+        }
+        // Sync even if it is gone: the process that moved it may have died before the move was durable.
+        files::sync_dir(disk, &store.layout.topics())
     }
 }
 
 impl Inner {
-    pub(super) fn directories(&self) -> Result<Vec<TopicDirectory>> {
-        self.those_named(|_| true)
-    }
-
-    /// Reads only the quarantined directories: there may be thousands of others.
-    pub(super) fn quarantined(&self) -> Result<Vec<TopicDirectory>> {
-        self.those_named(|name| layout::quarantined_topic(name).is_some())
-    }
-
     fn those_named(&self, wanted: impl Fn(&str) -> bool) -> Result<Vec<TopicDirectory>> {
         let (disk, topics) = (&**self.runtime.disk(), self.layout.topics());
         let mut found = Vec::new();
@@ -151,87 +226,5 @@ impl Inner {
         }
         found.sort_by(|a, b| a.entry.cmp(&b.entry));
         Ok(found)
-    }
-
-    pub(super) fn free_name(&self, name: &str) -> Result<()> {
-        self.check_open()?;
-        let (disk, home) = (&**self.runtime.disk(), self.layout.topic(name)?);
-        if files::kind(disk, home.dir())?.is_some() {
-            let topic = self.topics.get_or_create(name)?;
-            let mut guarded = topic.directory.lock();
-            if let Err(error) = incarnation::owner(disk, &home) {
-                let Error::Unusable { .. } = error else { return Err(error) };
-                tracing::error!(topic = name, %error, "this is in the way of a new topic");
-                guarded.look_again();
-                incarnation::quarantine(disk, &self.layout, name, UNKNOWN)?;
-                self.count_error("quarantine");
-            }
-        }
-        // Sync even if it is gone: the process that moved it may have died before the move was durable.
-        files::sync_dir(disk, &self.layout.topics())
-    }
-
-    pub(super) fn reclaim(&self, directory: &TopicDirectory) -> Result<()> {
-        self.check_open()?;
-        let (disk, paths) = (&**self.runtime.disk(), self.layout.entry(&directory.entry));
-        let refuse = |reason: &str| Err(files::unusable(paths.dir(), reason));
-        let (true, Some(id)) = (directory.quarantined, directory.incarnation) else {
-            return refuse("only what was quarantined, and says whose it was, is reclaimed");
-        };
-        if layout::quarantined_topic(&directory.entry) != Some(&*directory.topic) {
-            return refuse("this is not the name of a quarantined directory");
-        }
-        let doomed = {
-            let topic = self.topics.get_or_create(&directory.topic)?;
-            let _guarded = topic.directory.lock();
-            match incarnation::owner(disk, &paths)? {
-                Owner::NoDirectory => return Ok(()),
-                Owner::Of(found) if found == id => {}
-                Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {
-                    return refuse("its marker is not what it was");
-                }
-            }
-            let places = self.layout.deleted(&directory.topic, id);
-            incarnation::set_aside(disk, &self.layout, paths.dir(), places)?
-        };
-        tracing::info!(entry = %directory.entry, incarnation = %id, "reclaiming a quarantined directory");
-        self.remove_doomed(&doomed);
-        Ok(())
-    }
-
-    pub(super) fn adopt(&self, directory: &TopicDirectory, id: Incarnation) -> Result<()> {
-        self.check_open()?;
-        // The journal may still have positions from before a delete, with higher sequences than these files.
-        self.committer.update_journal(self, id)?;
-        let (disk, from) = (&**self.runtime.disk(), self.layout.entry(&directory.entry));
-        let topic = self.topics.get_or_create(&directory.topic)?;
-        let mut guarded = topic.directory.lock();
-        let owner = incarnation::owner(disk, &from)?;
-        match owner {
-            Owner::Of(found) if found != id => {
-                return Err(files::unusable(from.dir(), &format!("it belongs to {found}, not to {id}")));
-            }
-            Owner::NoDirectory => return Err(files::unusable(from.dir(), "there is no such directory")),
-            Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {}
-        }
-        self.check_is_whole(&from, directory, id)?;
-        let home = self.layout.topic(&directory.topic)?;
-        if from.dir() != home.dir() {
-            if files::kind(disk, home.dir())?.is_some() {
-                return Err(files::unusable(home.dir(), "a directory is there already"));
-            }
-            disk.rename(from.dir(), home.dir()).map_err(|error| Error::io("rename", from.dir(), error))?;
-            files::sync_dir(disk, &self.layout.topics())?;
-        }
-        guarded.look_again();
-        topic.directory.restore(id);
-        match owner {
-            // A marker that names the incarnation is not written again. If that write failed, the directory would have
-            // no owner, and the next topic of that name would take it over.
-            Owner::Of(_) => incarnation::settle(disk, &home)?,
-            _ => incarnation::stamp(disk, &home, id)?,
-        }
-        tracing::info!(entry = %directory.entry, topic = %directory.topic, incarnation = %id, "adopted a directory");
-        Ok(())
     }
 }

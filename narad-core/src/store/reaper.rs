@@ -17,7 +17,9 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Inner, Store, background::Beat, cold_partition::ColdPartition, open_log::OpenLog, topic::Topic};
+use super::{
+    Inner, Store, cold_partition::ColdPartition, open_log::OpenLog, schedule::Schedule, topic::Topic,
+};
 use crate::Error;
 
 /// How soon a poisoned log or an urgent topic is noticed.
@@ -27,18 +29,17 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Reaper {
     plan: Mutex<Plan>,
-    pub(super) beat: Beat,
+    sweeps: Schedule,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Plan {
-    next_sweep: Duration,
     /// The topics to sweep at the next step.
     urgent: BTreeSet<Arc<str>>,
     /// The process-wide count of poisonings at the last step.
     poisonings: u64,
-    /// True if no log waits to be reopened.
-    all_well: bool,
+    /// True if a log may wait to be reopened.
+    has_poisoned: bool,
 }
 
 impl Store {
@@ -49,42 +50,37 @@ impl Store {
 }
 
 impl Reaper {
-    pub(super) fn new(first_sweep: Duration) -> Self {
-        let plan = Plan { next_sweep: first_sweep, urgent: BTreeSet::new(), poisonings: 0, all_well: true };
-        Self { plan: Mutex::new(plan), beat: Beat::default() }
+    pub(super) fn new(sweeps: Schedule) -> Self {
+        Self { plan: Mutex::default(), sweeps }
     }
 
     /// Runs one step by the clock. Returns when the next is due. Holds no lock while it works, because it may hang.
     pub(super) fn step(&self, store: &Inner, now: Duration) -> Duration {
-        self.beat.at_work(now);
+        store.beats.reaper.at_work(now);
         // A poisoned log sends no signal, but the process counts poisonings, and the count is cheap to read.
         let poisonings = store.runtime.metrics().error_count("storage", "fsync_poisoned");
-        let (counted, heals, sweeps, urgent) = {
+        let (counted, heals, mut urgent) = {
             let mut plan = self.plan.lock();
             let counted = std::mem::replace(&mut plan.poisonings, poisonings) != poisonings;
-            let sweeps = plan.next_sweep <= now;
-            if sweeps {
-                plan.next_sweep = now.saturating_add(store.options.sweep_interval);
-            }
-            (counted, counted || !plan.all_well, sweeps, std::mem::take(&mut plan.urgent))
+            (counted, counted || plan.has_poisoned, std::mem::take(&mut plan.urgent))
         };
         if heals {
             let healed = each_log(store, store.topics.all(), |topic, open| heal(store, topic, open, now));
             // A poisoning that was just counted may be visible in the log only at the next step.
-            self.plan.lock().all_well = healed && !counted;
+            self.plan.lock().has_poisoned = !healed || counted;
         }
-        if sweeps {
+        let next_sweep = self.sweeps.run_if_due(now, || {
+            urgent.clear();
             each_log(store, store.topics.all(), |topic, open| {
                 sweep(store, topic, open) && evict(store, topic, open, now)
             });
             store.remove_leftovers_again();
             store.topics.free_deleted();
-        } else {
-            let topics = urgent.iter().filter_map(|name| store.topics.get(name)).collect();
-            each_log(store, topics, |topic, open| sweep(store, topic, open));
-        }
-        self.beat.rests();
-        self.plan.lock().next_sweep.min(now.saturating_add(WATCH_INTERVAL))
+        });
+        let topics = urgent.iter().filter_map(|name| store.topics.get(name)).collect();
+        each_log(store, topics, |topic, open| sweep(store, topic, open));
+        store.beats.reaper.rests();
+        next_sweep.min(now.saturating_add(WATCH_INTERVAL))
     }
 }
 
@@ -100,7 +96,7 @@ fn each_log(
             if store.check_open().is_err() {
                 return all;
             }
-            store.reaper.beat.at_work(store.now());
+            store.beats.reaper.at_work(store.now());
             let Some(_turn) = Turn::take(&open.reaping) else { continue };
             all &= work(&topic, &open);
         }
@@ -196,7 +192,7 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
     match topic.close_log(open) {
         Ok(()) | Err(Error::Closed) => {
             tracing::debug!(topic = %topic.name(), partition = %open.partition, "closed an idle log");
-            store.counters.evicted.fetch_add(1, Ordering::Relaxed);
+            store.counts.lock().evicted += 1;
             topic.cold.lock().insert(open.partition, cold);
             true
         }

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{
     Error, Result,
-    format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
-    log::{ClosedStats, JournalOptions, LogOptions, LogStats},
+    log::{JournalOptions, LogOptions},
     plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy, SyncPolicy, WakeNotifier},
 };
 
@@ -163,72 +162,6 @@ impl TopicSpec {
             format!("{partition} of topic {} is in another store", self.name)
         };
         Err(Error::InvalidArgument { name: "partition", reason })
-    }
-}
-
-/// Statistics of a partition, with its log open or closed.
-#[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize)]
-#[non_exhaustive]
-pub struct PartitionStats {
-    /// True if its log is open.
-    pub open: bool,
-    /// Segment files.
-    pub segments: usize,
-    /// The oldest offset kept.
-    pub oldest: Offset,
-    /// The offset of the next record; `None` if the log would have to be opened to find it.
-    pub next: Option<Offset>,
-    /// The exclusive upper bound of what can be read; `None` when the files of a closed partition do not record it.
-    pub high_watermark: Option<Offset>,
-    /// Bytes of all segment files.
-    pub bytes: u64,
-    /// When the oldest segment was written, Unix milliseconds. For an open log, its first write; for a closed one, its
-    /// last write according to the file system.
-    pub oldest_segment_ms: Option<i64>,
-    /// The failure that poisoned the log, if it is poisoned.
-    #[serde(skip)]
-    pub poisoned: Option<Error>,
-    /// See [`LogStats::lost_at_open`]; 0 for a closed log.
-    #[serde(skip)]
-    pub lost_at_open: u64,
-}
-
-impl PartitionStats {
-    /// The statistics of a partition without records, whose log begins at `start`.
-    pub(super) fn untouched(start: Offset) -> Self {
-        Self { oldest: start, next: Some(start), high_watermark: Some(start), ..Self::default() }
-    }
-}
-
-impl From<LogStats> for PartitionStats {
-    fn from(log: LogStats) -> Self {
-        Self {
-            open: true,
-            segments: log.segments,
-            oldest: log.oldest,
-            next: Some(log.next),
-            high_watermark: Some(log.high_watermark),
-            bytes: log.bytes,
-            oldest_segment_ms: log.oldest_segment_ms,
-            poisoned: log.poisoned,
-            lost_at_open: log.lost_at_open,
-        }
-    }
-}
-
-impl From<ClosedStats> for PartitionStats {
-    fn from(files: ClosedStats) -> Self {
-        Self {
-            open: false,
-            segments: files.segments,
-            oldest: files.oldest,
-            next: None,
-            high_watermark: files.high_watermark,
-            bytes: files.bytes,
-            oldest_segment_ms: files.oldest_segment_ms,
-            poisoned: None,
-            lost_at_open: 0,
-        }
     }
 }
 

@@ -1,24 +1,31 @@
 //! Measures how many bytes a topic stores, without opening a log. Sizes of closed partitions are cached: only an open
 //! log or the cold walk changes them, and the cold walk updates the cache.
 
-use super::{Inner, TopicSpec, topic::Topic};
+use super::{Inner, Store, TopicSpec, topic::Topic};
 use crate::{Result, identity::PartitionId, log::peek_segments, plugin::SegmentInfo};
 
-impl Inner {
-    pub(super) fn stored_bytes(&self, spec: &TopicSpec) -> Result<u64> {
-        self.check_open()?;
-        let topic = self.topics.get_or_create(&spec.name)?;
+impl Store {
+    /// Returns the bytes of all segment files of a topic. Opens no log. Cheap enough to be called once a second: looks
+    /// at the files of a closed partition only the first time. Blocking.
+    ///
+    /// # Errors
+    /// `Closed`; `Io` if a directory cannot be listed.
+    pub fn stored_bytes(&self, spec: &TopicSpec) -> Result<u64> {
+        let store = &*self.inner;
+        let topic = store.topic(&spec.name)?;
         let mut bytes = 0_u64;
         for partition in spec.partitions_here() {
             let held = match known(&topic, spec, partition) {
                 Some(held) => held,
-                None => self.look_at_files(&topic, spec, partition)?,
+                None => store.look_at_files(&topic, spec, partition)?,
             };
             bytes = bytes.saturating_add(held);
         }
         Ok(bytes)
     }
+}
 
+impl Inner {
     fn look_at_files(&self, topic: &Topic, spec: &TopicSpec, partition: PartitionId) -> Result<u64> {
         // While the guard is held, the log is neither opened nor closed.
         let guarded = topic.directory.lock_partition(partition);

@@ -66,9 +66,7 @@ impl Store {
         record: impl Fn() -> Result<()>,
     ) -> Result<()> {
         let store = &*self.inner;
-        store.check_open()?;
-        spec.check(partition)?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic_of(spec, partition)?;
         let is_beyond = || {
             let guarded = topic.directory.lock_partition(partition);
             let paths = guarded.existing(store, spec.incarnation)?;

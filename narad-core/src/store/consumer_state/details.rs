@@ -94,9 +94,7 @@ impl Store {
     /// As [`consumer_position`](Self::consumer_position).
     pub fn consumer_details(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Vec<u8>> {
         let store = &*self.inner;
-        store.check_open()?;
-        spec.check(partition)?;
-        let topic = store.topics.get_or_create(&spec.name)?;
+        let topic = store.topic_of(spec, partition)?;
         let guarded = topic.directory.lock_partition(partition);
         let Some(paths) = guarded.existing(store, spec.incarnation)? else {
             return Ok(Vec::new());

@@ -1,28 +1,26 @@
 //! Answers queries for consumer positions: read-only, or corrected to the log's bounds.
 
-use std::sync::atomic::Ordering;
-
 use super::{ConsumerPosition, Fitted, Recovered, RecoveredPosition, fit, recover, skip_to, topic::Change};
 use crate::{
     Result,
     format::Offset,
     identity::PartitionId,
     store::{
-        Inner, TopicSpec,
+        Inner, Store, TopicSpec,
         layout::PartitionPaths,
         open_log::{Frontier, OpenLog},
     },
 };
 
-impl Inner {
-    pub(in crate::store) fn recover_position(
-        &self,
-        spec: &TopicSpec,
-        partition: PartitionId,
-    ) -> Result<RecoveredPosition> {
-        self.check_open()?;
-        spec.check(partition)?;
-        let topic = self.topics.get_or_create(&spec.name)?;
+impl Store {
+    /// Like [`consumer_position`](Self::consumer_position), and also reports whether the position was out of bounds and
+    /// had to be corrected. Each correction is reported once.
+    ///
+    /// # Errors
+    /// As [`consumer_position`](Self::consumer_position).
+    pub fn recover_position(&self, spec: &TopicSpec, partition: PartitionId) -> Result<RecoveredPosition> {
+        let store = &*self.inner;
+        let topic = store.topic_of(spec, partition)?;
         let start = topic.directory.remembered(spec.incarnation, partition).start;
         let from_start = |mut position| {
             skip_to(&mut position, start);
@@ -37,8 +35,8 @@ impl Inner {
             if let Some(position) = topic.consumers.recorded(spec.incarnation, partition) {
                 return Ok(from_start(position));
             }
-            match guarded.existing(self, spec.incarnation)? {
-                Some(paths) => self.read_position(&paths)?,
+            match guarded.existing(store, spec.incarnation)? {
+                Some(paths) => store.read_position(&paths)?,
                 None => return Ok(from_start(ConsumerPosition::default())),
             }
         };
@@ -48,19 +46,19 @@ impl Inner {
         let found = recovered.position.frontier;
         let mut position = recovered.position;
         skip_to(&mut position, start);
-        let fitted = self.fit(spec, &open, found, &mut position);
+        let fitted = store.fit(spec, &open, found, &mut position);
         open.set_frontier(position.frontier);
         Ok(RecoveredPosition { position, lost: fitted.lost, clamped: fitted.beyond })
     }
+}
 
+impl Inner {
     pub(in crate::store) fn stated_frontier(
         &self,
         spec: &TopicSpec,
         partition: PartitionId,
     ) -> Result<Option<Offset>> {
-        self.check_open()?;
-        spec.check(partition)?;
-        let topic = self.topics.get_or_create(&spec.name)?;
+        let topic = self.topic_of(spec, partition)?;
         if let Some(position) = topic.consumers.recorded(spec.incarnation, partition) {
             return Ok(position.frontier);
         }
@@ -98,7 +96,7 @@ impl Inner {
         if fitted.lost > 0 {
             tracing::warn!(topic = %spec.name, partition = %open.partition, ?found, %start, lost = fitted.lost,
                 "retention or a trim has passed the frontier; what was not settled is lost");
-            self.counters.lost_to_retention.fetch_add(fitted.lost, Ordering::Relaxed);
+            self.counts.lock().lost_to_retention += fitted.lost;
         }
         if fitted != Fitted::default() {
             self.record_position(spec, open.partition, position.clone());
@@ -116,11 +114,7 @@ impl Inner {
     }
 
     pub(in crate::store) fn record(&self, spec: &TopicSpec, partition: PartitionId, change: Change) {
-        let topic = match self
-            .check_open()
-            .and_then(|()| spec.check(partition))
-            .and_then(|()| self.topics.get_or_create(&spec.name))
-        {
+        let topic = match self.topic_of(spec, partition) {
             Ok(topic) => topic,
             Err(error) => {
                 tracing::debug!(topic = %spec.name, %partition, %error, "a consumer's position came to nothing");
