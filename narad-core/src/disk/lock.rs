@@ -5,7 +5,7 @@
 
 use std::{io, path::Path};
 
-use super::{Disk, DiskExt, File, FileExt, if_there};
+use super::{Disk, DiskExt, File, FileExt, files::stat, if_there};
 use crate::{Error, Result};
 
 const LOCK: &str = "LOCK";
@@ -30,8 +30,7 @@ pub(crate) fn lock_dir(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn File>> {
 
 /// Fails as [`lock_dir`] does, but keeps no lock and creates no file.
 pub(crate) fn check_unlocked(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    let path = dir.join(LOCK);
-    match if_there(disk.metadata(&path)).map_err(|error| Error::io("stat", path, error))? {
+    match stat(disk, &dir.join(LOCK))? {
         Some(_) => lock_dir(disk, dir).map(drop),
         None => Ok(()),
     }

@@ -6,6 +6,8 @@
 #[cfg(feature = "engine")]
 mod descriptors;
 mod ext;
+#[cfg_attr(not(feature = "engine"), allow(dead_code, reason = "plugin directories need only a few of them"))]
+pub(crate) mod files;
 #[cfg(feature = "engine")]
 mod fullness;
 #[cfg(feature = "engine")]

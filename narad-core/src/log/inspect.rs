@@ -12,7 +12,7 @@ use super::{
     recover::{Survey, survey},
 };
 use crate::{
-    disk::{Disk, File, FileExt, OpenMode},
+    disk::{Disk, File, FileExt, OpenMode, files::open_file},
     error::{Error, Result},
     format::{CodecNumber, FrameHeader, HEADER_LEN, Offset, Record},
     identity::LogIdentity,
@@ -157,9 +157,7 @@ pub fn inspect(
     let ends = sealed.iter().skip(1).map(|next| next.base);
     let last_end = active.as_ref().map_or(next, |active| active.segment.base);
     for (segment, end) in sealed.iter().zip(ends.chain([last_end])) {
-        let file = disk
-            .open(&segment.path, OpenMode::Read)
-            .map_err(|error| Error::io("open", &segment.path, error))?;
+        let file = open_file(disk, &segment.path, OpenMode::Read)?;
         let flow = inspection.segment(segment, file.into(), segment.len, segment.bounds(Some(end)), end)?;
         if flow.is_break() {
             return Ok(summary);

@@ -16,14 +16,16 @@ use super::{
     notify::{announcements, is_silent},
     observe::{Recovering, open_span},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
-    replace::sync_dir,
     tail, unsynced,
     view::View,
     watermark::WatermarkFile,
     writer::{Failure, Writer},
 };
 use crate::{
-    disk::{Disk, OpenMode, check_unlocked},
+    disk::{
+        Disk, OpenMode, check_unlocked,
+        files::{sync_dir, sync_file, unusable},
+    },
     error::{Error, Result},
     format::Offset,
     plugin::WakeReason,
@@ -61,9 +63,10 @@ impl Inner {
         let look = || survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()));
         let mut survey = look()?;
         if member.is_none() && survey.is_journaled {
-            let reason =
-                "it was not closed, and its newest records are in a journal: open it with that".to_owned();
-            return Err(Error::Unusable { path: dir.to_owned(), reason });
+            return Err(unusable(
+                dir,
+                "it was not closed, and its newest records are in a journal: open it with that",
+            ));
         }
         if options.may_truncate
             && (survey.has_marks || survey.sealed.iter().any(|file| file.rewritten.is_some()))
@@ -360,11 +363,6 @@ impl Inner {
         }
         self.write(writer, context)
     }
-}
-
-fn sync_file(disk: &dyn Disk, path: &Path) -> Result<()> {
-    let file = disk.open(path, OpenMode::Read).map_err(|error| Error::io("open", path, error))?;
-    file.sync_data().map_err(|error| Error::io("fsync", path, error))
 }
 
 /// Passes the result of a survey to the writer and to the readers.

@@ -17,7 +17,10 @@ use super::{
     watermark::{self, Stated},
 };
 use crate::{
-    disk::{Disk, DiskExt, File, FileExt, FileKind, OpenMode, ReadThrottle, ThrottledFile},
+    disk::{
+        Disk, DiskExt, File, FileExt, FileKind, OpenMode, ReadThrottle, ThrottledFile,
+        files::{Content, kind, open_file, read, unusable},
+    },
     error::{Error, Result},
     format::{
         AHEAD_SLOT_LEN, AheadSlots, FrameHeader, HEADER_LEN, Offset, POSITION_LEN, decode_consumer_offset,
@@ -352,14 +355,13 @@ fn walk(
 ) -> Result<(ActiveSurvey, Option<LastFrame>)> {
     let path = &segment.path;
     let io = |error| Error::io("read", path, error);
-    let file: Arc<dyn File> =
-        context.disk.open(path, mode).map_err(|error| Error::io("open", path, error))?.into();
-    let read: Arc<dyn File> = match read_throttle {
+    let file: Arc<dyn File> = open_file(context.disk, path, mode)?.into();
+    let throttled: Arc<dyn File> = match read_throttle {
         Some(read_throttle) => Arc::new(ThrottledFile::new(Arc::clone(&file), Arc::clone(read_throttle))),
         None => Arc::clone(&file),
     };
     let start = Place { pos: 0, expected: segment.base };
-    let mut walk = Walk::new(read, segment.len, start, bounds).decoding(context);
+    let mut walk = Walk::new(throttled, segment.len, start, bounds).decoding(context);
     let mut index = SparseIndex::new(segment.base);
     let (mut last, mut damages, mut is_damaged, mut tail) = (None, Vec::new(), false, Tail::Preallocated);
     // `can_be_torn` is true if a crash can have left the tail: it follows a served frame, and contains none.
@@ -444,10 +446,14 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
     let mut is_journaled = false;
     let mut said = |name: &str, limit: usize, says: fn(&[u8]) -> Option<Option<Offset>>| {
         let path = dir.join(name);
-        let content = small_file(disk, &path, limit)?;
+        let content = match read(disk, &path, limit)? {
+            Content::Missing => return Ok(None),
+            Content::NoFile => None,
+            Content::Bytes(bytes) => Some(bytes),
+        };
         is_journaled |= content.as_deref() == Some(watermark::JOURNALED);
         let said = content.as_deref().and_then(says);
-        if said.is_none() && content.is_none_or(|bytes| !bytes.is_empty()) && disk.metadata(&path).is_ok() {
+        if said.is_none() && content.is_none_or(|bytes| !bytes.is_empty()) {
             invalid_state_files += 1;
             tracing::warn!(path = %path.display(), "this state file says nothing and is passed over");
         }
@@ -476,17 +482,6 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
     })
 }
 
-/// Returns the content of a small file, or `None` if there is no regular file of that name.
-fn small_file(disk: &dyn Disk, path: &Path, limit: usize) -> Result<Option<Vec<u8>>> {
-    match disk.metadata(path) {
-        Ok(metadata) if metadata.kind == FileKind::File => {}
-        Ok(_) => return Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::io("stat", path, error)),
-    }
-    disk.read_small(path, limit).map(Some).map_err(|error| Error::io("read", path, error))
-}
-
 /// Returns the commit time of a frame's last record, or why it cannot be read.
 fn last_commit_ms(context: ReadContext<'_>, last: &LastFrame) -> Result<Result<i64, Unreadable>> {
     let mut bytes = vec![0; usize::try_from(last.header.frame_len()).unwrap_or(0)];
@@ -510,12 +505,9 @@ pub(super) fn commit_time_floor(newest_ms: Option<i64>, now_ms: i64, dir: &Path)
 
 /// Durably creates a partition's directory if it is missing.
 pub(super) fn ensure_dir(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    match disk.metadata(dir) {
-        Ok(metadata) if metadata.kind == FileKind::Directory => Ok(()),
-        Ok(_) => Err(Error::Unusable { path: dir.to_owned(), reason: "not a directory".to_owned() }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            disk.create_dir_all_durable(dir).map_err(|error| Error::io("create", dir, error))
-        }
-        Err(error) => Err(Error::io("stat", dir, error)),
+    match kind(disk, dir)? {
+        None => disk.create_dir_all_durable(dir).map_err(|error| Error::io("create", dir, error)),
+        Some(FileKind::Directory) => Ok(()),
+        Some(_) => Err(unusable(dir, "not a directory")),
     }
 }

@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    disk::{Disk, DiskExt, File, FileExt, OpenMode, if_there, parent_of},
+    disk::{
+        Disk, DiskExt, File, FileExt, OpenMode,
+        files::{open_file, read_chunks, stat, sync_dir},
+        if_there, parent_of,
+    },
     error::{Error, Result},
     format::crc32c,
 };
-
-/// Bytes copied at a time.
-const CHUNK: usize = 1 << 20;
 
 /// A new file that is written from its start.
 #[derive(Debug)]
@@ -22,11 +23,10 @@ pub(super) struct NewFile {
 impl NewFile {
     /// Creates the file. Removes what an earlier attempt has left under that name.
     pub(super) fn create(disk: &dyn Disk, path: PathBuf) -> Result<Self> {
-        if if_there(disk.metadata(&path)).map_err(|error| Error::io("stat", &path, error))?.is_some() {
+        if stat(disk, &path)?.is_some() {
             disk.remove_file(&path).map_err(|error| Error::io("unlink", &path, error))?;
         }
-        let file =
-            disk.open(&path, OpenMode::CreateNew).map_err(|error| Error::io("create", &path, error))?;
+        let file = open_file(disk, &path, OpenMode::CreateNew)?;
         Ok(Self { path, len: 0, file })
     }
 
@@ -40,14 +40,8 @@ impl NewFile {
 
     /// Appends the first `len` bytes of the file at `from`.
     pub(super) fn copy(&mut self, disk: &dyn Disk, from: &Path, len: u64) -> Result<()> {
-        let source = disk.open(from, OpenMode::Read).map_err(|error| Error::io("open", from, error))?;
-        let mut chunk = Vec::new();
-        for at in (0..len).step_by(CHUNK) {
-            chunk.resize(usize::try_from(len - at).map_or(CHUNK, |left| left.min(CHUNK)), 0);
-            source.read_exact_at(&mut chunk, at).map_err(|error| Error::io("read", from, error))?;
-            self.append(&chunk)?;
-        }
-        Ok(())
+        let source = open_file(disk, from, OpenMode::Read)?;
+        read_chunks(&*source, from, 0..len, |chunk, _| self.append(chunk))
     }
 
     pub(super) fn sync(&self) -> Result<()> {
@@ -60,10 +54,6 @@ impl NewFile {
         disk.rename(&self.path, to).map_err(|error| Error::io("rename", &self.path, error))?;
         sync_dir(disk, parent_of(to))
     }
-}
-
-pub(super) fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    disk.sync_dir(dir).map_err(|error| Error::io("fsync", dir, error))
 }
 
 /// Durably replaces a state file by `content` and its checksum.

@@ -13,7 +13,11 @@ use std::{
 
 use super::{Inner, files::passed_over_name, writer::Writer};
 use crate::{
-    disk::{Disk, File, OpenMode, parent_of},
+    disk::{
+        Disk, File, OpenMode,
+        files::{open_file, sync_dir, unusable},
+        if_there, parent_of,
+    },
     error::{Error, Result},
     format::{HEADER_LEN, Offset},
     sync::atomic::Ordering,
@@ -107,12 +111,8 @@ pub(super) fn create_segment(path: &Path, disk: &dyn Disk) -> Result<Arc<dyn Fil
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => reuse_empty(disk, path)?,
         created => created.map_err(|error| Error::io("create", path, error))?,
     };
-    let dir = parent_of(path);
-    if let Err(error) = disk.sync_dir(dir) {
-        // The next try creates it again. Until then frames may go to the previous segment, which must be the last.
-        _ = disk.remove_file(path);
-        return Err(Error::io("fsync", dir, error));
-    }
+    // The next try creates it again. Until then frames may go to the previous segment, which must be the last.
+    sync_dir(disk, parent_of(path)).inspect_err(|_| _ = disk.remove_file(path))?;
     Ok(file.into())
 }
 
@@ -120,27 +120,19 @@ pub(super) fn create_segment(path: &Path, disk: &dyn Disk) -> Result<Arc<dyn Fil
 /// exists, its name would be read as the end of the previous segment. Its content is kept.
 pub(super) fn set_aside(path: &Path, disk: &dyn Disk) -> Result<()> {
     let aside = passed_over_name(disk, path);
-    match disk.rename(path, &aside) {
-        // If it is not found, an earlier try has renamed it, and the rename may not be durable yet.
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(Error::io("rename", path, error));
-        }
-        _ => {}
-    }
-    let dir = parent_of(path);
-    disk.sync_dir(dir).map_err(|error| Error::io("fsync", dir, error))?;
+    // If it is not found, an earlier try has renamed it, and the rename may not be durable yet.
+    if_there(disk.rename(path, &aside)).map_err(|error| Error::io("rename", path, error))?;
+    sync_dir(disk, parent_of(path))?;
     tracing::warn!(from = %path.display(), to = %aside.display(), "set a segment aside that does not belong where it was");
     Ok(())
 }
 
 fn reuse_empty(disk: &dyn Disk, path: &Path) -> Result<Box<dyn File>> {
-    let file = disk.open(path, OpenMode::ReadWrite).map_err(|error| Error::io("open", path, error))?;
+    let file = open_file(disk, path, OpenMode::ReadWrite)?;
     match file.len() {
         // No truncate: the first frame overwrites the content, and until then it reads as empty.
         Ok(len) if len < HEADER_LEN as u64 => Ok(file),
-        Ok(_) => {
-            Err(Error::Unusable { path: path.to_owned(), reason: "a segment of that name exists".to_owned() })
-        }
+        Ok(_) => Err(unusable(path, "a segment of that name exists")),
         Err(error) => Err(Error::io("stat", path, error)),
     }
 }

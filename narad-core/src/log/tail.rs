@@ -11,14 +11,16 @@ use std::{
 
 use super::{files::free_name, recover::ActiveSurvey};
 use crate::{
-    disk::{Disk, FileExt, OpenMode, parent_of},
+    disk::{
+        Disk, FileExt, OpenMode,
+        files::{open_file, read_chunks, sync_dir},
+        parent_of,
+    },
     error::{Error, Result},
 };
 
 /// Part of the names of the files that hold copies of truncated tails.
 const CUT: &str = ".log.cut-at-";
-/// Bytes copied at a time.
-const CHUNK: usize = 1 << 20;
 
 /// Durably cuts off the tail of an undamaged segment.
 pub(super) fn cut(disk: &dyn Disk, active: &mut ActiveSurvey) -> Result<()> {
@@ -57,18 +59,12 @@ fn keep_copy(disk: &dyn Disk, active: &ActiveSurvey) -> Result<Option<PathBuf>> 
 
 fn write_copy(disk: &dyn Disk, active: &ActiveSurvey, path: &Path) -> Result<()> {
     let (segment, start) = (&active.segment, active.place.pos);
-    let copy = disk.open(path, OpenMode::CreateNew).map_err(|error| Error::io("create", path, error))?;
-    let (mut buffer, mut at) = (vec![0; CHUNK], start);
-    while at < segment.len {
-        let len = usize::try_from(segment.len - at).unwrap_or(CHUNK).min(CHUNK);
-        let chunk = buffer.get_mut(..len).unwrap_or_default();
-        active.file.read_exact_at(chunk, at).map_err(|error| Error::io("read", &segment.path, error))?;
-        copy.write_all_at(chunk, at - start).map_err(|(_, error)| Error::io("write", path, error))?;
-        at += len as u64;
-    }
-    let dir = parent_of(path);
+    let copy = open_file(disk, path, OpenMode::CreateNew)?;
+    read_chunks(&*active.file, &segment.path, start..segment.len, |chunk, at| {
+        copy.write_all_at(chunk, at - start).map_err(|(_, error)| Error::io("write", path, error))
+    })?;
     copy.sync_data().map_err(|error| Error::io("fsync", path, error))?;
-    disk.sync_dir(dir).map_err(|error| Error::io("fsync", dir, error))
+    sync_dir(disk, parent_of(path))
 }
 
 /// Returns true if the file of that name is a copy of a cut tail.

@@ -10,12 +10,15 @@ use super::{
     files::{passed_over_base, segment_base, unfinished_path},
     indexes::remove_index,
     journal::Busy,
-    replace::{NewFile, sync_dir},
+    replace::NewFile,
     view::{Entry, Times},
     writer::Writer,
 };
 use crate::{
-    disk::{File, FileExt, FileKind, OpenMode},
+    disk::{
+        File, FileExt, FileKind, OpenMode,
+        files::{open_file, sync_dir},
+    },
     error::{Error, Result},
     format::{Batch, FrameHeader, Offset, write_entry},
     segment::{Bounds, DecodedFrame, Place, Segment, Step, Stored, Walk},
@@ -189,8 +192,7 @@ impl Inner {
         self.remove_above(from)?;
         remove_index(disk, path)?;
         if rest.is_empty() {
-            let file =
-                disk.open(path, OpenMode::ReadWrite).map_err(|error| Error::io("open", path, error))?;
+            let file = open_file(disk, path, OpenMode::ReadWrite)?;
             file.set_len(len).map_err(|error| Error::io("truncate", path, error))?;
             file.sync_data().map_err(|error| Error::io("fsync", path, error))?;
         } else {

@@ -4,7 +4,10 @@ use std::{io, path::Path};
 
 use super::{Inner, indexes::remove_index};
 use crate::{
-    disk::Doomed,
+    disk::{
+        Doomed,
+        files::{sync_dir, unlink},
+    },
     error::{Error, Result},
 };
 
@@ -33,15 +36,11 @@ impl Inner {
     /// Durably unlinks a segment and then frees its space. If the space were freed first, a power loss could bring the
     /// name back. Its index goes first. If that stays, the next open removes it.
     pub(super) fn unlink(&self, path: &Path) -> Result<()> {
-        let disk = self.runtime.disk();
-        _ = remove_index(&**disk, path);
-        let doomed = Doomed::open(&**disk, path);
-        match disk.remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Error::io("unlink", path, error));
-            }
-            _ => disk.sync_dir(&self.dir).map_err(|error| Error::io("fsync", &self.dir, error))?,
-        }
+        let disk = &**self.runtime.disk();
+        _ = remove_index(disk, path);
+        let doomed = Doomed::open(disk, path);
+        unlink(disk, path)?;
+        sync_dir(disk, &self.dir)?;
         self.runtime.reclaimer().reclaim(doomed);
         Ok(())
     }

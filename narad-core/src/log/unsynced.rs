@@ -13,13 +13,14 @@ use super::{
     recover::{LastFrame, Survey},
 };
 use crate::{
-    disk::{Access, Disk, File, FileExt, OpenMode, if_there},
+    disk::{
+        Access, Disk, File, FileExt, OpenMode,
+        files::{open_file, read_chunks},
+        if_there,
+    },
     error::{Error, Result},
     format::HEADER_LEN,
 };
-
-/// Bytes written at a time.
-const CHUNK: usize = 1 << 20;
 
 fn has_replica(disk: &dyn Disk, dir: &Path) -> bool {
     disk.replica().is_some_and(|replica| replica.keeps(dir))
@@ -50,7 +51,7 @@ pub(super) fn settle(disk: &dyn Disk, dir: &Path, survey: &Survey) -> Result<boo
     let is_in_doubt = survey.needs_sync() && !has_replica(disk, dir);
     let Some(frame) = survey.last_frame.as_ref().filter(|_| is_in_doubt) else { return Ok(false) };
     let path = &frame.path;
-    let file = disk.open(path, OpenMode::ReadWrite).map_err(|error| Error::io("open", path, error))?;
+    let file = open_file(disk, path, OpenMode::ReadWrite)?;
     let written =
         if survey.has_unsynced { write_all_again(&*file, frame) } else { write_again(&*file, frame) };
     match written {
@@ -81,12 +82,7 @@ fn write_again(file: &dyn File, frame: &LastFrame) -> Result<()> {
 
 /// Writes the segment again, up to the end of `last`.
 fn write_all_again(file: &dyn File, last: &LastFrame) -> Result<()> {
-    let len = last.pos + last.header.frame_len();
-    let mut chunk = Vec::new();
-    for at in (0..len).step_by(CHUNK) {
-        chunk.resize(usize::try_from(len - at).map_or(CHUNK, |left| left.min(CHUNK)), 0);
-        file.read_exact_at(&mut chunk, at).map_err(|error| Error::io("read", &last.path, error))?;
-        file.write_all_at(&chunk, at).map_err(|(_, error)| Error::io("write", &last.path, error))?;
-    }
-    Ok(())
+    read_chunks(file, &last.path, 0..last.pos + last.header.frame_len(), |chunk, at| {
+        file.write_all_at(chunk, at).map_err(|(_, error)| Error::io("write", &last.path, error))
+    })
 }

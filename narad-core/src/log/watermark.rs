@@ -11,7 +11,11 @@ use std::{
 
 use super::files::HWM;
 use crate::{
-    disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, parent_of},
+    disk::{
+        Disk, DiskExt, FileExt, FileKind, OpenMode,
+        files::{open_file, sync_dir},
+        parent_of,
+    },
     error::{Error, Result},
     format::{Offset, POSITION_LEN, decode_watermark, encode_watermark},
 };
@@ -163,8 +167,7 @@ impl WatermarkFile {
         let (file, created) = match disk.open(&self.path, OpenMode::ReadWrite) {
             Ok(file) => (file, false),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let file = disk.open(&self.path, OpenMode::CreateNew);
-                (file.map_err(|error| Error::io("create", &self.path, error))?, true)
+                (open_file(disk, &self.path, OpenMode::CreateNew)?, true)
             }
             Err(error) => return Err(Error::io("open", &self.path, error)),
         };
@@ -180,8 +183,7 @@ impl WatermarkFile {
         }
         file.sync_data().map_err(|error| Error::io("fsync", &self.path, error))?;
         if created {
-            let dir = parent_of(&self.path);
-            disk.sync_dir(dir).map_err(|error| Error::io("fsync", dir, error))?;
+            sync_dir(disk, parent_of(&self.path))?;
         }
         self.state = State::Stated;
         Ok(())

@@ -16,7 +16,7 @@ use super::{
     watermark::WatermarkFile,
 };
 use crate::{
-    disk::{Disk, File, FileExt, parent_of},
+    disk::{Disk, File, FileExt, files::sync_dir, parent_of},
     error::{Error, Result},
     format::{Batch, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
     identity::LogIdentity,
@@ -459,8 +459,7 @@ impl Writer {
         let Some(active) = self.active.as_mut().filter(|active| !active.name_is_durable) else {
             return Ok(());
         };
-        let dir = parent_of(&active.path);
-        disk.sync_dir(dir).map_err(|error| Error::io("fsync", dir, error))?;
+        sync_dir(disk, parent_of(&active.path))?;
         active.name_is_durable = true;
         Ok(())
     }

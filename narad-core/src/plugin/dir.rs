@@ -9,7 +9,11 @@ use std::{
 };
 
 use crate::{
-    disk::{Disk, DiskExt, FileExt, FileKind, OpenMode, parent_of},
+    disk::{
+        Disk, DiskExt, FileExt, FileKind, Metadata, OpenMode,
+        files::{kind, make_directory, open_file, stat, sync_dir, unlink, unusable},
+        parent_of,
+    },
     error::{Error, Result},
 };
 
@@ -246,33 +250,22 @@ fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>> {
 /// Returns true if `path` is a directory, and false if nothing is there. Any other entry, including a link, is an
 /// error.
 fn is_directory(disk: &dyn Disk, path: &Path) -> Result<bool> {
-    match disk.metadata(path) {
-        Ok(metadata) if metadata.kind == FileKind::Directory => Ok(true),
-        Ok(_) => Err(unusable(path, "this has to be a directory, and links are not followed".to_owned())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(Error::io("stat", path, error)),
+    match kind(disk, path)? {
+        None => Ok(false),
+        Some(FileKind::Directory) => Ok(true),
+        Some(_) => Err(unusable(path, "this has to be a directory, and links are not followed")),
     }
 }
 
-/// Creates the directory if it is missing, and makes its name durable. An earlier process may have created it and
-/// crashed before its name was durable.
-fn make_directory(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error))?;
-    is_directory(disk, dir)?;
-    sync_dir(disk, parent_of(dir))
-}
-
 fn content_of(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>> {
-    let len = match disk.metadata(path) {
-        Ok(metadata) if metadata.kind == FileKind::File => metadata.len,
-        Ok(_) => return Err(unusable(path, "a plugin's file has to be a regular file".to_owned())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::io("stat", path, error)),
-    };
+    let Some(Metadata { kind, len, .. }) = stat(disk, path)? else { return Ok(None) };
+    if kind != FileKind::File {
+        return Err(unusable(path, "a plugin's file has to be a regular file"));
+    }
     match usize::try_from(len).ok().filter(|len| *len <= MAX_PLUGIN_FILE_BYTES) {
         Some(len) => disk.read_small(path, len).map(Some).map_err(|error| Error::io("read", path, error)),
         None => {
-            Err(unusable(path, format!("{len} bytes; a plugin's file has at most {MAX_PLUGIN_FILE_BYTES}")))
+            Err(unusable(path, &format!("{len} bytes; a plugin's file has at most {MAX_PLUGIN_FILE_BYTES}")))
         }
     }
 }
@@ -291,22 +284,7 @@ fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> Result<()> 
 }
 
 fn write_whole(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<()> {
-    let file = disk.open(path, OpenMode::CreateNew).map_err(|error| Error::io("open", path, error))?;
+    let file = open_file(disk, path, OpenMode::CreateNew)?;
     file.write_all_at(bytes, 0).map_err(|(_, error)| Error::io("write", path, error))?;
     file.sync_data().map_err(|error| Error::io("fsync", path, error))
-}
-
-fn unlink(disk: &dyn Disk, path: &Path) -> Result<()> {
-    match disk.remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("unlink", path, error)),
-        _ => Ok(()),
-    }
-}
-
-fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    disk.sync_dir(dir).map_err(|error| Error::io("fsync", dir, error))
-}
-
-fn unusable(path: &Path, reason: String) -> Error {
-    Error::Unusable { path: path.to_owned(), reason }
 }

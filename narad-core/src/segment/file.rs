@@ -15,7 +15,7 @@ use super::{
     seek::StoredIndex,
 };
 use crate::{
-    disk::{Disk, File, FileExt, OpenMode},
+    disk::{Disk, File, FileExt, OpenMode, files::open_file},
     error::{Error, Result},
     format::{FrameHeader, HEADER_LEN, Offset},
     identity::LogIdentity,
@@ -429,8 +429,7 @@ impl Segment {
         if let Some(file) = &nav.file {
             return Ok(Arc::clone(file));
         }
-        let file =
-            disk.open(&self.path, OpenMode::Read).map_err(|error| Error::io("open", &self.path, error))?;
+        let file = open_file(disk, &self.path, OpenMode::Read)?;
         Ok(Arc::clone(nav.file.insert(Arc::from(file))))
     }
 

@@ -11,7 +11,11 @@ use super::{
     incarnation::{self, Owner},
     layout,
 };
-use crate::{Error, Result, disk::FileKind, identity::Incarnation};
+use crate::{
+    Error, Result,
+    disk::{Disk, Doomed, FileKind, Reclaimer, if_there},
+    identity::Incarnation,
+};
 
 impl Store {
     /// Closes the logs of a topic's incarnation and deletes its files. From now on, the store returns no log of that
@@ -67,7 +71,7 @@ impl Store {
 impl Inner {
     /// Removes a directory that was renamed for deletion. If some of it is left, the next sweep or start removes it.
     pub(super) fn remove_doomed(&self, dir: &Path) {
-        if let Err(error) = files::remove_tree(&**self.runtime.disk(), self.runtime.reclaimer(), dir) {
+        if let Err(error) = remove_tree(&**self.runtime.disk(), self.runtime.reclaimer(), dir) {
             tracing::warn!(dir = %dir.display(), %error, "could not remove a deleted topic's files yet");
             self.count_error("delete_unlink");
             self.has_leftovers.store(true, Ordering::Release);
@@ -109,4 +113,22 @@ impl Inner {
         }
         Ok(())
     }
+}
+
+/// Removes a directory with everything in it. Its name must already mark it for deletion. Entries that are already gone
+/// are not an error.
+fn remove_tree(disk: &dyn Disk, reclaimer: &Reclaimer, dir: &Path) -> Result<()> {
+    for entry in files::list_if_there(disk, dir)? {
+        let path = dir.join(&entry.name);
+        match entry.kind {
+            FileKind::Directory => remove_tree(disk, reclaimer, &path)?,
+            FileKind::File => {
+                let doomed = Doomed::open(disk, &path);
+                files::unlink(disk, &path)?;
+                reclaimer.reclaim(doomed);
+            }
+            FileKind::Other => files::unlink(disk, &path)?,
+        }
+    }
+    if_there(disk.remove_dir(dir)).map(drop).map_err(|error| Error::io("rmdir", dir, error))
 }

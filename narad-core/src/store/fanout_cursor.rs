@@ -6,7 +6,10 @@
 
 use std::io;
 
-use super::{Inner, Store, TopicSpec, files};
+use super::{
+    Inner, Store, TopicSpec,
+    files::{self, Content},
+};
 use crate::{
     Error, Result,
     disk::{DiskExt, File, FileKind, OpenMode},
@@ -34,12 +37,11 @@ impl Store {
         let guarded = topic.directory.lock_partition(partition);
         let Some(paths) = guarded.existing(store, spec.incarnation)? else { return Ok(None) };
         let (disk, path) = (&**store.runtime.disk(), paths.fanout_cursor(child)?);
-        match files::kind(disk, &path)? {
-            None => return Ok(None),
-            Some(FileKind::File) => {}
-            Some(_) => return Ok(store.no_cursor(&path)),
-        }
-        let bytes = disk.read_small(&path, READ_LIMIT).map_err(|error| Error::io("read", &path, error))?;
+        let bytes = match files::read(disk, &path, READ_LIMIT)? {
+            Content::Missing => return Ok(None),
+            Content::NoFile => return Ok(store.no_cursor(&path)),
+            Content::Bytes(bytes) => bytes,
+        };
         // The process that created the file may have died before its name was durable.
         files::sync_dir(disk, paths.dir())?;
         Ok(decode_fanout_cursor(&bytes).or_else(|| store.no_cursor(&path)))
@@ -102,10 +104,7 @@ impl Store {
         let guarded = topic.directory.lock_partition(partition);
         let Some(paths) = guarded.owned(store, spec.incarnation)? else { return Ok(()) };
         let (disk, path) = (&**store.runtime.disk(), paths.fanout_cursor(child)?);
-        if files::kind(disk, &path)? != Some(FileKind::File) {
-            return Ok(());
-        }
-        let bytes = disk.read_small(&path, READ_LIMIT).map_err(|error| Error::io("read", &path, error))?;
+        let Content::Bytes(bytes) = files::read(disk, &path, READ_LIMIT)? else { return Ok(()) };
         if decode_fanout_cursor(&bytes).is_some_and(|cursor| cursor.epoch != epoch) {
             return Ok(());
         }

@@ -260,7 +260,7 @@ impl Store {
     /// [`PluginContext`](crate::plugin::PluginContext). Touches no file. Calls on it wait while a log of the topic is
     /// being opened or closed, and fail once the incarnation was deleted or the store closed.
     pub fn plugin_place(&self, topic: &str, incarnation: Incarnation) -> Arc<dyn PluginPlace> {
-        Arc::new(TopicPlugins::new(Arc::downgrade(&self.inner), topic.into(), incarnation))
+        Arc::new(TopicPlugins { store: Arc::downgrade(&self.inner), topic: topic.into(), incarnation })
     }
 
     /// The directory of a topic, which need not exist. `name` is a valid topic name, or comes from

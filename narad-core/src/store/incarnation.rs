@@ -10,7 +10,7 @@ use crate::{
     disk::{Disk, DiskExt, FileExt, FileKind, OpenMode},
     identity::Incarnation,
     store::{
-        files::{create_dir, kind, open_or_create, sync_dir, unusable},
+        files::{Content, create_dir, kind, open_or_create, read, sync_dir, sync_file, unusable},
         layout::{Layout, TopicPaths},
     },
 };
@@ -42,12 +42,11 @@ pub(super) fn owner(disk: &dyn Disk, paths: &TopicPaths) -> Result<Owner> {
         Some(_) => return Err(unusable(paths.dir(), "a topic is a directory, and links are not followed")),
     }
     let marker = paths.marker();
-    match kind(disk, &marker)? {
-        None => return Ok(Owner::Unmarked),
-        Some(FileKind::File) => {}
-        Some(_) => return Err(unusable(&marker, "the incarnation marker is not a regular file")),
-    }
-    let bytes = disk.read_small(&marker, MARKER_LIMIT).map_err(|error| Error::io("read", &marker, error))?;
+    let bytes = match read(disk, &marker, MARKER_LIMIT)? {
+        Content::Missing => return Ok(Owner::Unmarked),
+        Content::NoFile => return Err(unusable(&marker, "the incarnation marker is not a regular file")),
+        Content::Bytes(bytes) => bytes,
+    };
     let text = std::str::from_utf8(&bytes).unwrap_or_default();
     match text.strip_suffix('\n').unwrap_or(text).trim_end_matches('\r').parse() {
         Ok(id) => Ok(Owner::Of(id)),
@@ -140,16 +139,13 @@ pub fn mark_directory(disk: &dyn Disk, dir: &Path, id: Incarnation) -> Result<()
 /// anything to clean up.
 pub(super) fn stamp(disk: &dyn Disk, paths: &TopicPaths, id: Incarnation) -> Result<()> {
     let marker = paths.marker();
-    let io = |op: &'static str| {
-        let marker = marker.clone();
-        move |error| Error::io(op, marker, error)
-    };
+    let io = |op, error| Error::io(op, &marker, error);
     let file = open_or_create(disk, &marker)?;
     let text = id.to_string();
     let write = || {
-        file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| io("write")(error))?;
-        file.set_len(text.len() as u64).map_err(io("truncate"))?;
-        file.sync_data().map_err(io("fsync"))
+        file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| io("write", error))?;
+        file.set_len(text.len() as u64).map_err(|error| io("truncate", error))?;
+        file.sync_data().map_err(|error| io("fsync", error))
     };
     if let Err(error) = write() {
         // The marker may be readable now and gone after a power loss, and a later sync would not report that.
@@ -162,8 +158,6 @@ pub(super) fn stamp(disk: &dyn Disk, paths: &TopicPaths, id: Incarnation) -> Res
 /// Makes an existing marker durable, and the names next to it: the process that created them may have died before that.
 /// If a power loss removed the marker, the next topic of that name would take over the records.
 pub(super) fn settle(disk: &dyn Disk, paths: &TopicPaths) -> Result<()> {
-    let marker = paths.marker();
-    let file = disk.open(&marker, OpenMode::Read).map_err(|error| Error::io("open", &marker, error))?;
-    file.sync_data().map_err(|error| Error::io("fsync", &marker, error))?;
+    sync_file(disk, &paths.marker())?;
     sync_dir(disk, paths.dir())
 }

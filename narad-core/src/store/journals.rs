@@ -60,16 +60,14 @@ fn put_fence(disk: &dyn Disk, layout: &Layout) -> Result<()> {
         disk.rename(&fence, &aside).map_err(|error| Error::io("rename", &fence, error))?;
         files::sync_dir(disk, &layout.ingress())?;
     }
-    let file = disk.open(&fence, OpenMode::CreateNew).map_err(|error| Error::io("create", &fence, error))?;
+    let file = files::open_file(disk, &fence, OpenMode::CreateNew)?;
     file.sync_data().map_err(|error| Error::io("fsync", &fence, error))
 }
 
 /// Returns the produce logs that were set aside, oldest first.
 fn old_produce_logs(disk: &dyn Disk, layout: &Layout) -> Result<Vec<(u32, PathBuf)>> {
-    let dir = layout.ingress();
-    let entries = if_there(disk.list(&dir)).map_err(|error| Error::io("list", &dir, error))?;
-    let numbers =
-        entries.iter().flatten().filter_map(|entry| layout::old_produce_log_number(entry.name.to_str()?));
+    let entries = files::list_if_there(disk, &layout.ingress())?;
+    let numbers = entries.iter().filter_map(|entry| layout::old_produce_log_number(entry.name.to_str()?));
     let mut found: Vec<_> = numbers.map(|number| (number, layout.old_produce_log(number))).collect();
     found.sort();
     Ok(found)

@@ -46,7 +46,6 @@ mod delete;
 mod detached;
 mod directory;
 mod fanout_cursor;
-mod files;
 mod followers;
 mod handle;
 mod history;
@@ -77,6 +76,7 @@ pub use self::{
     handle::Store,
     spec::{StoreOptions, TopicSpec},
 };
+use crate::disk::files;
 
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {

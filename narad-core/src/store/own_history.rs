@@ -33,10 +33,8 @@ impl Inner {
         if self.options.has_metadata {
             return Ok(());
         }
-        let root = self.layout.history();
-        let entries =
-            if_there(self.runtime.disk().list(&root)).map_err(|error| Error::io("list", &root, error))?;
-        for entry in entries.into_iter().flatten().filter(|entry| entry.kind == FileKind::Directory) {
+        let entries = files::list_if_there(&**self.runtime.disk(), &self.layout.history())?;
+        for entry in entries.into_iter().filter(|entry| entry.kind == FileKind::Directory) {
             let Some(name) = entry.name.to_str().filter(|name| self.layout.topic(name).is_ok()) else {
                 continue;
             };
@@ -48,10 +46,8 @@ impl Inner {
     }
 
     fn stored_histories(&self, topic: &str) -> Result<Vec<(Incarnation, PartitionId, PartitionHistory)>> {
-        let dir = self.layout.history().join(topic);
-        let entries =
-            if_there(self.runtime.disk().list(&dir)).map_err(|error| Error::io("list", &dir, error))?;
-        Ok(entries.into_iter().flatten().filter_map(|entry| parse(entry.name.to_str()?)).collect())
+        let entries = files::list_if_there(&**self.runtime.disk(), &self.layout.history().join(topic))?;
+        Ok(entries.into_iter().filter_map(|entry| parse(entry.name.to_str()?)).collect())
     }
 
     /// Durably notes that a partition is in use, and has got to `next`. Called with its guard held.

@@ -16,16 +16,12 @@ use crate::{
 /// The file storage for one incarnation's plugins.
 #[derive(Debug)]
 pub(super) struct TopicPlugins {
-    store: Weak<Inner>,
-    topic: Arc<str>,
-    incarnation: Incarnation,
+    pub(super) store: Weak<Inner>,
+    pub(super) topic: Arc<str>,
+    pub(super) incarnation: Incarnation,
 }
 
 impl TopicPlugins {
-    pub(super) fn new(store: Weak<Inner>, topic: Arc<str>, incarnation: Incarnation) -> Self {
-        Self { store, topic, incarnation }
-    }
-
     /// Runs `work` under the topic's guard, so that the directory is not moved meanwhile and changes happen one at a
     /// time.
     fn guarded(&self, work: impl FnOnce(&Inner, &mut Guarded<'_>) -> Result<()>) -> Result<()> {
@@ -62,10 +58,7 @@ impl PluginPlace for TopicPlugins {
             guarded.claim(store, self.incarnation)?;
             let (disk, paths) = (&**store.runtime.disk(), store.layout.topic(&self.topic)?);
             let dir = paths.plugins();
-            disk.create_dir_all_durable(&dir).map_err(|error| Error::io("mkdir", &dir, error))?;
-            files::require_directory(disk, &dir)?;
-            // An earlier process may have died after it created the name and before it was durable.
-            files::sync_dir(disk, paths.dir())?;
+            files::make_directory(disk, &dir)?;
             visit(disk, &dir)
         })
     }

@@ -20,12 +20,8 @@ struct Found {
 }
 
 fn look(disk: &dyn Disk, paths: &PartitionPaths) -> Result<Found> {
-    let entries = match disk.list(paths.dir()) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::default()),
-        listed => listed.map_err(|error| Error::io("list", paths.dir(), error))?,
-    };
     let mut found = Found::default();
-    for entry in entries {
+    for entry in files::list_if_there(disk, paths.dir())? {
         found.has_state |= [HWM, CONSUMER_OFFSET, CONSUMER_AHEAD].iter().any(|name| entry.name == *name);
         if let Some(base) = segment_base(&entry.name).filter(|_| entry.kind == FileKind::File) {
             found.segments.push((base, entry.name));
@@ -85,7 +81,7 @@ pub(super) fn begin(disk: &dyn Disk, paths: &PartitionPaths, start: Offset) -> R
     if after.is_empty() {
         // The log continues at the offset in the name of its newest segment.
         let first = segment_path(paths.dir(), start);
-        disk.open(&first, OpenMode::CreateNew).map_err(|error| Error::io("create", &first, error))?;
+        files::open_file(disk, &first, OpenMode::CreateNew)?;
     }
     // Sync even if it existed: the process that created it may have died before its own sync.
     files::sync_dir(disk, paths.dir())?;

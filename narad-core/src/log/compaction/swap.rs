@@ -11,11 +11,12 @@ use super::{
     plan::{Group, Planned},
 };
 use crate::{
+    disk::files::sync_dir,
     error::Result,
     internal::{Rewritten, SegmentName},
     log::{
         files::{free_name, unfinished_path},
-        replace::{NewFile, sync_dir},
+        replace::NewFile,
         view::{Entry, Times, View},
     },
     segment::SparseIndex,

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use super::details::SMALL;
 use crate::{
     Error, Result,
-    disk::{Disk, DiskExt, File, FileExt, FileKind},
+    disk::{Disk, DiskExt, File, FileExt, FileKind, Metadata},
     format::DetailsRecord,
     store::{
-        files::{kind, open_or_create, sync_dir},
+        files::{open_or_create, stat, sync_dir},
         layout::PartitionPaths,
     },
 };
@@ -188,10 +188,9 @@ impl DetailsFiles {
 
 pub(super) fn read(disk: &dyn Disk, paths: &PartitionPaths) -> Result<[Option<Stored>; 2]> {
     let [first, second] = paths.consumer_details();
-    let read = |path: PathBuf| match kind(disk, &path)? {
+    let read = |path: PathBuf| match stat(disk, &path)? {
         None => Ok(None),
-        Some(FileKind::File) => {
-            let len = disk.metadata(&path).map_err(|error| Error::io("stat", &path, error))?.len;
+        Some(Metadata { kind: FileKind::File, len, .. }) => {
             let bytes = disk.read_small(&path, usize::try_from(len).unwrap_or(usize::MAX));
             let stored = Stored::decode(bytes.map_err(|error| Error::io("read", &path, error))?);
             if stored.is_none() && len > 0 {

@@ -10,7 +10,10 @@ use crate::{
     Error, Result,
     disk::{Disk, DiskExt, FileKind},
     format::{AHEAD_SLOT_LEN, AheadSlots, Offset, POSITION_LEN, UNCHECKED_LEN, decode_consumer_offset},
-    store::{files::kind, layout::PartitionPaths},
+    store::{
+        files::{Content, read},
+        layout::PartitionPaths,
+    },
 };
 
 /// The state recovered from the files.
@@ -120,25 +123,4 @@ pub(super) fn fit(position: &mut ConsumerPosition, start: Offset, end: Offset) -
 
 fn above(acked: &[Offset], frontier: Option<Offset>) -> Vec<Offset> {
     acked.iter().copied().filter(|&offset| Some(offset) > frontier).collect()
-}
-
-enum Content {
-    Missing,
-    /// A directory, link, FIFO or similar.
-    NoFile,
-    Bytes(Vec<u8>),
-}
-
-/// Reads the first bytes of a file.
-fn read(disk: &dyn Disk, path: &Path, limit: usize) -> Result<Content> {
-    match kind(disk, path)? {
-        None => return Ok(Content::Missing),
-        Some(FileKind::File) => {}
-        Some(_) => return Ok(Content::NoFile),
-    }
-    match disk.read_small(path, limit) {
-        Ok(bytes) => Ok(Content::Bytes(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Content::Missing),
-        Err(error) => Err(Error::io("read", path, error)),
-    }
 }
