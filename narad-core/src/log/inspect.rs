@@ -5,11 +5,9 @@
 
 use std::{ops::ControlFlow, ops::Range, path::Path, sync::Arc};
 
-use bytes::Bytes;
-
 use super::{
     listing::SegmentFile,
-    recover::{Survey, survey},
+    recover::{ActiveSurvey, Survey, survey},
 };
 use crate::{
     disk::{Disk, File, FileExt, OpenMode, files::open_file},
@@ -17,7 +15,7 @@ use crate::{
     format::{CodecNumber, FrameHeader, HEADER_LEN, Offset, Record},
     identity::LogIdentity,
     plugin::CodecSet,
-    segment::{Bounds, DecodedFrame, Place, ReadContext, Step, Unreadable, Walk},
+    segment::{Bounds, DecodedFrame, Place, ReadContext, Step, Unreadable, Walk, read_frame},
 };
 
 /// An item found in a partition. Items are reported in offset order.
@@ -120,6 +118,9 @@ pub struct Summary {
 /// The visitor. It can end the inspection early with `Break`.
 pub type Visit<'v> = dyn FnMut(Inspected<'_>) -> ControlFlow<()> + 'v;
 
+/// Why an inspection has ended early: an error, or `None` if the visitor wants no more.
+type Stop = Option<Error>;
+
 struct Inspection<'a, 'v> {
     context: ReadContext<'a>,
     /// What lies below this offset was trimmed, and is not reported.
@@ -153,29 +154,35 @@ pub fn inspect(
         prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
         is_start_damaged,
     };
-    let mut inspection = Inspection { context, start, visit };
-    let ends = sealed.iter().skip(1).map(|next| next.base);
-    let last_end = active.as_ref().map_or(next, |active| active.segment.base);
-    for (segment, end) in sealed.iter().zip(ends.chain([last_end])) {
-        let file = open_file(disk, &segment.path, OpenMode::Read)?;
-        let flow = inspection.segment(segment, file.into(), segment.len, segment.bounds(Some(end)), end)?;
-        if flow.is_break() {
-            return Ok(summary);
-        }
+    match (Inspection { context, start, visit }).segments(&sealed, active, next) {
+        Err(Some(error)) => Err(error),
+        Ok(()) | Err(None) => Ok(summary),
     }
-    if let Some(active) = active {
-        // A damaged segment is read to its end, as in the survey: its end helps to find where a damaged frame ends.
-        let len = if active.is_damaged { active.segment.len } else { active.place.pos };
-        let flow =
-            inspection.segment(&active.segment, active.file, len, active.bounds, active.place.expected)?;
-        if flow.is_continue() && summary.damaged_tail_bytes > 0 {
-            _ = inspection.damaged(&active.segment.path, active.place.pos..active.segment.len);
-        }
-    }
-    Ok(summary)
 }
 
 impl Inspection<'_, '_> {
+    fn segments(
+        &mut self,
+        sealed: &[SegmentFile],
+        active: Option<ActiveSurvey>,
+        next: Offset,
+    ) -> Result<(), Stop> {
+        let ends = sealed.iter().skip(1).map(|next| next.base);
+        let last_end = active.as_ref().map_or(next, |active| active.segment.base);
+        for (segment, end) in sealed.iter().zip(ends.chain([last_end])) {
+            let file = open_file(self.context.disk, &segment.path, OpenMode::Read)?;
+            self.segment(segment, file.into(), segment.len, segment.bounds(Some(end)), end)?;
+        }
+        let Some(active) = active else { return Ok(()) };
+        // A damaged segment is read to its end, as in the survey: its end helps to find where a damaged frame ends.
+        let len = if active.is_damaged { active.segment.len } else { active.place.pos };
+        self.segment(&active.segment, Arc::clone(&active.file), len, active.bounds, active.place.expected)?;
+        if active.damaged_bytes() > 0 {
+            self.damaged(&active.segment.path, active.place.pos..active.segment.len)?;
+        }
+        Ok(())
+    }
+
     /// Walks the first `len` bytes of one segment. Offsets missing up to `end` are a gap.
     fn segment(
         &mut self,
@@ -184,84 +191,66 @@ impl Inspection<'_, '_> {
         len: u64,
         bounds: Bounds,
         end: Offset,
-    ) -> Result<ControlFlow<()>> {
+    ) -> Result<(), Stop> {
         let path = segment.path.as_path();
         let io = |error| Error::io("read", path, error);
-        if self.report(Inspected::Segment { path, bytes: segment.len }).is_break() {
-            return Ok(ControlFlow::Break(()));
-        }
+        self.report(Inspected::Segment { path, bytes: segment.len })?;
         let place = Place { pos: 0, expected: segment.base };
         let mut walk = Walk::new(Arc::clone(&file), len, place, bounds).decoding(self.context);
         loop {
             let expected = walk.place().expected;
-            let flow = match walk.step().map_err(io)? {
+            match walk.step().map_err(io)? {
                 Step::Frame { pos, header } => {
-                    let gap = self.gap(expected..header.base);
-                    if gap.is_break() { gap } else { self.frame(path, &*file, pos, header).map_err(io)? }
+                    self.gap(expected..header.base)?;
+                    self.frame(path, &*file, pos, header)?;
                 }
-                Step::Misplaced { pos } => self.report(Inspected::Misplaced { segment: path, pos }),
+                Step::Misplaced { pos } => self.report(Inspected::Misplaced { segment: path, pos })?,
                 Step::Damage { pos, lost } => {
-                    let damaged = self.damaged(path, pos..walk.place().pos);
-                    if damaged.is_break() { damaged } else { self.gap(lost) }
+                    self.damaged(path, pos..walk.place().pos)?;
+                    self.gap(lost)?;
                 }
                 // The tail of the active segment is in the summary.
                 Step::Torn { pos, only_zeros: false, .. } if bounds.limit != Offset::MAX => {
-                    let damaged = self.damaged(path, pos..len);
-                    return Ok(if damaged.is_break() { damaged } else { self.gap(expected..end) });
+                    self.damaged(path, pos..len)?;
+                    return self.gap(expected..end);
                 }
-                Step::Torn { .. } | Step::End => return Ok(self.gap(expected..end)),
-            };
-            if flow.is_break() {
-                return Ok(flow);
+                Step::Torn { .. } | Step::End => return self.gap(expected..end),
             }
         }
     }
 
-    fn frame(
-        &mut self,
-        path: &Path,
-        file: &dyn File,
-        pos: u64,
-        header: FrameHeader,
-    ) -> std::io::Result<ControlFlow<()>> {
-        let mut bytes = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
-        file.read_exact_at(&mut bytes, pos)?;
-        if self.report(Inspected::Frame { bytes: header.frame_len() }).is_break() {
-            return Ok(ControlFlow::Break(()));
-        }
-        let bytes = Bytes::from(bytes);
+    fn frame(&mut self, path: &Path, file: &dyn File, pos: u64, header: FrameHeader) -> Result<(), Stop> {
+        let bytes = read_frame(file, pos, &header).map_err(|error| Error::io("read", path, error))?;
+        self.report(Inspected::Frame { bytes: header.frame_len() })?;
         let frame = match DecodedFrame::decode(bytes.clone(), self.context.codecs, self.context.log) {
             Ok(frame) => frame,
             Err(why) => {
                 let offsets = header.base..header.end();
-                return Ok(self.report(Inspected::Unreadable { offsets, reason: why.into() }));
+                return self.report(Inspected::Unreadable { offsets, reason: why.into() });
             }
         };
         let codec = header.codec_number(bytes.get(HEADER_LEN..).unwrap_or_default());
-        let Some(codec) = codec else { return Ok(ControlFlow::Continue(())) };
+        let Some(codec) = codec else { return Ok(()) };
         for (offset, _) in frame.entries() {
             let after = offset.saturating_add(1);
-            let flow = match frame.record(offset) {
-                Ok(record) => self.report(Inspected::Record { record, codec, segment: path }),
-                Err(Unreadable::Removed(next)) => self.report(Inspected::Removed { offsets: offset..next }),
-                Err(why) => self.report(Inspected::Unreadable { offsets: offset..after, reason: why.into() }),
-            };
-            if flow.is_break() {
-                return Ok(flow);
-            }
+            self.report(match frame.record(offset) {
+                Ok(record) => Inspected::Record { record, codec, segment: path },
+                Err(Unreadable::Removed(next)) => Inspected::Removed { offsets: offset..next },
+                Err(why) => Inspected::Unreadable { offsets: offset..after, reason: why.into() },
+            })?;
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(())
     }
 
-    fn damaged(&mut self, segment: &Path, at: Range<u64>) -> ControlFlow<()> {
+    fn damaged(&mut self, segment: &Path, at: Range<u64>) -> Result<(), Stop> {
         self.report(Inspected::Damaged { segment, pos: at.start, bytes: at.end - at.start })
     }
 
-    fn gap(&mut self, offsets: Range<Offset>) -> ControlFlow<()> {
-        if offsets.is_empty() { ControlFlow::Continue(()) } else { self.report(Inspected::Gap { offsets }) }
+    fn gap(&mut self, offsets: Range<Offset>) -> Result<(), Stop> {
+        if offsets.is_empty() { Ok(()) } else { self.report(Inspected::Gap { offsets }) }
     }
 
-    fn report(&mut self, mut what: Inspected<'_>) -> ControlFlow<()> {
+    fn report(&mut self, mut what: Inspected<'_>) -> Result<(), Stop> {
         let is_trimmed = match &mut what {
             Inspected::Record { record, .. } => record.offset < self.start,
             Inspected::Unreadable { offsets, .. }
@@ -272,7 +261,7 @@ impl Inspection<'_, '_> {
             }
             _ => false,
         };
-        if is_trimmed { ControlFlow::Continue(()) } else { (self.visit)(what) }
+        if is_trimmed || (self.visit)(what).is_continue() { Ok(()) } else { Err(None) }
     }
 }
 

@@ -69,7 +69,7 @@ impl Inner {
             ));
         }
         if options.may_truncate
-            && (survey.has_marks || survey.sealed.iter().any(|file| file.rewritten.is_some()))
+            && (survey.listed.has_marks || survey.sealed.iter().any(|file| file.rewritten.is_some()))
         {
             return Err(excludes_compaction());
         }
@@ -77,13 +77,13 @@ impl Inner {
         if unsynced::settle(disk, dir, &survey)? {
             survey = look()?;
         }
-        let has_unsynced = survey.has_unsynced;
+        let has_unsynced = survey.listed.has_unsynced;
         if survey.has_renamed || options.may_truncate {
             // The last process may have died before its sync. A power loss must not undo what this one has seen.
             sync_dir(disk, dir)?;
         }
-        let mut leftovers = std::mem::take(&mut survey.leftovers);
-        if survey.has_marks {
+        let mut leftovers = std::mem::take(&mut survey.listed.leftovers);
+        if survey.listed.has_marks {
             leftovers.extend(stale_marks(disk, dir, survey.next));
         }
         for _ in 0..survey.invalid_state_files {
@@ -98,11 +98,11 @@ impl Inner {
                 |error| tracing::warn!(path = %path.display(), %error, "could not remove an empty segment"),
             );
         }
-        for path in &survey.wrongly_indexed {
+        for path in &survey.listed.wrongly_indexed {
             _ = remove_index(disk, path)
                 .inspect_err(|error| tracing::warn!(%error, "could not remove an old index"));
         }
-        let mut has_copies = survey.has_copies;
+        let mut has_copies = survey.listed.has_copies;
         let is_damaged = survey.active.as_ref().is_some_and(|active| active.is_damaged);
         if is_damaged {
             survey.retire_active();
@@ -188,7 +188,7 @@ impl Inner {
             return;
         };
         active.first_write_is_mtime = false;
-        if let Some(first) = active.segment.first_commit_ms(self.read_context(&self.codecs())) {
+        if let Ok(Some(first)) = active.segment.first_commit(self.read_context(&self.codecs())) {
             active.first_write_ms = Some(first.min(self.runtime.clock().unix_ms()));
         }
     }

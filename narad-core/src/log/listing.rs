@@ -4,6 +4,7 @@ use std::{
     cmp::Reverse,
     collections::BTreeMap,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use super::{
@@ -11,10 +12,11 @@ use super::{
     tail,
 };
 use crate::{
-    disk::{Disk, FileKind},
+    disk::{Disk, File, FileKind, OpenMode, ThrottledFile, if_there},
     error::{Error, Result},
     format::Offset,
     internal::{Rewritten, SegmentName},
+    runtime::Runtime,
     segment::Bounds,
 };
 
@@ -29,6 +31,17 @@ pub(super) struct SegmentFile {
 }
 
 impl SegmentFile {
+    /// Opens the file for a long read that gives way to commits, and returns its length. `None` if retention or
+    /// compaction has just removed it.
+    pub(super) fn open_throttled(&self, runtime: &Runtime) -> Result<Option<(Arc<dyn File>, u64)>> {
+        let opened = if_there(runtime.disk().open(&self.path, OpenMode::Read));
+        let Some(file) = opened.map_err(|error| Error::io("open", &self.path, error))? else {
+            return Ok(None);
+        };
+        let len = file.len().map_err(|error| Error::io("read", &self.path, error))?.min(self.len);
+        Ok(Some((Arc::new(ThrottledFile::new(file.into(), Arc::clone(runtime.read_throttle()))), len)))
+    }
+
     /// Returns the bounds for a walk. `end` is where the next segment begins, if there is one.
     pub(super) fn bounds(&self, end: Option<Offset>) -> Bounds {
         match (self.rewritten, end) {
@@ -59,6 +72,7 @@ pub(super) struct Listed {
     pub(super) has_copies: bool,
     pub(super) has_start: bool,
     pub(super) has_marks: bool,
+    /// True if more than the last frame may be unsynced.
     pub(super) has_unsynced: bool,
     /// The highest first offset of the segments that were set aside. All offsets before it were in use once.
     pub(super) set_aside_base: Offset,

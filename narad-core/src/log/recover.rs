@@ -28,7 +28,7 @@ use crate::{
     },
     segment::{
         Bounds, DecodedFrame, MAX_RECORDS_PER_BYTE, Place, ReadContext, SparseIndex, Step, Unreadable, Walk,
-        is_plausible,
+        is_plausible, read_frame,
     },
 };
 
@@ -138,23 +138,17 @@ pub(super) struct Survey {
     pub(super) invalid_state_files: u64,
     /// Ranges of offsets lost to damage in the segments read; each was logged.
     pub(super) damages: u64,
-    /// True if earlier opens left copies of the tails they cut off.
-    pub(super) has_copies: bool,
+    /// The other files of the directory. Its segments are taken out.
+    pub(super) listed: Listed,
     /// Empty files with a segment's name between two segments. They must be removed: once retention has deleted the
     /// segments before them, the oldest would look like a segment that was cut short.
     pub(super) overtaken: Vec<PathBuf>,
     /// The offset below which the log was trimmed.
     pub(super) start: Offset,
     pub(super) is_start_damaged: bool,
-    /// See [`Listed::leftovers`].
-    pub(super) leftovers: Vec<PathBuf>,
-    /// See [`Listed::wrongly_indexed`].
-    pub(super) wrongly_indexed: Vec<PathBuf>,
+
     /// True if the log was trimmed or compacted. A process may have died before the names of those files were durable.
     pub(super) has_renamed: bool,
-    pub(super) has_marks: bool,
-    /// True if more than the last frame may be unsynced.
-    pub(super) has_unsynced: bool,
 }
 
 impl Survey {
@@ -187,16 +181,9 @@ pub(super) fn survey(
     mode: OpenMode,
     read_throttle: Option<&Arc<ReadThrottle>>,
 ) -> Result<Survey> {
-    let Listed {
-        segments,
-        leftovers,
-        wrongly_indexed,
-        has_copies,
-        has_start,
-        has_marks,
-        has_unsynced,
-        set_aside_base,
-    } = list(context.disk, dir)?;
+    let mut listed = list(context.disk, dir)?;
+    let segments = std::mem::take(&mut listed.segments);
+    let Listed { has_start, set_aside_base, .. } = listed;
     let has_renamed = has_start || segments.iter().any(|segment| segment.rewritten.is_some());
     let start = if has_start { read_start(context.disk, dir)? } else { Some(Offset::ZERO) };
     if start.is_none() {
@@ -206,18 +193,8 @@ pub(super) fn survey(
         Floors { oldest: start.unwrap_or_default(), next: set_aside_base.max(start.unwrap_or_default()) };
     let found = survey_segments(context, dir, (mode, read_throttle), segments, floors)?;
     let invalid_state_files = found.invalid_state_files + u64::from(start.is_none());
-    Ok(Survey {
-        invalid_state_files,
-        has_copies,
-        start: floors.oldest,
-        is_start_damaged: start.is_none(),
-        leftovers,
-        wrongly_indexed,
-        has_renamed,
-        has_marks,
-        has_unsynced,
-        ..found
-    })
+    let is_start_damaged = start.is_none();
+    Ok(Survey { invalid_state_files, listed, start: floors.oldest, is_start_damaged, has_renamed, ..found })
 }
 
 /// The least that the offsets of a log can be, whatever its segments say.
@@ -484,10 +461,10 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
 
 /// Returns the commit time of a frame's last record, or why it cannot be read.
 fn last_commit_ms(context: ReadContext<'_>, last: &LastFrame) -> Result<Result<i64, Unreadable>> {
-    let mut bytes = vec![0; usize::try_from(last.header.frame_len()).unwrap_or(0)];
-    last.file.read_exact_at(&mut bytes, last.pos).map_err(|error| Error::io("read", &last.path, error))?;
+    let bytes = read_frame(&*last.file, last.pos, &last.header)
+        .map_err(|error| Error::io("read", &last.path, error))?;
     let offset = Offset::new(last.header.end().get().saturating_sub(1)).unwrap_or_default();
-    let frame = DecodedFrame::decode(bytes.into(), context.codecs, context.log);
+    let frame = DecodedFrame::decode(bytes, context.codecs, context.log);
     Ok(frame.and_then(|frame| frame.record(offset)).map(|record| record.committed_at_ms))
 }
 

@@ -36,15 +36,11 @@ impl KnownCodecs {
                 all.extend(codecs);
                 continue;
             }
-            let file: Arc<dyn File> = match disk.open(&segment.path, OpenMode::Read) {
-                Ok(file) => Arc::new(ThrottledFile::new(file.into(), Arc::clone(runtime.read_throttle()))),
-                // Retention has just deleted it, or a pass has rewritten it with the present codec.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(Error::io("open", &segment.path, error)),
-            };
+            // A pass rewrites a segment with the present codec.
+            let Some((file, len)) = segment.open_throttled(runtime)? else { continue };
             let bounds = segment.bounds(end);
             let read = |error| Error::io("read", &segment.path, error);
-            let len = segment.len.min(file.len().map_err(read)?);
+
             let Some(codecs) = stored_codecs(&file, len, segment.base, bounds).map_err(read)? else {
                 return Ok(None);
             };

@@ -25,29 +25,18 @@ pub(crate) fn visit_frames(
     let segments = list_segments(disk, dir)?;
     let mut stored = Vec::new();
     for (index, segment) in segments.iter().enumerate() {
-        let file: Arc<dyn File> = match disk.open(&segment.path, OpenMode::Read) {
-            Ok(file) => Arc::new(ThrottledFile::new(file.into(), Arc::clone(runtime.read_throttle()))),
-            // Retention has just deleted it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(Error::io("open", &segment.path, error)),
-        };
+        let Some((file, len)) = segment.open_throttled(runtime)? else { continue };
         let read = |error| Error::io("read", &segment.path, error);
         let next = segments.get(index + 1);
         let bounds = segment.bounds(next.map(|next| next.base));
-        let len = segment.len.min(file.len().map_err(read)?);
+
         let mut walk = Walk::new(Arc::clone(&file), len, Place { pos: 0, expected: segment.base }, bounds);
-        loop {
-            match walk.step().map_err(read)? {
-                Step::Frame { pos, header } => {
-                    stored.resize(header.stored_len as usize, 0);
-                    file.read_exact_at(&mut stored, pos + HEADER_LEN as u64).map_err(read)?;
-                    each(&header, &stored);
-                    if index + WHOLE_SEGMENTS < segments.len() {
-                        break;
-                    }
-                }
-                Step::Damage { .. } | Step::Misplaced { .. } => {}
-                Step::Torn { .. } | Step::End => break,
+        while let Some((pos, header)) = walk.next_frame().map_err(read)? {
+            stored.resize(header.stored_len as usize, 0);
+            file.read_exact_at(&mut stored, pos + HEADER_LEN as u64).map_err(read)?;
+            each(&header, &stored);
+            if index + WHOLE_SEGMENTS < segments.len() {
+                break;
             }
         }
     }

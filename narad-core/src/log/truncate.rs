@@ -5,6 +5,8 @@
 
 use std::{future::Future, sync::Arc};
 
+use bytes::Bytes;
+
 use super::{
     Inner, Log,
     files::{passed_over_base, segment_base, unfinished_path},
@@ -21,7 +23,7 @@ use crate::{
     },
     error::{Error, Result},
     format::{Batch, FrameHeader, Offset, write_entry},
-    segment::{Bounds, DecodedFrame, Place, Segment, Step, Stored, Walk},
+    segment::{Bounds, DecodedFrame, Place, Segment, Step, Stored, Walk, read_frame},
     sync::{MutexGuard, atomic::Ordering},
 };
 
@@ -142,18 +144,15 @@ impl Inner {
             if segment.base() == from {
                 break (0, Vec::new());
             }
-            match walk.step().map_err(io)? {
-                Step::Frame { pos, header } if header.end() == from => {
-                    break (pos + header.frame_len(), Vec::new());
-                }
-                Step::Frame { pos, header } if header.base >= from => break (pos, Vec::new()),
-                Step::Frame { pos, header } if header.end() > from => {
-                    let mut frame = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
-                    file.read_exact_at(&mut frame, pos).map_err(io)?;
+            match walk.next_frame().map_err(io)? {
+                Some((pos, header)) if header.end() == from => break (pos + header.frame_len(), Vec::new()),
+                Some((pos, header)) if header.base >= from => break (pos, Vec::new()),
+                Some((pos, header)) if header.end() > from => {
+                    let frame = read_frame(&*file, pos, &header).map_err(io)?;
                     break (pos, self.frame_below(from, (&segment, header), frame)?);
                 }
-                Step::Torn { .. } | Step::End => break (len, Vec::new()),
-                Step::Frame { .. } | Step::Damage { .. } | Step::Misplaced { .. } => {}
+                Some(_) => {}
+                None => break (len, Vec::new()),
             }
         };
         Ok(Some(Cut { from, segment, len, rest }))
@@ -164,10 +163,10 @@ impl Inner {
         &self,
         from: Offset,
         (segment, header): (&Segment, FrameHeader),
-        frame: Vec<u8>,
+        frame: Bytes,
     ) -> Result<Vec<u8>> {
         let codecs = self.codecs();
-        let frame = DecodedFrame::decode(frame.into(), &codecs.readable, &self.options.identity);
+        let frame = DecodedFrame::decode(frame, &codecs.readable, &self.options.identity);
         let frame = frame.map_err(|why| why.error(header.base, segment.path()))?;
         let mut raw = Vec::new();
         let mut count = 0;

@@ -20,6 +20,7 @@ use crate::{
     },
     error::{Error, Result},
     format::HEADER_LEN,
+    segment::read_frame,
 };
 
 fn has_replica(disk: &dyn Disk, dir: &Path) -> bool {
@@ -53,7 +54,7 @@ pub(super) fn settle(disk: &dyn Disk, dir: &Path, survey: &Survey) -> Result<boo
     let path = &frame.path;
     let file = open_file(disk, path, OpenMode::ReadWrite)?;
     let written =
-        if survey.has_unsynced { write_all_again(&*file, frame) } else { write_again(&*file, frame) };
+        if survey.listed.has_unsynced { write_all_again(&*file, frame) } else { write_again(&*file, frame) };
     match written {
         // A file system that copies on write needs space for that, and only an open log can free some.
         Err(error) if error.is_disk_full() => {
@@ -62,14 +63,13 @@ pub(super) fn settle(disk: &dyn Disk, dir: &Path, survey: &Survey) -> Result<boo
             file.advise(Access::Uncached);
             Ok(true)
         }
-        written => written.map(|()| survey.has_unsynced),
+        written => written.map(|()| survey.listed.has_unsynced),
     }
 }
 
 fn write_again(file: &dyn File, frame: &LastFrame) -> Result<()> {
     let LastFrame { path, pos, header, .. } = frame;
-    let mut bytes = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
-    file.read_exact_at(&mut bytes, *pos).map_err(|error| Error::io("read", path, error))?;
+    let bytes = read_frame(file, *pos, header).map_err(|error| Error::io("read", path, error))?;
     // The system may have dropped those pages since the survey.
     let is_same = bytes
         .split_first_chunk::<HEADER_LEN>()

@@ -11,6 +11,7 @@ use super::{
     Bounds, DecodedFrame, Place, ReadWindow, SparseIndex, Step, Unreadable, Walk,
     index::Hole,
     marks::Part,
+    read_frame,
     run::{Run, decode_run, frame_at},
     seek::StoredIndex,
 };
@@ -56,6 +57,13 @@ pub(super) struct Nav {
     pub(super) hint: (Offset, u64),
 }
 
+impl Nav {
+    fn unread(base: Offset) -> Self {
+        let index = SparseIndex::new(base);
+        Self { file: None, index, complete: false, stored: StoredIndex::Unread, hint: (base, 0) }
+    }
+}
+
 /// A frame that the writer has encoded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NewFrame {
@@ -86,15 +94,8 @@ pub(crate) struct ReadContext<'a> {
 impl Segment {
     /// Creates a sealed segment of which only the bounds are known. Opens no file.
     pub(crate) fn sealed(base: Offset, path: PathBuf, len: u64, limit: Offset) -> Self {
-        let index = SparseIndex::new(base);
-        let nav = Nav { file: None, index, complete: false, stored: StoredIndex::Unread, hint: (base, 0) };
-        Self {
-            base,
-            path,
-            len: AtomicU64::new(len),
-            limit: AtomicU64::new(limit.get()),
-            nav: Mutex::new(nav),
-        }
+        let nav = Mutex::new(Nav::unread(base));
+        Self { base, path, len: AtomicU64::new(len), limit: AtomicU64::new(limit.get()), nav }
     }
 
     /// Creates the active segment, scanned up to `len`.
@@ -105,10 +106,8 @@ impl Segment {
         index: SparseIndex,
         len: u64,
     ) -> Self {
-        let nav =
-            Nav { file: Some(file), index, complete: true, stored: StoredIndex::Unread, hint: (base, 0) };
-        let limit = AtomicU64::new(Offset::MAX.get());
-        Self { base, path, len: AtomicU64::new(len), limit, nav: Mutex::new(nav) }
+        let nav = Nav { file: Some(file), index, complete: true, ..Nav::unread(base) };
+        Self { nav: Mutex::new(nav), ..Self::sealed(base, path, len, Offset::MAX) }
     }
 
     /// Returns the first offset, according to the file's name.
@@ -187,22 +186,12 @@ impl Segment {
     /// Closes the file descriptor and drops the index of a sealed segment that is rarely read. Returns false if a read
     /// holds the lock.
     pub(crate) fn try_cool(&self) -> bool {
-        let Some(mut nav) = self.nav.try_lock() else { return false };
-        self.reset(&mut nav);
-        true
+        self.nav.try_lock().map(|mut nav| *nav = Nav::unread(self.base)).is_some()
     }
 
     /// Like [`try_cool`](Self::try_cool), but waits for a running read.
     pub(crate) fn cool(&self) {
-        self.reset(&mut self.nav.lock());
-    }
-
-    fn reset(&self, nav: &mut Nav) {
-        nav.file = None;
-        nav.index = SparseIndex::new(self.base);
-        nav.complete = false;
-        nav.stored = StoredIndex::Unread;
-        nav.hint = (self.base, 0);
+        *self.nav.lock() = Nav::unread(self.base);
     }
 
     /// Adds written and verified frames to the index.
@@ -377,9 +366,8 @@ impl Segment {
                     if offset < header.base {
                         return Ok(damaged(offset..header.base));
                     }
-                    let mut bytes = vec![0; usize::try_from(header.frame_len()).unwrap_or(0)];
-                    file.read_exact_at(&mut bytes, pos)?;
-                    return Ok(match DecodedFrame::decode(bytes.into(), context.codecs, context.log) {
+                    let bytes = read_frame(&**file, pos, &header)?;
+                    return Ok(match DecodedFrame::decode(bytes, context.codecs, context.log) {
                         Ok(frame) => Found::Frame(frame),
                         Err(why) => Found::Lost(header.base..header.end(), why),
                     });
@@ -439,11 +427,6 @@ impl Segment {
         if limit == Offset::MAX { self.place().expected } else { limit }
     }
 
-    /// Returns the commit time of the first record, if it can be read.
-    pub(crate) fn first_commit_ms(&self, context: ReadContext<'_>) -> Option<i64> {
-        self.first_commit(context).ok().flatten()
-    }
-
     /// Returns the commit time of the first record, or `None` if no frame has a readable one. Does not leave the file
     /// open if it was closed before.
     ///
@@ -464,17 +447,8 @@ impl Segment {
         }
         let len = len.min(file.len()?);
         let mut walk = Walk::new(Arc::clone(&file), len, start, self.bounds(Offset::ZERO)).decoding(context);
-        let (pos, header) = loop {
-            match walk.step()? {
-                Step::Frame { pos, header, .. } => break (pos, header),
-                Step::Torn { .. } | Step::End => return Ok(None),
-                Step::Damage { .. } | Step::Misplaced { .. } => {}
-            }
-        };
-        let mut bytes =
-            vec![0; usize::try_from(header.frame_len()).map_err(|_| io::ErrorKind::FileTooLarge)?];
-        file.read_exact_at(&mut bytes, pos)?;
-        let frame = DecodedFrame::decode(bytes.into(), context.codecs, context.log).ok();
+        let Some((pos, header)) = walk.next_frame()? else { return Ok(None) };
+        let frame = DecodedFrame::decode(read_frame(&*file, pos, &header)?, context.codecs, context.log).ok();
         Ok(frame.and_then(|frame| frame.entries().next()?.1.committed_at_ms()))
     }
 }

@@ -5,6 +5,8 @@
 
 use std::{io, ops::Range, sync::Arc, vec};
 
+use bytes::Bytes;
+
 use super::{
     ReadContext,
     encode::may_hold_frame,
@@ -15,7 +17,7 @@ use super::{
     window::{WALK_CHUNK, Window},
 };
 use crate::{
-    disk::File,
+    disk::{File, FileExt},
     format::{FrameHeader, HEADER_LEN, Offset, crc32c_append},
 };
 
@@ -137,6 +139,17 @@ impl<'a> Walk<'a> {
             self.rest = Some(self.read_rest()?);
         }
         self.step_through_rest()
+    }
+
+    /// Steps past any damage to the next frame, and returns its position and header. `None` at the end.
+    pub(crate) fn next_frame(&mut self) -> io::Result<Option<(u64, FrameHeader)>> {
+        loop {
+            match self.step()? {
+                Step::Frame { pos, header } => return Ok(Some((pos, header))),
+                Step::Damage { .. } | Step::Misplaced { .. } => {}
+                Step::Torn { .. } | Step::End => return Ok(None),
+            }
+        }
     }
 
     /// Returns true if the frame at `pos` has the expected offsets, and the next frame continues them. If no valid
@@ -262,4 +275,11 @@ impl<'a> Walk<'a> {
         }
         Ok(true)
     }
+}
+
+/// Reads the whole frame that a walk has found at `pos`.
+pub(crate) fn read_frame(file: &dyn File, pos: u64, header: &FrameHeader) -> io::Result<Bytes> {
+    let mut bytes = vec![0; HEADER_LEN + header.stored_len as usize];
+    file.read_exact_at(&mut bytes, pos)?;
+    Ok(bytes.into())
 }

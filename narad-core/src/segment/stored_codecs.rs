@@ -28,20 +28,15 @@ pub(crate) fn stored_codecs(
     let mut codecs = BTreeSet::new();
     let place = follow_headers(file, len, base, bounds, &mut codecs)?;
     let mut walk = Walk::new(Arc::clone(file), len, place, bounds);
-    loop {
-        match walk.step()? {
-            Step::Frame { pos, header } => {
-                let mut head = [0; HEAD_LEN];
-                file.read_full_at(&mut head, pos)?;
-                let Some(codec) = header.codec_number(head.get(HEADER_LEN..).unwrap_or_default()) else {
-                    return Ok(None);
-                };
-                codecs.insert(codec);
-            }
-            Step::Damage { .. } | Step::Misplaced { .. } => {}
-            Step::Torn { .. } | Step::End => return Ok(Some(codecs)),
-        }
+    while let Some((pos, header)) = walk.next_frame()? {
+        let mut head = [0; HEAD_LEN];
+        file.read_full_at(&mut head, pos)?;
+        let Some(codec) = header.codec_number(head.get(HEADER_LEN..).unwrap_or_default()) else {
+            return Ok(None);
+        };
+        codecs.insert(codec);
     }
+    Ok(Some(codecs))
 }
 
 /// Adds the codecs of consecutive frames from the start of the file. Returns where a walk must continue: at the end of
