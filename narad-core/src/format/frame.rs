@@ -109,13 +109,6 @@ impl FrameHeader {
     /// # Errors
     /// The first field that is out of range.
     pub fn decode(bytes: &[u8; HEADER_LEN]) -> Result<Self, HeaderError> {
-        let (header, magic) = Self::decode_ignoring_magic(bytes)?;
-        if magic { Ok(header) } else { Err(HeaderError::Magic) }
-    }
-
-    /// Like [`decode`](Self::decode), and also returns whether the magic was there. The CRC does not cover the magic,
-    /// so a frame with only a damaged magic can still tell where it ends.
-    pub(crate) fn decode_ignoring_magic(bytes: &[u8; HEADER_LEN]) -> Result<(Self, bool), HeaderError> {
         let [m0, m1, flags, c0, c1, c2, c3, rest @ ..] = *bytes;
         let [b0, b1, b2, b3, b4, b5, b6, b7, u0, u1, u2, u3, s0, s1, s2, s3, k0, k1, k2, k3] = rest;
         let count = u32::try_from(i32::from_be_bytes([c0, c1, c2, c3])).ok().filter(|&n| n > 0);
@@ -135,7 +128,7 @@ impl FrameHeader {
             stored_len: length([s0, s1, s2, s3])?,
             crc: u32::from_be_bytes([k0, k1, k2, k3]),
         };
-        Ok((header, [m0, m1] == FRAME_MAGIC))
+        if [m0, m1] == FRAME_MAGIC { Ok(header) } else { Err(HeaderError::Magic) }
     }
 
     /// Encodes the header.

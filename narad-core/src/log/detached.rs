@@ -21,7 +21,7 @@ use crate::{
     format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
     identity::LogIdentity,
     plugin::{Codec, CodecSet, FrameContext},
-    segment::{DecodedFrame, EncodeError, Unreadable, encode_frame},
+    segment::{DecodedFrame, Unreadable, encode_frame},
 };
 
 /// The bytes before the payload.
@@ -30,14 +30,8 @@ const PREFIX: usize = 5;
 /// The result says which codec it needs. It has no checksum.
 pub(super) fn encode_detached(codec: &dyn Codec, log: &LogIdentity, batch: &Batch) -> Result<Vec<u8>> {
     let mut out = Vec::new();
-    let header =
-        encode_frame(codec, &seen(log), Offset::ZERO, batch.len() as u32, batch.as_bytes(), &mut out);
-    let FrameHeader { flags, uncompressed_len, .. } = header.map_err(|error| match error {
-        EncodeError::Failed(error) => error,
-        EncodeError::TooLarge => {
-            Error::RecordTooLarge { bytes: batch.size() as u64, limit: MAX_FRAME_BYTES.into() }
-        }
-    })?;
+    let FrameHeader { flags, uncompressed_len, .. } =
+        encode_frame(codec, &seen(log), Offset::ZERO, batch.len() as u32, batch.as_bytes(), &mut out)?;
     let [a, b, c, d] = uncompressed_len.to_be_bytes();
     out.splice(..HEADER_LEN, [flags, a, b, c, d]);
     Ok(out)

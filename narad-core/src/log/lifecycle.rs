@@ -14,7 +14,7 @@ use super::{
     indexes::remove_index,
     journal::Member,
     notify::{announcements, is_silent},
-    observe::{Recovering, open_span},
+    observe::{findings, open_span, report_open},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
     tail, unsynced,
     view::View,
@@ -92,7 +92,7 @@ impl Inner {
         for _ in 0..survey.damages {
             runtime.metrics().error("storage", "damage");
         }
-        let recovered = Recovering::of(&survey);
+        let recovered = findings(&survey);
         for path in &survey.overtaken {
             _ = disk.remove_file(path).inspect_err(
                 |error| tracing::warn!(path = %path.display(), %error, "could not remove an empty segment"),
@@ -177,7 +177,7 @@ impl Inner {
             tracing::warn!(log = %log.options.identity, %error, "could not start a new segment after a damaged one; the next commit tries again");
         }
         log.replay()?;
-        recovered.report(&log.metrics, &span);
+        report_open(recovered, &log.metrics, &span);
         Ok(log)
     }
 

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     error::Result,
     identity::LogIdentity,
-    metrics::LogMetrics,
+    metrics::{LogMetrics, Recovered},
     trace::{QUICK, int, step},
 };
 
@@ -40,26 +40,19 @@ pub(super) fn record_batch_size(records: usize) {
     Span::current().record("records", int(records));
 }
 
-/// The findings of recovery, reported once the open has succeeded.
-pub(super) struct Recovering {
-    scanned: u64,
-    cut: u64,
-    gaps: u64,
+/// Returns the findings of recovery, before the open acts on them.
+pub(super) fn findings(survey: &Survey) -> Recovered {
+    let (scanned_bytes, cut_bytes) = survey.active.as_ref().map_or((0, 0), |active| {
+        (active.segment.len, if active.is_damaged { 0 } else { active.torn_bytes() })
+    });
+    Recovered { opens: 1, scanned_bytes, cut_bytes, gaps: survey.damages }
 }
 
-impl Recovering {
-    pub(super) fn of(survey: &Survey) -> Self {
-        let (scanned, cut) = survey.active.as_ref().map_or((0, 0), |active| {
-            (active.segment.len, if active.is_damaged { 0 } else { active.torn_bytes() })
-        });
-        Self { scanned, cut, gaps: survey.damages }
-    }
-
-    pub(super) fn report(self, metrics: &LogMetrics, span: &Span) {
-        span.record("bytes_scanned", int(self.scanned)).record("bytes_truncated", int(self.cut));
-        span.record("gaps", int(self.gaps));
-        metrics.opened(self.scanned, self.cut, self.gaps);
-    }
+/// Reports the findings of an open that has succeeded.
+pub(super) fn report_open(found: Recovered, metrics: &LogMetrics, span: &Span) {
+    span.record("bytes_scanned", int(found.scanned_bytes)).record("bytes_truncated", int(found.cut_bytes));
+    span.record("gaps", int(found.gaps));
+    metrics.opened(found);
 }
 
 impl Inner {

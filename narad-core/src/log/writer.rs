@@ -21,7 +21,7 @@ use crate::{
     format::{Batch, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
     identity::LogIdentity,
     plugin::{Codec, Unsynced},
-    segment::{Buffers, EncodeError, NewFrame, Place, Segment, encode_frame, is_written, may_hold_frame},
+    segment::{Buffers, NewFrame, Place, Segment, encode_frame, is_written, may_hold_frame},
 };
 
 /// Empty buffers for [`Writer::unsynced`].
@@ -60,15 +60,8 @@ impl WriteContext<'_> {
         raw: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<FrameHeader> {
-        encode_frame(self.codec, self.log, base, count, raw, out).map_err(|error| match error {
-            EncodeError::Failed(error) => error,
-            EncodeError::TooLarge => too_large(raw),
-        })
+        encode_frame(self.codec, self.log, base, count, raw, out)
     }
-}
-
-fn too_large(raw: &[u8]) -> Error {
-    Error::RecordTooLarge { bytes: raw.len() as u64 + HEADER_LEN as u64, limit: MAX_FRAME_BYTES.into() }
 }
 
 /// Writes frames to the active segment, and tracks which of them are synced and committed.
@@ -194,8 +187,7 @@ impl Writer {
                 self.end += header.frame_len();
                 Ok(())
             }
-            Err(EncodeError::Failed(error)) => Err(error),
-            Err(EncodeError::TooLarge) if count > 1 => {
+            Err(Error::RecordTooLarge { .. }) if count > 1 => {
                 let mut base = base;
                 for (count, half) in Batch::runs_of(raw, raw.len() / 2) {
                     self.encode_run(base, count, half, context)?;
@@ -203,7 +195,7 @@ impl Writer {
                 }
                 Ok(())
             }
-            Err(EncodeError::TooLarge) => Err(too_large(raw)),
+            Err(error) => Err(error),
         }
     }
 

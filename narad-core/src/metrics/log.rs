@@ -19,10 +19,7 @@ pub struct LogMetrics {
     fsync: Histogram,
     flush: Histogram,
     flushed_bytes: AtomicU64,
-    opens: AtomicU64,
-    scanned_bytes: AtomicU64,
-    cut_bytes: AtomicU64,
-    gaps: AtomicU64,
+    recovered: Mutex<Recovered>,
     deleted: Mutex<BTreeMap<&'static str, Deleted>>,
     /// Boxed, because most logs are never compacted.
     compaction: Mutex<Option<Box<CompactionStats>>>,
@@ -63,10 +60,7 @@ impl LogMetrics {
             fsync: Histogram::new(WAIT_BOUNDS),
             flush: Histogram::new(WAIT_BOUNDS),
             flushed_bytes: AtomicU64::new(0),
-            opens: AtomicU64::new(0),
-            scanned_bytes: AtomicU64::new(0),
-            cut_bytes: AtomicU64::new(0),
-            gaps: AtomicU64::new(0),
+            recovered: Mutex::default(),
             deleted: Mutex::default(),
             compaction: Mutex::default(),
         }
@@ -95,13 +89,7 @@ impl LogMetrics {
     /// Returns the log's recovery statistics. While the log is closed and `opens` does not change, its files do not
     /// change either.
     pub fn recovered(&self) -> Recovered {
-        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        Recovered {
-            opens: self.opens.load(Ordering::Acquire),
-            scanned_bytes: load(&self.scanned_bytes),
-            cut_bytes: load(&self.cut_bytes),
-            gaps: load(&self.gaps),
-        }
+        *self.recovered.lock()
     }
 
     /// Returns what retention deleted, by reason.
@@ -127,11 +115,12 @@ impl LogMetrics {
         self.flushed_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn opened(&self, scanned: u64, cut: u64, gaps: u64) {
-        self.scanned_bytes.fetch_add(scanned, Ordering::Relaxed);
-        self.cut_bytes.fetch_add(cut, Ordering::Relaxed);
-        self.gaps.fetch_add(gaps, Ordering::Relaxed);
-        self.opens.fetch_add(1, Ordering::Release);
+    pub(crate) fn opened(&self, found: Recovered) {
+        let mut sum = self.recovered.lock();
+        sum.opens += found.opens;
+        sum.scanned_bytes += found.scanned_bytes;
+        sum.cut_bytes += found.cut_bytes;
+        sum.gaps += found.gaps;
     }
 
     pub(crate) fn deleted(&self, reason: &'static str, bytes: u64, messages: u64) {

@@ -18,21 +18,7 @@ use super::{
 use crate::format::CodecNumber;
 
 /// Returns an `Arc<P>` of the entry's kind `P`.
-type Build = Box<dyn Fn(Value, &PluginContext<'_>) -> Result<Box<dyn Any>, BuildError> + Send + Sync>;
-
-enum BuildError {
-    Config(String),
-    Plugin(PluginError),
-}
-
-impl BuildError {
-    fn of(self, kind: PluginKind, name: String) -> RegistryError {
-        match self {
-            Self::Config(reason) => RegistryError::Config { kind, name, reason },
-            Self::Plugin(source) => RegistryError::Build { kind, name, source },
-        }
-    }
-}
+type Build = Box<dyn Fn(Value, &PluginContext<'_>) -> Result<Box<dyn Any>, RegistryError> + Send + Sync>;
 
 struct Entry {
     build: Build,
@@ -162,7 +148,7 @@ impl Registry {
             let known = self.0.keys().filter(|(other, _)| *other == kind).map(|(_, name)| name.clone());
             return Err(RegistryError::Unknown { kind, name: key.1, known: known.collect() });
         };
-        self.call(entry, &key.1, config, context).map_err(|error| error.of(kind, key.1))
+        self.call(entry, &key.1, config, context)
     }
 
     /// Builds every codec that needs no configuration, so that a log can read what any of them wrote. Use
@@ -184,10 +170,7 @@ impl Registry {
                     name: name.clone(),
                     source: error.into(),
                 })?,
-                Err(error) => {
-                    let reason = error.of(*kind, name.clone());
-                    set.insert_stand_in(Arc::new(Unbuilt::new(number, name, reason)));
-                }
+                Err(reason) => set.insert_stand_in(Arc::new(Unbuilt::new(number, name, reason))),
             }
         }
         Ok(set)
@@ -221,9 +204,13 @@ impl Registry {
             let (first, second) = (other.origin.to_string(), origin.to_string());
             return Err(RegistryError::Duplicate { kind, what: format!("\"{}\"", key.1), first, second });
         }
-        let build: Build = Box::new(move |config, context| match build(typed(config)?, context) {
-            Ok(plugin) => Ok(Box::new(plugin)),
-            Err(error) => Err(BuildError::Plugin(error)),
+        let own_name = key.1.clone();
+        let build: Build = Box::new(move |config, context| {
+            let name = || own_name.clone();
+            let config =
+                typed(config).map_err(|reason| RegistryError::Config { kind, name: name(), reason })?;
+            let built = build(config, context);
+            Ok(Box::new(built.map_err(|source| RegistryError::Build { kind, name: name(), source })?))
         });
         self.0.insert(key, Entry { build, schema: schemars::schema_for!(C), origin, number });
         Ok(())
@@ -236,12 +223,14 @@ impl Registry {
         name: &str,
         config: Map<String, Value>,
         context: &PluginContext<'_>,
-    ) -> Result<Arc<P>, BuildError> {
+    ) -> Result<Arc<P>, RegistryError> {
+        let failed =
+            |why: &str| RegistryError::Build { kind: P::KIND, name: name.to_owned(), source: why.into() };
         let (config, context) = (Value::Object(config), context.for_plugin(name, self));
         let built = catch_unwind(AssertUnwindSafe(|| (entry.build)(config, &context)))
-            .unwrap_or_else(|_| Err(BuildError::Plugin("its constructor panicked".into())))?;
+            .unwrap_or_else(|_| Err(failed("its constructor panicked")))?;
         let plugin = built.downcast::<Arc<P>>();
-        plugin.map(|plugin| *plugin).map_err(|_| BuildError::Plugin("it is of another kind".into()))
+        plugin.map(|plugin| *plugin).map_err(|_| failed("it is of another kind"))
     }
 }
 
@@ -261,12 +250,12 @@ fn name_and_config(spec: &Value) -> Option<(String, Map<String, Value>)> {
 }
 
 /// Reads a plugin's configuration. The error names the key that does not fit: a bare "expected u32" says little.
-fn typed<C: DeserializeOwned>(config: Value) -> Result<C, BuildError> {
+fn typed<C: DeserializeOwned>(config: Value) -> Result<C, String> {
     serde_path_to_error::deserialize(config).map_err(|error| {
         let (path, reason) = (error.path().clone(), error.inner());
         // An error of the configuration as a whole, such as a missing key, has no path.
         let whole = path.iter().len() == 0;
-        BuildError::Config(if whole { reason.to_string() } else { format!("{path}: {reason}") })
+        if whole { reason.to_string() } else { format!("{path}: {reason}") }
     })
 }
 

@@ -11,8 +11,8 @@ use super::{evidence::has_plausible_count, plain::Plain};
 use crate::{
     error::Error,
     format::{
-        FrameHeader, Gap, HEADER_LEN, Offset, Record, RecordError, RecordRef, SparseEntries, StoredCodec,
-        crc32c_append, header_crc, read_extended_codec, record_starts, sparse_entries,
+        CodecNumber, FrameHeader, Gap, HEADER_LEN, Offset, Record, RecordError, RecordRef, SparseEntries,
+        StoredCodec, crc32c_append, header_crc, read_extended_codec, record_starts, sparse_entries,
     },
     identity::LogIdentity,
     plugin::{Codec, CodecSet, FrameContext, MissingResource},
@@ -28,7 +28,7 @@ pub(crate) enum Unreadable {
     /// Compaction has removed the records below this offset.
     Removed(Offset),
     /// No registered codec has this number.
-    UnknownCodec(crate::format::CodecNumber),
+    UnknownCodec(CodecNumber),
     /// The codec with that name lacks something that it needs for this frame.
     MissingResource(Arc<str>, Arc<MissingResource>),
 }
@@ -84,13 +84,17 @@ impl DecodedFrame {
     /// Parses the uncompressed payload of a frame.
     pub(crate) fn new(base: Offset, count: u32, raw: Bytes) -> Result<Self, Unreadable> {
         let records = record_starts(&raw, count).map_err(Unreadable::Corrupt)?;
-        Ok(Self { base, held: raw.len(), raw, records, covered: Box::default(), pos: None })
+        Ok(Self::with_records(base, raw, records))
+    }
+
+    fn with_records(base: Offset, raw: Bytes, records: Vec<(u32, u32)>) -> Self {
+        Self { base, held: raw.len(), raw, records, covered: Box::default(), pos: None }
     }
 
     /// Like [`new`](Self::new), for the bytes of a batch, which are valid.
     pub(crate) fn of_batch(base: Offset, count: u32, raw: Bytes) -> Self {
         let records = record_starts(&raw, count).unwrap_or_default();
-        Self { base, held: raw.len(), raw, records, covered: Box::default(), pos: None }
+        Self::with_records(base, raw, records)
     }
 
     /// Returns its records as they are laid out in a frame.
@@ -105,14 +109,7 @@ impl DecodedFrame {
         }
         let SparseEntries { places, covered } =
             sparse_entries(&raw, header.count).map_err(Unreadable::Corrupt)?;
-        Ok(Self {
-            base: header.base,
-            held: raw.len(),
-            raw,
-            records: places,
-            covered: covered.into(),
-            pos: None,
-        })
+        Ok(Self { covered: covered.into(), ..Self::with_records(header.base, raw, places) })
     }
 
     /// Checks the CRC of a frame (header and stored payload, as read) and decodes it.
@@ -188,7 +185,7 @@ impl DecodedFrame {
         let moved = rest.iter().map(|&(start, len)| (start - first, len));
         let records: Vec<_> = moved.take_while(|record| end(record) <= bytes).collect();
         let raw = Bytes::copy_from_slice(self.raw.get(first as usize..)?.get(..end(records.last()?))?);
-        Some(Self { base: from, held: raw.len(), raw, records, covered: Box::default(), pos: None })
+        Some(Self::with_records(from, raw, records))
     }
 
     pub(super) fn is_sparse(&self) -> bool {
@@ -297,14 +294,7 @@ impl Joined {
         if raw.len() < raw.capacity() / 2 {
             raw.shrink_to_fit();
         }
-        DecodedFrame {
-            base,
-            held: raw.capacity(),
-            raw: raw.into(),
-            records,
-            covered: Box::default(),
-            pos: None,
-        }
+        DecodedFrame { held: raw.capacity(), ..DecodedFrame::with_records(base, raw.into(), records) }
     }
 }
 
@@ -360,12 +350,8 @@ pub(super) fn undo<'a>(
 
 /// Returns the number under which a frame or a record with reserved bits is reported: its flags, moved out of the range
 /// of real codecs.
-fn reserved(flags: u8) -> crate::format::CodecNumber {
+fn reserved(flags: u8) -> CodecNumber {
     const NOT_A_CODEC: u32 = u32::MAX - 0xFF;
-    crate::format::CodecNumber::new(NOT_A_CODEC | u32::from(flags)).unwrap_or(RESERVED_FALLBACK)
+    CodecNumber::new(NOT_A_CODEC | u32::from(flags))
+        .unwrap_or(const { CodecNumber::new(u32::MAX).expect("only 7 is no codec number") })
 }
-
-const RESERVED_FALLBACK: crate::format::CodecNumber = match crate::format::CodecNumber::new(u32::MAX) {
-    Some(number) => number,
-    None => unreachable!(),
-};

@@ -14,17 +14,11 @@ use crate::{
     plugin::{Codec, FrameContext, PluginError},
 };
 
-/// Why a frame could not be encoded.
-#[derive(Debug)]
-pub(crate) enum EncodeError {
-    /// The codec's output is too large for one frame: the caller must split the records.
-    TooLarge,
-    /// The codec failed.
-    Failed(Error),
-}
-
 /// Appends the frame of `count` records to `out` and returns its header. `raw` holds the records as laid out in a
 /// frame.
+///
+/// # Errors
+/// `RecordTooLarge` if they do not fit into one frame, `Plugin` if the codec fails. Nothing is appended then.
 pub(crate) fn encode_frame(
     codec: &dyn Codec,
     log: &LogIdentity,
@@ -32,51 +26,43 @@ pub(crate) fn encode_frame(
     count: u32,
     raw: &[u8],
     out: &mut Vec<u8>,
-) -> Result<FrameHeader, EncodeError> {
-    let start = out.len();
-    let encoded = encode_at(start, codec, log, base, count, raw, out);
-    if encoded.is_err() {
-        out.truncate(start);
-    }
-    encoded
-}
-
-fn encode_at(
-    start: usize,
-    codec: &dyn Codec,
-    log: &LogIdentity,
-    base: Offset,
-    count: u32,
-    raw: &[u8],
-    out: &mut Vec<u8>,
-) -> Result<FrameHeader, EncodeError> {
+) -> Result<FrameHeader> {
+    let too_large =
+        || Error::RecordTooLarge { bytes: (raw.len() + HEADER_LEN) as u64, limit: MAX_FRAME_BYTES.into() };
+    let bounded =
+        |len: usize| u32::try_from(len).ok().filter(|&len| len <= MAX_FRAME_BYTES).ok_or_else(too_large);
     let uncompressed_len = bounded(raw.len())?;
-    let context = FrameContext::new(log, base, count, uncompressed_len);
+    let start = out.len();
     out.extend_from_slice(&[0; HEADER_LEN]);
-    write_extended_codec(codec.number(), out);
-    let before = out.len();
-    let failed = |source: PluginError| {
-        EncodeError::Failed(Error::Plugin {
-            plugin: codec.name().to_owned(),
-            operation: "encode",
-            source: source.into(),
-        })
-    };
-    match catch_unwind(AssertUnwindSafe(|| codec.encode(&context, raw, out))) {
-        Ok(Ok(())) if out.len() > before => {}
-        Ok(Ok(())) => return Err(failed("it produced no bytes".into())),
-        Ok(Err(error)) => return Err(failed(error)),
-        Err(_) => return Err(failed("it panicked".into())),
-    }
-    let stored_len = bounded(out.len() - start - HEADER_LEN)?;
+    let stored_len = append_payload(codec, &FrameContext::new(log, base, count, uncompressed_len), raw, out)
+        .and_then(|()| bounded(out.len() - start - HEADER_LEN))
+        .inspect_err(|_| out.truncate(start))?;
     let mut header =
         FrameHeader { flags: codec.number().header_id(), count, base, uncompressed_len, stored_len, crc: 0 };
-    let stored = out.get(start + HEADER_LEN..).unwrap_or_default();
-    header.crc = header.crc_with(stored);
-    if let Some(room) = out.get_mut(start..).and_then(|frame| frame.first_chunk_mut::<HEADER_LEN>()) {
+    if let Some((room, stored)) =
+        out.get_mut(start..).and_then(|frame| frame.split_first_chunk_mut::<HEADER_LEN>())
+    {
+        header.crc = header.crc_with(stored);
         *room = header.encode();
     }
     Ok(header)
+}
+
+fn append_payload(
+    codec: &dyn Codec,
+    context: &FrameContext<'_>,
+    raw: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    write_extended_codec(codec.number(), out);
+    let before = out.len();
+    let source: PluginError = match catch_unwind(AssertUnwindSafe(|| codec.encode(context, raw, out))) {
+        Ok(Ok(())) if out.len() > before => return Ok(()),
+        Ok(Ok(())) => "it produced no bytes".into(),
+        Ok(Err(error)) => error,
+        Err(_) => "it panicked".into(),
+    };
+    Err(Error::Plugin { plugin: codec.name().to_owned(), operation: "encode", source: source.into() })
 }
 
 /// Sets the flag [`SPARSE`] in `frame`, the bytes that were just encoded with `header`. Returns the new header.
@@ -98,8 +84,4 @@ pub(crate) fn may_hold_frame(stored: &[u8]) -> bool {
         let header = stored.get(at..).and_then(<[u8]>::first_chunk).map(FrameHeader::decode);
         header.is_none_or(|header| header.is_ok())
     })
-}
-
-fn bounded(len: usize) -> Result<u32, EncodeError> {
-    u32::try_from(len).ok().filter(|&len| len <= MAX_FRAME_BYTES).ok_or(EncodeError::TooLarge)
 }

@@ -7,7 +7,7 @@ use narad_core::{
     Result,
     format::{Batch, CodecNumber, Offset, Record},
     internal::{
-        JournalEntry, journal_entries,
+        journal_entries,
         testkit::{CallKind, Failure, Fault},
     },
     log::{Journal, JournalOptions, Log, LogOptions},
@@ -128,7 +128,7 @@ impl Rig {
         let commits = self.in_files("journal");
         let entries = commits.iter().flat_map(|commit| journal_entries(commit).unwrap());
         let counts = entries.map(|entry| match entry {
-            JournalEntry::Records { log, count, .. } if &*log.name == name => count,
+            (log, Some(records)) if &*log.name == name => records.count,
             _ => 0,
         });
         counts.sum()

@@ -7,7 +7,7 @@ use foldhash::HashMap;
 use super::{
     Journal, Member, Shared,
     cycle::BOOKKEEPING,
-    entry::{self, Entry},
+    entry::{Entry, journal_entries},
     tail::Tail,
 };
 use crate::{
@@ -71,7 +71,7 @@ pub(super) fn visit(
         for record in read.records.iter().take_while(|record| record.offset < end) {
             let unknown =
                 |reason: &str| Error::Unusable { path: journal.dir.clone(), reason: reason.to_owned() };
-            for (log, entry) in entry::entries(record).map_err(unknown)? {
+            for (log, entry) in journal_entries(record).map_err(unknown)? {
                 each(record.offset, log, entry)?;
             }
         }

@@ -15,38 +15,23 @@ const RESET: u8 = 3;
 /// The bytes of an entry besides the name of its log and its records.
 pub(super) const OVERHEAD: usize = 1 + 2 + 1 + 8 + 4 + 8 + 4 + 8 + 4;
 
-/// What a journal says about a log.
+/// The records of an entry, which were committed together.
 #[derive(Debug, Clone)]
-pub enum JournalEntry {
-    /// The log's earlier entries are void.
-    Reset(LogIdentity),
-    /// Records that were committed together.
-    Records {
-        /// Their log.
-        log: LogIdentity,
-        /// The offset of the first.
-        first: Offset,
-        /// How many there are.
-        count: u32,
-        /// Their commit time, in Unix milliseconds.
-        committed_at_ms: i64,
-        /// True if the log's codec has encoded them.
-        is_encrypted: bool,
-        /// The records. Unless they are encrypted, they are laid out as in a frame.
-        stored: Bytes,
-    },
-}
-
-/// The records of an entry.
-#[derive(Debug, Clone)]
-pub(super) struct Entry<B = Bytes> {
-    pub(super) first: Offset,
-    pub(super) count: u32,
+pub struct Entry<B = Bytes> {
+    /// The offset of the first.
+    pub first: Offset,
+    /// How many there are.
+    pub count: u32,
     /// Encrypted records get this time when they are decoded. The others have their own.
     pub(super) committed_at_ms: i64,
-    pub(super) is_encrypted: bool,
-    pub(super) stored: B,
+    /// True if the log's codec has encoded them.
+    pub is_encrypted: bool,
+    /// The records. Unless they are encrypted, they are laid out as in a frame.
+    pub stored: B,
 }
+
+/// What a journal says about a log. `None` stands for a reset: the log's earlier entries are void.
+pub type JournalEntry = (LogIdentity, Option<Entry>);
 
 impl<B: AsRef<[u8]>> Entry<B> {
     pub(super) fn end(&self) -> Offset {
@@ -80,7 +65,7 @@ fn write_head(kind: u8, log: &LogIdentity, out: &mut Vec<u8>) {
 }
 
 /// Reads the next entry. A reset has no records.
-fn read(rest: &mut Bytes) -> Option<(LogIdentity, Option<Entry>)> {
+fn read(rest: &mut Bytes) -> Option<JournalEntry> {
     let take = |rest: &mut Bytes, len: usize| (len <= rest.len()).then(|| rest.split_to(len));
     let kind = rest.try_get_u8().ok().filter(|kind| (PLAIN..=RESET).contains(kind))?;
     let len = rest.try_get_u16().ok()?;
@@ -99,28 +84,17 @@ fn read(rest: &mut Bytes) -> Option<(LogIdentity, Option<Entry>)> {
     Some((log, Some(Entry { first, count, committed_at_ms, is_encrypted: kind == ENCRYPTED, stored })))
 }
 
-/// Returns the entries in a record of a journal, each with its log. `None` stands for a reset.
-pub(super) fn entries(record: &Record) -> Result<Vec<(LogIdentity, Option<Entry>)>, &'static str> {
+/// Returns the entries in a record of a journal.
+///
+/// # Errors
+/// The record has an entry that this version does not know.
+pub fn journal_entries(record: &Record) -> Result<Vec<JournalEntry>, &'static str> {
     let mut rest = record.payload.clone();
     let mut entries = Vec::new();
     while !rest.is_empty() {
         entries.push(read(&mut rest).ok_or("an entry of the journal has a newer format")?);
     }
     Ok(entries)
-}
-
-/// Returns the entries in a record of a journal.
-///
-/// # Errors
-/// The record has an entry that this version does not know.
-pub fn journal_entries(record: &Record) -> Result<Vec<JournalEntry>, &'static str> {
-    let shown = |(log, entry)| match entry {
-        None => JournalEntry::Reset(log),
-        Some(Entry { first, count, committed_at_ms, is_encrypted, stored }) => {
-            JournalEntry::Records { log, first, count, committed_at_ms, is_encrypted, stored }
-        }
-    };
-    Ok(entries(record)?.into_iter().map(shown).collect())
 }
 
 impl Entry {

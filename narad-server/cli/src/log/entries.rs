@@ -1,7 +1,7 @@
 //! The line that `narad log dump` prints for an entry of a journal.
 
 use narad_core::{
-    identity::{LogIdentity, PartitionId},
+    identity::PartitionId,
     internal::{JournalEntry, records},
 };
 use serde::Serialize;
@@ -38,25 +38,19 @@ enum Content<'a> {
 
 impl<'a> Entry<'a> {
     /// Returns `None` if the entry's records cannot be read.
-    pub(super) fn new(commit: u64, entry: &'a JournalEntry, with_payloads: bool) -> Option<Self> {
-        let (log, content): (&LogIdentity, _) = match entry {
-            JournalEntry::Reset(log) => (log, Content::Reset { reset: true }),
-            JournalEntry::Records { log, first, count, is_encrypted, stored, .. } => {
+    pub(super) fn new(commit: u64, (log, entry): &'a JournalEntry, with_payloads: bool) -> Option<Self> {
+        let content = match entry {
+            None => Content::Reset { reset: true },
+            Some(entry) => {
+                let first = entry.first.get();
                 let mut messages = Vec::new();
-                if !is_encrypted {
-                    for (offset, record) in (first.get()..).zip(records(stored)) {
+                if !entry.is_encrypted {
+                    for (offset, record) in (first..).zip(records(&entry.stored)) {
                         messages.push(Message::new(offset, record.ok()?.parts(), with_payloads));
                     }
                 }
-                (
-                    log,
-                    Content::Records {
-                        first: first.get(),
-                        count: *count,
-                        encrypted: *is_encrypted,
-                        records: messages,
-                    },
-                )
+                let encrypted = entry.is_encrypted;
+                Content::Records { first, count: entry.count, encrypted, records: messages }
             }
         };
         let id = log.incarnation.map(|id| id.to_string());
