@@ -56,7 +56,7 @@ struct Common {
 impl Runtime {
     /// Creates a runtime with threads of its own.
     pub fn new(options: RuntimeOptions) -> Self {
-        let pool = Pool::new(options.workers, options.on_worker_start);
+        let pool = Pool::new("narad-io", options.workers, options.on_worker_start);
         Self::build(options, Some(pool))
     }
 

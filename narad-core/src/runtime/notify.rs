@@ -8,31 +8,20 @@ use std::{
     sync::Arc,
 };
 
+use super::{pool::Pool, shares::Label};
 use crate::{
     format::Offset,
     identity::LogIdentity,
     plugin::{WakeNotifier, WakeReason},
-    sync::{Condvar, Mutex, thread},
+    sync::Mutex,
 };
 
 /// Calls notifiers one after another.
 #[derive(Debug)]
 pub(crate) struct Notifications {
-    shared: Arc<Shared>,
-    threaded: bool,
-}
-
-#[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    queue: VecDeque<Call>,
-    started: bool,
-    ended: bool,
+    /// It has one worker. Each of its jobs makes the oldest call that waits.
+    pool: Option<Pool>,
+    waiting: Arc<Mutex<VecDeque<Call>>>,
 }
 
 #[derive(Debug)]
@@ -46,7 +35,7 @@ struct Call {
 impl Notifications {
     /// Uses a thread of its own, or calls notifiers in the announcing thread if `threaded` is false.
     pub(crate) fn new(threaded: bool) -> Self {
-        Self { shared: Arc::default(), threaded }
+        Self { pool: threaded.then(|| Pool::new("narad-notify", 1, || ())), waiting: Arc::default() }
     }
 
     /// Calls `notifier`. If an identical notification is still queued, this one is merged into it.
@@ -57,47 +46,23 @@ impl Notifications {
         reason: WakeReason,
         high_watermark: Option<Offset>,
     ) {
-        if !self.threaded || notifier.is_prompt() {
+        let Some(pool) = self.pool.as_ref().filter(|_| !notifier.is_prompt()) else {
             return call(notifier, log, reason, high_watermark);
-        }
-        let call = Call { notifier: Arc::clone(notifier), log: log.clone(), reason, high_watermark };
-        let mut state = self.shared.state.lock();
-        if let Some(waiting) = state.queue.iter_mut().find(|waiting| waiting.same_as(&call)) {
-            waiting.high_watermark = waiting.high_watermark.max(high_watermark);
+        };
+        let new = Call { notifier: Arc::clone(notifier), log: log.clone(), reason, high_watermark };
+        let mut waiting = self.waiting.lock();
+        if let Some(same) = waiting.iter_mut().find(|other| other.same_as(&new)) {
+            same.high_watermark = same.high_watermark.max(high_watermark);
             return;
         }
-        state.queue.push_back(call);
-        if !state.started {
-            let shared = Arc::clone(&self.shared);
-            state.started =
-                thread::Builder::new().name("narad-notify".into()).spawn(move || shared.run()).is_ok();
-        }
-        drop(state);
-        self.shared.changed.notify_one();
-    }
-}
-
-impl Drop for Notifications {
-    fn drop(&mut self) {
-        self.shared.state.lock().ended = true;
-        self.shared.changed.notify_one();
-    }
-}
-
-impl Shared {
-    fn run(&self) {
-        let mut state = self.state.lock();
-        loop {
-            if let Some(call) = state.queue.pop_front() {
-                drop(state);
-                self::call(&call.notifier, &call.log, call.reason, call.high_watermark);
-                state = self.state.lock();
-            } else if state.ended {
-                return;
-            } else {
-                self.changed.wait(&mut state);
-            }
-        }
+        waiting.push_back(new);
+        drop(waiting);
+        let waiting = Arc::clone(&self.waiting);
+        let job = move || {
+            let Some(next) = waiting.lock().pop_front() else { return };
+            call(&next.notifier, &next.log, next.reason, next.high_watermark);
+        };
+        pool.spawn(Label { name: Arc::clone(&log.name), scan: None }, Box::new(job));
     }
 }
 

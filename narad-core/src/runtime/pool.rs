@@ -1,4 +1,4 @@
-//! The workers for blocking file I/O.
+//! A pool of workers, for blocking file I/O or for notifiers.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -20,6 +20,7 @@ pub(crate) struct Pool {
 
 struct Shared {
     state: Mutex<State>,
+    name: &'static str,
     threads: usize,
     keep_alive: Duration,
     on_start: fn(),
@@ -41,15 +42,15 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Pool {
-    /// Creates a pool of at most `threads` threads. Each calls `on_start` first.
-    pub(crate) fn new(threads: usize, on_start: fn()) -> Self {
-        Self::keeping_alive(threads, KEEP_ALIVE, on_start)
+    /// Creates a pool of at most `threads` threads, whose names begin with `name`. Each calls `on_start` first.
+    pub(crate) fn new(name: &'static str, threads: usize, on_start: fn()) -> Self {
+        Self::keeping_alive(name, threads, KEEP_ALIVE, on_start)
     }
 
-    fn keeping_alive(threads: usize, keep_alive: Duration, on_start: fn()) -> Self {
+    fn keeping_alive(name: &'static str, threads: usize, keep_alive: Duration, on_start: fn()) -> Self {
         let threads = threads.max(1);
         let state = State { jobs: Shares::of(threads), started: 0, idle: Vec::new(), ended: false };
-        Self { shared: Arc::new(Shared { state: Mutex::new(state), threads, keep_alive, on_start }) }
+        Self { shared: Arc::new(Shared { state: Mutex::new(state), name, threads, keep_alive, on_start }) }
     }
 
     /// Queues a job. Jobs with equal labels start in the order in which they were queued.
@@ -79,7 +80,7 @@ impl Shared {
             worker.notify_one();
         } else if state.started < self.threads {
             let shared = Arc::clone(self);
-            let name = format!("narad-io-{}", state.started);
+            let name = format!("{}-{}", self.name, state.started);
             if thread::Builder::new().name(name).spawn(move || shared.work()).is_ok() {
                 state.started += 1;
             } else if state.started == 0 {
@@ -153,7 +154,7 @@ mod tests {
 
     #[test]
     fn two_jobs_that_waited_for_the_same_one_get_a_worker_each() {
-        let pool = Pool::new(2, || ());
+        let pool = Pool::new("test", 2, || ());
         let scan = |name| Label { scan: Some(Scan::Open), ..group(name) };
         let ((release, held), (second, first), (done, finished)) =
             (mpsc::channel(), mpsc::channel(), mpsc::channel());
@@ -168,7 +169,7 @@ mod tests {
 
     #[test]
     fn one_group_cannot_take_every_worker() {
-        let pool = Pool::new(4, || ());
+        let pool = Pool::new("test", 4, || ());
         let (release, gate) = mpsc::channel::<()>();
         let gate = Arc::new(Mutex::new(gate));
         for _ in 0..8 {
@@ -185,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_job_does_not_wait_for_a_worker_that_was_woken_for_another() {
-        let pool = Pool::new(2, || ());
+        let pool = Pool::new("test", 2, || ());
         for round in 0..200 {
             let (done, finished) = mpsc::channel();
             // One worker is idle again, or about to be. If the first job gets it, that job blocks until the second one
@@ -205,7 +206,7 @@ mod tests {
 
     #[test]
     fn idle_workers_end_but_for_one_and_no_job_is_missed_meanwhile() {
-        let pool = Pool::keeping_alive(3, Duration::from_micros(50), || ());
+        let pool = Pool::keeping_alive("test", 3, Duration::from_micros(50), || ());
         let (done, finished) = mpsc::channel();
         for _ in 0..1000 {
             let all_run = Arc::new(std::sync::Barrier::new(3));
@@ -225,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_panic_takes_no_worker_with_it() {
-        let pool = Pool::new(1, || ());
+        let pool = Pool::new("test", 1, || ());
         pool.spawn(group("g"), Box::new(|| panic!("on purpose")));
         let (done, finished) = mpsc::channel();
         pool.spawn(group("g"), Box::new(move || done.send(()).unwrap()));

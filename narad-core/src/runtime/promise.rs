@@ -12,16 +12,11 @@ use crate::sync::Mutex;
 
 /// The receiving end.
 #[derive(Debug)]
-pub(crate) struct Promise<T>(Arc<Shared<T>>);
+pub(crate) struct Promise<T>(Arc<Mutex<State<T>>>);
 
 /// The delivering end. If it is dropped without a value, the receiving end gets `None`.
 #[derive(Debug)]
-pub(crate) struct Deliver<T>(Arc<Shared<T>>);
-
-#[derive(Debug)]
-struct Shared<T> {
-    state: Mutex<State<T>>,
-}
+pub(crate) struct Deliver<T>(Arc<Mutex<State<T>>>);
 
 #[derive(Debug)]
 struct State<T> {
@@ -33,7 +28,7 @@ struct State<T> {
 /// Creates both ends.
 pub(crate) fn promise<T>() -> (Deliver<T>, Promise<T>) {
     let state = State { value: None, done: false, waker: None };
-    let shared = Arc::new(Shared { state: Mutex::new(state) });
+    let shared = Arc::new(Mutex::new(state));
     (Deliver(Arc::clone(&shared)), Promise(shared))
 }
 
@@ -50,7 +45,7 @@ impl<T> Deliver<T> {
 
     fn finish(&self, value: Option<T>) {
         let waker = {
-            let mut state = self.0.state.lock();
+            let mut state = self.0.lock();
             if state.done {
                 return;
             }
@@ -76,7 +71,7 @@ impl<T> Future for Promise<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut state = self.0.state.lock();
+        let mut state = self.0.lock();
         if state.done {
             return Poll::Ready(state.value.take());
         }
