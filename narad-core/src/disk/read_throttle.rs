@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Access, File, FileId};
+use super::{Access, File};
 use crate::sync::{Condvar, Mutex};
 
 /// Bytes read at a time during fast commits. A commit waits for at most one read.
@@ -153,14 +153,6 @@ impl File for ThrottledFile {
 
     fn len(&self) -> io::Result<u64> {
         self.file.len()
-    }
-
-    fn id(&self) -> io::Result<Option<FileId>> {
-        self.file.id()
-    }
-
-    fn is_unlinked(&self) -> io::Result<bool> {
-        self.file.is_unlinked()
     }
 }
 

@@ -24,7 +24,7 @@ const LIMIT_BYTES: u64 = 64 << 20;
 /// The buffer, and whether the log accepts records.
 #[derive(Debug)]
 pub(super) struct Buffer {
-    gate: Gate,
+    pub(super) gate: Gate,
     batch: Batch,
     next: Offset,
     /// Monotonic time of the oldest append in it.
@@ -89,16 +89,6 @@ impl Buffer {
             Gate::Poisoned(error) => Err(error.clone()),
             Gate::Closed => Err(Error::Closed),
         }
-    }
-
-    /// Returns the state of the gate for new records.
-    pub(super) fn gate(&self) -> &Gate {
-        &self.gate
-    }
-
-    /// Opens or closes the gate for new records.
-    pub(super) fn set_gate(&mut self, gate: Gate) {
-        self.gate = gate;
     }
 
     /// The offset of the next record.

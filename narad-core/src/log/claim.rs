@@ -42,7 +42,7 @@ impl Drop for Claim {
         }
         // If a write is in progress, the lock lasts until its worker drops the log.
         if let Some(_writer) = self.log.writer.try_lock() {
-            self.log.buffer.lock().set_gate(Gate::Closed);
+            self.log.buffer.lock().gate = Gate::Closed;
             self.log.dir_lock.lock().take();
         }
     }

@@ -332,8 +332,8 @@ impl Inner {
         let mut buffer = self.buffer.lock();
         let end = self.stored_end();
         buffer.discard(end, end);
-        if !matches!(buffer.gate(), Gate::Closed) {
-            buffer.set_gate(Gate::Poisoned(error.clone()));
+        if !matches!(buffer.gate, Gate::Closed) {
+            buffer.gate = Gate::Poisoned(error.clone());
         }
         error
     }

@@ -315,7 +315,33 @@ impl Log {
 
     /// Statistics of the log. Touches no file.
     pub fn stats(&self) -> LogStats {
-        self.0.stats()
+        let log = &*self.0;
+        let (next, poisoned) = {
+            let buffer = log.buffer.lock();
+            let poisoned = match &buffer.gate {
+                Gate::Poisoned(error) => Some(error.clone()),
+                Gate::Open | Gate::Closed => None,
+            };
+            (buffer.next().max(log.high_watermark()), poisoned)
+        };
+        let tail = log.member.as_ref().map(|member| member.tail.records.lock());
+        let (tail_bytes, tail_ms) = tail.map_or((0, None), |tail| (tail.bytes() as u64, tail.first_ms()));
+        let view = log.view.read();
+        let oldest_segment_ms = view.segments.front().and_then(|entry| match entry.times {
+            Times::Known { first, .. } => Some(first),
+            Times::File(modified) => Some(modified),
+            Times::Active => log.writer.try_lock()?.active.as_ref()?.first_write_ms,
+        });
+        LogStats {
+            segments: view.segments.len(),
+            oldest: view.oldest(),
+            next,
+            high_watermark: log.high_watermark(),
+            bytes: view.segments.iter().map(|entry| entry.segment.len()).sum::<u64>() + tail_bytes,
+            oldest_segment_ms: oldest_segment_ms.or(tail_ms),
+            poisoned,
+            lost_at_open: log.lost_at_open,
+        }
     }
 
     /// Subscribes to the next notification that records may be deliverable. Subscribe before the last check for data,
@@ -369,7 +395,7 @@ impl Log {
 
     /// Returns true if an fsync failed. The log then accepts no records until it is reopened.
     pub fn is_poisoned(&self) -> bool {
-        matches!(self.0.buffer.lock().gate(), Gate::Poisoned(_))
+        matches!(self.0.buffer.lock().gate, Gate::Poisoned(_))
     }
 
     /// How long the running commit or flush has taken, or `None` if there is none. Use it to detect a hung disk.
@@ -380,24 +406,6 @@ impl Log {
     /// Returns true if the log was closed.
     pub fn is_closed(&self) -> bool {
         self.0.is_closed()
-    }
-
-    /// Durably frees the space (at most 1 MiB) that was preallocated after the frames of a busy log, unless the log
-    /// is in use. The store calls it for idle logs. Costs an fsync if there is such space. A crash during this call
-    /// loses no record.
-    pub fn release_space(&self) {
-        self.0.release_space();
-    }
-
-    /// Closes every file descriptor of a log that is idle and clean: nothing is appended, unsynced or uncommitted, no
-    /// commit is running, and the log is not poisoned. Returns true if the log now holds none but its lock. A read in progress keeps
-    /// its own. Also frees the memory kept for the next frames. Never waits.
-    ///
-    /// Nothing else changes. The next write or read opens its file again, so it can fail for lack of a descriptor
-    /// ([`Error::is_out_of_descriptors`]). Nothing is lost then, and a retry may succeed. If the active segment is
-    /// missing or its length has changed, commits fail with `Unusable` and do not touch the file.
-    pub fn release_files(&self) -> bool {
-        self.0.release_files()
     }
 
     /// Writes and syncs everything appended, writes the exact high watermark, and closes every file. Runs between two
@@ -439,35 +447,6 @@ impl Inner {
             segment_bytes: self.segment_bytes(),
             now: self.runtime.clock().monotonic(),
             now_ms: self.runtime.clock().unix_ms(),
-        }
-    }
-
-    fn stats(&self) -> LogStats {
-        let (next, poisoned) = {
-            let buffer = self.buffer.lock();
-            let poisoned = match buffer.gate() {
-                Gate::Poisoned(error) => Some(error.clone()),
-                Gate::Open | Gate::Closed => None,
-            };
-            (buffer.next().max(self.high_watermark()), poisoned)
-        };
-        let tail = self.member.as_ref().map(|member| member.tail.records.lock());
-        let (tail_bytes, tail_ms) = tail.map_or((0, None), |tail| (tail.bytes() as u64, tail.first_ms()));
-        let view = self.view.read();
-        let oldest_segment_ms = view.segments.front().and_then(|entry| match entry.times {
-            Times::Known { first, .. } => Some(first),
-            Times::File(modified) => Some(modified),
-            Times::Active => self.writer.try_lock()?.active.as_ref()?.first_write_ms,
-        });
-        LogStats {
-            segments: view.segments.len(),
-            oldest: view.oldest(),
-            next,
-            high_watermark: self.high_watermark(),
-            bytes: view.segments.iter().map(|entry| entry.segment.len()).sum::<u64>() + tail_bytes,
-            oldest_segment_ms: oldest_segment_ms.or(tail_ms),
-            poisoned,
-            lost_at_open: self.lost_at_open,
         }
     }
 }

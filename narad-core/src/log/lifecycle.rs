@@ -197,7 +197,7 @@ impl Inner {
     /// the log accepts records again.
     pub(super) fn reopen(&self) -> Result<()> {
         let mut writer = self.writer.lock();
-        match self.buffer.lock().gate() {
+        match self.buffer.lock().gate {
             Gate::Open => return Ok(()),
             Gate::Closed => return Err(Error::Closed),
             Gate::Poisoned(_) => {}
@@ -226,7 +226,7 @@ impl Inner {
         *writer = fresh;
         let mut buffer = self.buffer.lock();
         buffer.discard(next, boundary);
-        buffer.set_gate(Gate::Open);
+        buffer.gate = Gate::Open;
         tracing::info!(log = %self.options.identity, %boundary, "the log was reopened and takes records again");
         Ok(())
     }
@@ -248,7 +248,7 @@ impl Inner {
             _ = self.reopen();
         }
         let mut writer = self.writer.lock();
-        if matches!(self.buffer.lock().gate(), Gate::Closed) {
+        if matches!(self.buffer.lock().gate, Gate::Closed) {
             return Ok(());
         }
         let closed = match self.leave_journal(&mut writer) {
@@ -277,7 +277,7 @@ impl Inner {
 
     /// Closes the log without touching a file.
     pub(super) fn shut(&self, mut writer: MutexGuard<'_, Writer>) {
-        self.buffer.lock().set_gate(Gate::Closed);
+        self.buffer.lock().gate = Gate::Closed;
         writer.active = None;
         {
             let mut view = self.view.write();
@@ -306,7 +306,7 @@ impl Inner {
                 return Ok(());
             }
             let drained = buffer.drain(&mut [])?;
-            buffer.set_gate(Gate::Closed);
+            buffer.gate = Gate::Closed;
             drained
         };
         let written = match self.write_last(writer, drained) {

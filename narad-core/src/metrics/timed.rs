@@ -1,6 +1,7 @@
 //! Wrappers around plugins. They time and count each call by the plugin's name, and change nothing else.
 //!
-//! The calls that no log makes, such as `maintain`, are counted where they are made.
+//! They forward only the calls that a log makes. The others, such as `maintain`, go to the plugin as it was given, and
+//! are counted where they are made.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,8 +13,7 @@ use crate::{
     identity::LogIdentity,
     plugin::{
         Codec, CodecSet, CommitWait, FrameContext, NextCommit, PluginError, RetentionDecision,
-        RetentionPolicy, RetentionView, Sample, SyncDecision, SyncPolicy, Synced, Unsynced, WakeNotifier,
-        WakeReason,
+        RetentionPolicy, RetentionView, SyncDecision, SyncPolicy, Synced, Unsynced, WakeNotifier, WakeReason,
     },
 };
 
@@ -94,26 +94,6 @@ impl Codec for TimedCodec {
     fn encrypts(&self) -> bool {
         self.inner.encrypts()
     }
-
-    fn check_keys(&self, frames: &dyn crate::plugin::StoredFrames) -> Result<(), PluginError> {
-        self.inner.check_keys(frames)
-    }
-
-    fn renew_files(&self) -> Result<(), PluginError> {
-        self.inner.renew_files()
-    }
-
-    fn decrypt_file(&self, log: &LogIdentity, name: &str, stored: &[u8]) -> Option<Vec<u8>> {
-        self.inner.decrypt_file(log, name, stored)
-    }
-
-    fn wants_sample(&self) -> bool {
-        self.inner.wants_sample()
-    }
-
-    fn maintain(&self, sample: &Sample<'_>) -> Result<(), PluginError> {
-        self.inner.maintain(sample)
-    }
 }
 
 #[derive(Debug)]
@@ -130,10 +110,6 @@ impl RetentionPolicy for TimedRetention {
 
     fn roll_age(&self) -> Option<Duration> {
         self.roll_age.time(|| self.inner.roll_age())
-    }
-
-    fn roll_bytes(&self, partitions: u32) -> Option<u64> {
-        self.inner.roll_bytes(partitions)
     }
 
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {

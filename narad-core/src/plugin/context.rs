@@ -1,6 +1,6 @@
 //! `PluginContext`: what a plugin's constructor is given.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use serde_json::Value;
 
@@ -42,7 +42,7 @@ pub const MAX_NESTING: u8 = 8;
 /// registry.retention(narad_core::origin!(), "not", build)?;
 /// # Ok::<(), narad_core::plugin::RegistryError>(())
 /// ```
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct PluginContext<'a> {
     /// The log that the plugin serves. For a plugin that serves a whole topic, this is partition 0. For a wake notifier
@@ -56,16 +56,6 @@ pub struct PluginContext<'a> {
     is_from_outside: bool,
     /// True if the plugin is being built for another codec's set of readable codecs.
     to_be_readable: bool,
-}
-
-impl fmt::Debug for PluginContext<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PluginContext")
-            .field("log", &self.log)
-            .field("dir", &self.dir)
-            .field("depth", &self.depth)
-            .finish_non_exhaustive()
-    }
 }
 
 impl PluginContext<'static> {

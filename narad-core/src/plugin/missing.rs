@@ -1,6 +1,6 @@
 //! The error of a codec that cannot decode a frame yet, because something outside of the frame is missing.
 
-use std::{error::Error, fmt};
+use std::error::Error;
 
 use super::PluginError;
 
@@ -27,7 +27,8 @@ use super::PluginError;
 /// assert!(error.is::<MissingResource>());
 /// assert_eq!(error.to_string(), "the frame needs key 2");
 /// ```
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
 pub struct MissingResource(PluginError);
 
 impl MissingResource {
@@ -39,17 +40,5 @@ impl MissingResource {
     /// Returns what is missing, as the codec's own error.
     pub fn what(&self) -> &(dyn Error + Send + Sync + 'static) {
         &*self.0
-    }
-}
-
-impl fmt::Display for MissingResource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
-impl Error for MissingResource {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.0.source()
     }
 }

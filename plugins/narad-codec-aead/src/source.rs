@@ -2,6 +2,7 @@
 
 use std::{
     env, fs, io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -124,10 +125,7 @@ impl KeyRing {
     }
 }
 
-#[cfg(unix)]
 fn check_mode(path: &Path, metadata: &fs::Metadata) -> Result<(), KeyError> {
-    use std::os::unix::fs::MetadataExt;
-
     let mode = metadata.mode() & 0o7777;
     let group_may_read = metadata.uid() == 0 || metadata.gid() == rustix::process::getegid().as_raw();
     let forbidden = if group_may_read { 0o037 } else { 0o077 };
@@ -138,9 +136,4 @@ fn check_mode(path: &Path, metadata: &fs::Metadata) -> Result<(), KeyError> {
         "key file {} is open to other users (mode {mode:04o}): chmod 600 it, or mount it with the mode 0440",
         path.display()
     )))
-}
-
-#[cfg(not(unix))]
-fn check_mode(_: &Path, _: &fs::Metadata) -> Result<(), KeyError> {
-    Ok(())
 }

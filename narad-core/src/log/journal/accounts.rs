@@ -258,11 +258,11 @@ impl Shared {
 
     /// Stops all work for a journal whose handles are gone, as a crash would.
     pub(super) fn let_go(&self) {
-        self.log.buffer.lock().set_gate(Gate::Closed);
+        self.log.buffer.lock().gate = Gate::Closed;
         self.stop();
         let logs: Vec<_> =
             self.accounts.lock().0.values_mut().flat_map(|account| account.log.take()).collect();
-        logs.iter().for_each(|log| log.buffer.lock().set_gate(Gate::Closed));
+        logs.iter().for_each(|log| log.buffer.lock().gate = Gate::Closed);
     }
 }
 
