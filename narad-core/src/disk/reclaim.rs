@@ -164,113 +164,70 @@ impl Shared {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
     use super::*;
+    use crate::testkit::{CallKind, Fault, Gate, SimDisk};
 
-    /// An unlinked test file that records each length it is set to.
-    #[derive(Debug)]
-    struct Nameless {
-        lens: Mutex<Vec<u64>>,
-        /// Receives those lengths when the file is closed.
-        closed: std::sync::mpsc::Sender<Vec<u64>>,
-        is_named: bool,
-        /// While this is true, a step does not end.
-        hangs: Arc<AtomicBool>,
+    /// Returns a disk with a file of 10 MiB, which is then unlinked, and `count` handles of it.
+    fn unlinked(count: usize) -> (SimDisk, Vec<Doomed>) {
+        let disk = SimDisk::new(1);
+        disk.plant("/file", vec![0_u8; 10 << 20]);
+        let handles = (0..count).map(|_| Doomed::open(&disk, "/file".as_ref())).collect();
+        disk.remove_file("/file".as_ref()).unwrap();
+        (disk, handles)
     }
 
-    impl Drop for Nameless {
-        fn drop(&mut self) {
-            _ = self.closed.send(std::mem::take(&mut self.lens.lock()));
-        }
+    /// Returns the lengths that files were set to, in MiB.
+    fn steps(disk: &SimDisk) -> Vec<u64> {
+        disk.calls()
+            .iter()
+            .filter(|call| call.kind == CallKind::SetLen)
+            .map(|call| call.bytes >> 20)
+            .collect()
     }
-
-    impl File for Nameless {
-        fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
-            Err(io::ErrorKind::Unsupported.into())
-        }
-
-        fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
-            Err(io::ErrorKind::Unsupported.into())
-        }
-
-        fn sync_data(&self) -> io::Result<()> {
-            Ok(())
-        }
-
-        fn set_len(&self, len: u64) -> io::Result<()> {
-            while self.hangs.load(Relaxed) {
-                thread::yield_now();
-            }
-            self.lens.lock().push(len);
-            Ok(())
-        }
-
-        fn len(&self) -> io::Result<u64> {
-            Ok(self.lens.lock().last().copied().unwrap_or(10 << 20))
-        }
-
-        fn is_unlinked(&self) -> io::Result<bool> {
-            Ok(!self.is_named)
-        }
-    }
-
-    fn nameless(closed: &std::sync::mpsc::Sender<Vec<u64>>) -> Box<Nameless> {
-        let closed = closed.clone();
-        Box::new(Nameless { lens: Mutex::default(), closed, is_named: false, hangs: Arc::default() })
-    }
-
-    const SOON: Duration = Duration::from_secs(60);
 
     #[test]
     fn steps_are_small_beside_commits_and_larger_without() {
-        let (closed, files) = std::sync::mpsc::channel();
         let read_throttle = Arc::new(ReadThrottle::default());
-        let reclaimer = Reclaimer::new(true, Arc::clone(&read_throttle));
-        reclaimer.reclaim(Doomed(Some(nameless(&closed))));
-        assert_eq!(files.recv_timeout(SOON).unwrap(), [6 << 20, 2 << 20, 0]);
-        let commit = read_throttle.commit();
-        reclaimer.reclaim(Doomed(Some(nameless(&closed))));
-        assert_eq!(
-            files.recv_timeout(SOON).unwrap(),
-            (0..10).rev().map(|mib| mib << 20).collect::<Vec<u64>>()
-        );
-        drop(commit);
+        let reclaimer = Reclaimer::new(false, Arc::clone(&read_throttle));
+        let free = || {
+            let (disk, mut handles) = unlinked(1);
+            reclaimer.reclaim(handles.remove(0));
+            steps(&disk)
+        };
+
+        assert_eq!(free(), [6, 2, 0]);
+        let _commit = read_throttle.commit();
+        assert_eq!(free(), [9, 8, 7, 6, 5, 4, 3, 2, 1, 0]);
     }
 
     #[test]
     fn a_file_that_still_has_a_name_is_only_closed() {
-        let (closed, files) = std::sync::mpsc::channel();
-        let reclaimer = Reclaimer::new(true, Arc::default());
-        let mut named = nameless(&closed);
-        named.is_named = true;
-        reclaimer.reclaim(Doomed(Some(named)));
-        assert_eq!(files.recv_timeout(SOON).unwrap(), [0; 0]);
+        let disk = SimDisk::new(1);
+        disk.plant("/file", vec![0_u8; 10 << 20]);
+
+        Reclaimer::new(false, Arc::default()).reclaim(Doomed::open(&disk, "/file".as_ref()));
+
+        assert_eq!((disk.count(CallKind::Open), disk.count(CallKind::SetLen), disk.open_files()), (1, 0, 0));
     }
 
     #[test]
     fn those_that_wait_are_bounded_and_closed_when_descriptors_are_wanted() {
-        let (closed, files) = std::sync::mpsc::channel();
+        let (disk, mut handles) = unlinked(MAX_WAITING + 2);
+        let gate = Gate::new();
+        disk.inject(Fault::hold(CallKind::SetLen, &gate).onwards());
         let reclaimer = Reclaimer::new(true, Arc::default());
         let holder = reclaimer.holder();
         assert!(!holder.close_unneeded(), "nothing to give");
-        let (first, ended) = std::sync::mpsc::channel();
-        let slow = nameless(&first);
-        let hangs = Arc::clone(&slow.hangs);
-        hangs.store(true, Relaxed);
-        reclaimer.reclaim(Doomed(Some(slow)));
-        while !reclaimer.shared.state.lock().waiting.is_empty() {
-            thread::yield_now();
-        }
-        for _ in 0..MAX_WAITING {
-            reclaimer.reclaim(Doomed(Some(nameless(&closed))));
-        }
-        assert!(files.try_recv().is_err(), "all of them wait");
-        reclaimer.reclaim(Doomed(Some(nameless(&closed))));
-        assert_eq!(files.try_recv().unwrap(), [0; 0], "one too many goes at once");
+        reclaimer.reclaim(handles.remove(0));
+        gate.wait_for(1);
+
+        handles.into_iter().for_each(|doomed| reclaimer.reclaim(doomed));
+
+        assert_eq!(disk.open_files(), MAX_WAITING + 1, "one too many goes at once");
         assert!(holder.close_unneeded());
-        assert_eq!(files.try_iter().count(), MAX_WAITING);
-        hangs.store(false, Relaxed);
-        assert_eq!(ended.recv_timeout(SOON).unwrap().last(), Some(&0), "the one under way goes on");
+        assert_eq!(disk.open_files(), 1);
+        gate.open();
+        gate.wait_for(3);
+        assert_eq!(steps(&disk), [6, 2, 0], "the one under way goes on");
     }
 }
