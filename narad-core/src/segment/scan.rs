@@ -14,7 +14,7 @@ use super::{
     pages::Pages,
     reading::{self, Bounds, FileFrame, Reading},
     trial::TrialDecoder,
-    window::{WALK_CHUNK, Window},
+    window::{ReadWindow, WALK_CHUNK},
 };
 use crate::{
     disk::{File, FileExt},
@@ -69,7 +69,8 @@ pub(crate) struct Place {
 /// A walk through a segment file.
 #[derive(Debug)]
 pub(crate) struct Walk<'a> {
-    window: Window,
+    file: Arc<dyn File>,
+    window: ReadWindow,
     len: u64,
     place: Place,
     bounds: Bounds,
@@ -95,8 +96,8 @@ struct Rest {
 impl<'a> Walk<'a> {
     /// Creates a walk from `place` through the first `len` bytes of `file`.
     pub(crate) fn new(file: Arc<dyn File>, len: u64, place: Place, bounds: Bounds) -> Self {
-        let window = Window::new(file, len, WALK_CHUNK);
-        Self { window, len, place, bounds, context: None, ahead: None, rest: None }
+        let window = ReadWindow::over(&file, WALK_CHUNK);
+        Self { file, window, len, place, bounds, context: None, ahead: None, rest: None }
     }
 
     /// Makes the walk decode compressed frames after damage if their headers may be wrong.
@@ -174,7 +175,7 @@ impl<'a> Walk<'a> {
     /// Returns true if neither the payload of the frame at `pos` nor the high watermark gives reason to doubt its
     /// header.
     fn can_be_last(&mut self, pos: u64, header: &FrameHeader) -> io::Result<bool> {
-        let payload = self.window.get(pos + HEADER_LEN as u64, header.stored_len as usize)?;
+        let payload = self.window.look(self.len, pos + HEADER_LEN as u64, header.stored_len as usize)?;
         if !header.is_uncompressed() {
             let committed = self.bounds.committed;
             return Ok(!may_hold_frame(payload) && (committed == Offset::ZERO || committed == header.end()));
@@ -202,7 +203,7 @@ impl<'a> Walk<'a> {
         let end = start + frame.header.frame_len();
         if let Some(open) = rest.frames.as_mut_slice().first_mut().filter(|open| open.stretch.count > 1) {
             // The header was valid a moment ago.
-            let header = self.window.get(end, HEADER_LEN)?.first_chunk().map(FrameHeader::decode);
+            let header = self.window.look(self.len, end, HEADER_LEN)?.first_chunk().map(FrameHeader::decode);
             let header = header.and_then(Result::ok).ok_or(io::ErrorKind::InvalidData)?;
             open.stretch.first = Intact { at: frame.end(), header };
             open.stretch.count -= 1;
@@ -234,7 +235,7 @@ impl<'a> Walk<'a> {
     fn read_rest(&mut self) -> io::Result<Rest> {
         let start = self.place.pos;
         let len = usize::try_from(self.len - start).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        let bytes = Pages::new(Arc::clone(self.window.file()), start, len);
+        let bytes = Pages::new(Arc::clone(&self.file), start, len);
         let trial = self.context.map(|context| TrialDecoder::new(context, len));
         let Reading { frames, hides_frames } = reading::read(&bytes, self.place.expected, self.bounds, trial);
         // If the file ends before its length, a read fails: the missing bytes must not count as damage.
@@ -244,7 +245,7 @@ impl<'a> Walk<'a> {
 
     /// Returns the header of the frame at `pos`, if its CRC is valid.
     fn valid_frame(&mut self, pos: u64) -> io::Result<Option<FrameHeader>> {
-        let Some(bytes) = self.window.get(pos, HEADER_LEN)?.first_chunk() else { return Ok(None) };
+        let Some(bytes) = self.window.look(self.len, pos, HEADER_LEN)?.first_chunk() else { return Ok(None) };
         let Ok(header) = FrameHeader::decode(bytes) else { return Ok(None) };
         let (start, end) = (pos + HEADER_LEN as u64, pos + header.frame_len());
         if end > self.len {
@@ -252,7 +253,7 @@ impl<'a> Walk<'a> {
         }
         let (mut crc, mut at) = (header.crc_of_fields(), start);
         while at < end {
-            let chunk = self.window.some(at, usize::try_from(end - at).unwrap_or(usize::MAX))?;
+            let chunk = self.window.some(self.len, at, usize::try_from(end - at).unwrap_or(usize::MAX))?;
             if chunk.is_empty() {
                 return Ok(None);
             }
@@ -266,7 +267,8 @@ impl<'a> Walk<'a> {
     fn is_zero_from(&mut self, pos: u64) -> io::Result<bool> {
         let mut at = pos;
         while at < self.len {
-            let chunk = self.window.some(at, usize::try_from(self.len - at).unwrap_or(usize::MAX))?;
+            let chunk =
+                self.window.some(self.len, at, usize::try_from(self.len - at).unwrap_or(usize::MAX))?;
             // The file ended early; `read_rest` reports that as an error.
             if chunk.is_empty() || !without_zeros(chunk).is_empty() {
                 return Ok(false);

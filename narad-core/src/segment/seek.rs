@@ -88,8 +88,7 @@ impl Segment {
         place: Place,
         context: ReadContext<'_>,
     ) -> io::Result<Option<i64>> {
-        let mut window = ReadWindow::new(READ_CHUNK);
-        window.turn_to(file);
+        let mut window = ReadWindow::over(file, READ_CHUNK);
         Ok(match self.run_from(place, None, place.expected, context, &mut window)? {
             Some(Run { found: Found::Frame(frame), .. }) => {
                 frame.entries().next().and_then(|(_, first)| first.committed_at_ms())

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 use super::{
     reading::Bounds,
     scan::{Place, Step, Walk},
-    window::{READ_CHUNK, Window},
+    window::{READ_CHUNK, ReadWindow},
 };
 use crate::{
     disk::{File, FileExt},
@@ -48,11 +48,11 @@ fn follow_headers(
     bounds: Bounds,
     codecs: &mut BTreeSet<CodecNumber>,
 ) -> io::Result<Place> {
-    let mut window = Window::new(Arc::clone(file), len, READ_CHUNK);
+    let mut window = ReadWindow::over(file, READ_CHUNK);
     let mut place = Place { pos: 0, expected: base };
     let mut last: Option<(Place, CodecNumber)> = None;
     while place.pos < len {
-        let head = window.get(place.pos, HEAD_LEN)?;
+        let head = window.look(len, place.pos, HEAD_LEN)?;
         let header = head.first_chunk().and_then(|bytes| FrameHeader::decode(bytes).ok());
         let header = header.filter(|header| {
             header.base == place.expected

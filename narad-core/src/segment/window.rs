@@ -1,6 +1,6 @@
 //! A reused buffer over a file, so that one read serves many small frames.
 
-use std::{io, sync::Arc};
+use std::{io, ops::Range, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 
@@ -15,69 +15,6 @@ pub(crate) const WALK_CHUNK: usize = 256 << 10;
 pub(crate) const READ_CHUNK: usize = 16 << 10;
 /// Larger frames are read separately, once their header is known.
 const LARGEST_CHUNK: usize = 4 << 20;
-
-/// A view of a file that keeps the bytes it read last.
-#[derive(Debug)]
-pub(crate) struct Window {
-    file: Arc<dyn File>,
-    start: u64,
-    buf: Vec<u8>,
-    chunk: usize,
-    /// The position at which reading stops, because later bytes may still change.
-    limit: u64,
-}
-
-impl Window {
-    /// Creates a window over the first `limit` bytes that reads at least `chunk` bytes at a time.
-    pub(crate) fn new(file: Arc<dyn File>, limit: u64, chunk: usize) -> Self {
-        Self { file, start: 0, buf: Vec::new(), chunk, limit }
-    }
-
-    /// The file.
-    pub(super) fn file(&self) -> &Arc<dyn File> {
-        &self.file
-    }
-
-    /// Returns the `len` bytes at `pos`, or fewer if the file or the view ends.
-    #[inline]
-    pub(crate) fn get(&mut self, pos: u64, len: usize) -> io::Result<&[u8]> {
-        let left = usize::try_from(self.limit.saturating_sub(pos)).unwrap_or(usize::MAX);
-        let len = len.min(left);
-        if !self.holds(pos, len) {
-            self.fill(pos, len.max(self.chunk).min(left))?;
-        }
-        let from = usize::try_from(pos - self.start).unwrap_or(usize::MAX).min(self.buf.len());
-        let to = from.saturating_add(len).min(self.buf.len());
-        Ok(self.buf.get(from..to).unwrap_or_default())
-    }
-
-    /// Returns some bytes at `pos`, at most `most`. Uses buffered bytes if there are any, and reads otherwise. Empty at
-    /// the end of the file or the view.
-    #[inline]
-    pub(super) fn some(&mut self, pos: u64, most: usize) -> io::Result<&[u8]> {
-        let end = self.start + self.buf.len() as u64;
-        let here = if pos >= self.start { end.saturating_sub(pos) } else { 0 };
-        let len = match usize::try_from(here) {
-            Ok(0) | Err(_) => self.chunk,
-            Ok(here) => here,
-        };
-        self.get(pos, len.min(most))
-    }
-
-    #[cold]
-    fn fill(&mut self, pos: u64, len: usize) -> io::Result<()> {
-        self.buf.resize(len, 0);
-        let filled = self.file.read_full_at(&mut self.buf, pos)?;
-        self.buf.truncate(filled);
-        self.start = pos;
-        Ok(())
-    }
-
-    fn holds(&self, pos: u64, len: usize) -> bool {
-        let end = self.start + self.buf.len() as u64;
-        pos >= self.start && pos.checked_add(len as u64).is_some_and(|wanted| wanted <= end)
-    }
-}
 
 /// Limits on which frames a read may join.
 #[derive(Debug, Clone, Copy)]
@@ -104,6 +41,11 @@ impl ReadWindow {
     /// Creates a window that reads at least `chunk` bytes at a time.
     pub(crate) fn new(chunk: usize) -> Self {
         Self { file: None, start: 0, bytes: Bytes::new(), chunk, joining: None }
+    }
+
+    /// Creates a window over `file`.
+    pub(super) fn over(file: &Arc<dyn File>, chunk: usize) -> Self {
+        Self { file: Some(Arc::clone(file)), ..Self::new(chunk) }
     }
 
     /// Creates a window for a consumer that reads sequentially: later frames are read together with the first one.
@@ -134,30 +76,59 @@ impl ReadWindow {
 
     /// Returns the `len` bytes at `pos`, if all of them are buffered.
     pub(super) fn here(&self, pos: u64, len: usize) -> Option<Bytes> {
-        let from = usize::try_from(pos.checked_sub(self.start)?).ok()?;
-        let range = from..from.checked_add(len)?;
-        (range.end <= self.bytes.len()).then(|| self.bytes.slice(range))
+        self.find(pos, len).map(|range| self.bytes.slice(range))
     }
 
     /// Returns the `len` bytes at `pos`, or fewer at the end of the file or at `limit`. Nothing from `limit` on is
     /// read, because it may still change.
     pub(super) fn get(&mut self, limit: u64, pos: u64, len: usize) -> io::Result<Bytes> {
+        let range = self.load(limit, pos, len)?;
+        Ok(self.bytes.slice(range))
+    }
+
+    /// Like [`get`](Self::get), and cheaper, because it only lends the bytes.
+    #[inline]
+    pub(super) fn look(&mut self, limit: u64, pos: u64, len: usize) -> io::Result<&[u8]> {
+        let range = self.load(limit, pos, len)?;
+        Ok(self.bytes.get(range).unwrap_or_default())
+    }
+
+    /// Lends some bytes at `pos`, at most `most`. Uses buffered bytes if there are any, and reads otherwise.
+    #[inline]
+    pub(super) fn some(&mut self, limit: u64, pos: u64, most: usize) -> io::Result<&[u8]> {
+        let len = self.find(pos, 1).map_or(self.chunk, |first| self.bytes.len() - first.start);
+        self.look(limit, pos, len.min(most))
+    }
+
+    /// Returns where the buffer has the `len` bytes at `pos`, if it has them all.
+    #[inline]
+    fn find(&self, pos: u64, len: usize) -> Option<Range<usize>> {
+        let from = usize::try_from(pos.checked_sub(self.start)?).ok()?;
+        let range = from..from.checked_add(len)?;
+        (range.end <= self.bytes.len()).then_some(range)
+    }
+
+    /// Like [`find`](Self::find), and reads the bytes if they are not there.
+    #[inline]
+    fn load(&mut self, limit: u64, pos: u64, len: usize) -> io::Result<Range<usize>> {
         let left = usize::try_from(limit.saturating_sub(pos)).unwrap_or(usize::MAX);
         let len = len.min(left);
-        if let Some(bytes) = self.here(pos, len) {
-            return Ok(bytes);
+        if let Some(range) = self.find(pos, len) {
+            return Ok(range);
         }
-        let Some(file) = &self.file else { return Ok(Bytes::new()) };
-        let wanted = len.max(self.chunk).min(left);
+        self.fill(pos, len.max(self.chunk).min(left))?;
+        Ok(0..len.min(self.bytes.len()))
+    }
+
+    fn fill(&mut self, pos: u64, len: usize) -> io::Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
         // Reuse the buffer unless a reader still shares it.
-        let mut buf = match std::mem::take(&mut self.bytes).try_into_mut() {
-            Ok(buf) => buf,
-            Err(_) => BytesMut::zeroed(wanted),
-        };
-        buf.resize(wanted, 0);
+        let mut buf =
+            std::mem::take(&mut self.bytes).try_into_mut().unwrap_or_else(|_| BytesMut::zeroed(len));
+        buf.resize(len, 0);
         let filled = file.read_full_at(&mut buf, pos)?;
         buf.truncate(filled);
         (self.start, self.bytes) = (pos, buf.freeze());
-        Ok(self.bytes.slice(..len.min(filled)))
+        Ok(())
     }
 }
