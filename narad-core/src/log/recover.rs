@@ -45,20 +45,12 @@ pub(super) struct ActiveSurvey {
     pub(super) place: Place,
     /// The bounds that the walk used.
     pub(super) bounds: Bounds,
-    /// What is damaged. `survey` logs it.
-    damages: Vec<Damage>,
+    /// The number of damaged regions; each was logged.
+    damages: u64,
     /// True if a crash does not explain the damage. The segment then stays as it is and takes no more frames.
     pub(super) is_damaged: bool,
     /// What follows the last valid frame.
     tail: Tail,
-}
-
-/// A damaged region of a segment.
-#[derive(Debug)]
-struct Damage {
-    pos: u64,
-    /// The offsets lost with it. Empty at the end of a segment, where they are not known.
-    lost: Range<Offset>,
 }
 
 /// What follows the last valid frame of a segment.
@@ -76,18 +68,6 @@ impl ActiveSurvey {
     /// Bytes after the last valid frame.
     pub(super) fn tail_bytes(&self) -> u64 {
         self.segment.len - self.place.pos
-    }
-
-    fn log_damages(&self) {
-        let path = self.segment.path.display();
-        for Damage { pos, lost } in &self.damages {
-            if lost.is_empty() {
-                tracing::error!(%path, pos, "damaged from here to the end of the file");
-            } else {
-                let (from, count) = (lost.start, lost.end.since(lost.start));
-                tracing::error!(%path, pos, %from, count, "damaged; these messages are lost");
-            }
-        }
     }
 
     fn bytes_if(&self, tail: Tail) -> u64 {
@@ -233,8 +213,8 @@ fn survey_segments(
     let bounds = Bounds::active(committed);
     let (mut active, mut newest) = walk(context, last, mode, read_throttle, bounds)?;
     let mut newest_ms = newest.as_ref().map(|newest| last_commit_ms(context, newest)).transpose()?;
-    active.log_damages();
-    let (mut next, mut damages) = (active.place.expected, active.damages.len() as u64);
+
+    let (mut next, mut damages) = (active.place.expected, active.damages);
     let mut keep_active = true;
     if newest_ms.is_none()
         && let Some(before) = segments.last()
@@ -245,8 +225,8 @@ fn survey_segments(
             None => Bounds::active(committed.max(active.segment.base)),
         };
         let (before, last_frame) = walk(context, before.clone(), OpenMode::Read, read_throttle, bounds)?;
-        before.log_damages();
-        damages += before.damages.len() as u64;
+
+        damages += before.damages;
         // The newest file may have been named by an open that found damage. So its base offset is overruled only if the
         // previous segment is intact.
         keep_active = before.is_damaged || before.place.expected <= next;
@@ -340,7 +320,7 @@ fn walk(
     let start = Place { pos: 0, expected: segment.base };
     let mut walk = Walk::new(throttled, segment.len, start, bounds).decoding(context);
     let mut index = SparseIndex::new(segment.base);
-    let (mut last, mut damages, mut is_damaged, mut tail) = (None, Vec::new(), false, Tail::Preallocated);
+    let (mut last, mut damages, mut is_damaged, mut tail) = (None, 0, false, Tail::Preallocated);
     // `can_be_torn` is true if a crash can have left the tail: it follows a served frame, and contains none.
     let (mut is_behind_frame, mut can_be_torn) = (true, false);
     loop {
@@ -353,7 +333,8 @@ fn walk(
             }
             Step::Damage { pos, lost } => {
                 (is_damaged, is_behind_frame) = (true, false);
-                damages.push(Damage { pos, lost });
+                damages += 1;
+                log_damage(path, pos, lost);
             }
             Step::Misplaced { pos } => {
                 (is_damaged, is_behind_frame) = (true, false);
@@ -371,7 +352,8 @@ fn walk(
     let mut place = index.place();
     let mut can_reuse_offsets = !is_damaged;
     if tail == Tail::Damaged {
-        damages.push(Damage { pos: place.pos, lost: place.expected..place.expected });
+        damages += 1;
+        log_damage(path, place.pos, place.expected..place.expected);
         can_reuse_offsets &= is_cut_short(&*file, place, segment.len, bounds.committed).map_err(io)?;
         tail = if can_reuse_offsets && can_be_torn { Tail::Torn } else { tail };
         is_damaged = true;
@@ -387,6 +369,17 @@ fn walk(
     let last =
         last.map(|(pos, header)| LastFrame { path: path.clone(), file: Arc::clone(&file), pos, header });
     Ok((ActiveSurvey { segment, file, index, place, bounds, damages, is_damaged, tail }, last))
+}
+
+/// `lost` is empty at the end of a segment, where the offsets are not known.
+fn log_damage(path: &Path, pos: u64, lost: Range<Offset>) {
+    let path = path.display();
+    if lost.is_empty() {
+        tracing::error!(%path, pos, "damaged from here to the end of the file");
+    } else {
+        let (from, count) = (lost.start, lost.end.since(lost.start));
+        tracing::error!(%path, pos, %from, count, "damaged; these messages are lost");
+    }
 }
 
 /// Returns true if the bytes from `place` on look like the result of a crash: the file ends within a frame, or in

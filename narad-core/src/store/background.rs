@@ -5,10 +5,7 @@
 //! A thread holds only a weak reference to the store, so the threads do not keep it open.
 
 use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Weak},
     thread::JoinHandle,
     time::Duration,
 };
@@ -36,31 +33,21 @@ pub(super) struct Beats {
     pub(super) maintenance: Beat,
 }
 
-/// When the thread last showed progress.
-#[derive(Debug)]
-pub(super) struct Beat(AtomicU64);
+/// When the thread last showed progress. `None` while it rests.
+#[derive(Debug, Default)]
+pub(super) struct Beat(Mutex<Option<Duration>>);
 
 impl Beat {
-    const AT_REST: u64 = u64::MAX;
-
     pub(super) fn at_work(&self, now: Duration) {
-        let now_ms = u64::try_from(now.as_millis()).unwrap_or(Self::AT_REST - 1);
-        self.0.store(now_ms, Ordering::Relaxed);
+        *self.0.lock() = Some(now);
     }
 
     pub(super) fn rests(&self) {
-        self.0.store(Self::AT_REST, Ordering::Relaxed);
+        *self.0.lock() = None;
     }
 
     fn hangs(&self, now: Duration) -> bool {
-        let seen = self.0.load(Ordering::Relaxed);
-        seen != Self::AT_REST && now.saturating_sub(Duration::from_millis(seen)) > HANGS_AFTER
-    }
-}
-
-impl Default for Beat {
-    fn default() -> Self {
-        Self(AtomicU64::new(Self::AT_REST))
+        self.0.lock().is_some_and(|seen| now.saturating_sub(seen) > HANGS_AFTER)
     }
 }
 
@@ -127,15 +114,8 @@ pub(super) struct Background {
 struct Threads {
     store: Weak<Inner>,
     /// In the order of [`JOBS`].
-    running: Vec<Thread>,
+    running: Vec<JoinHandle<()>>,
     replaced: u64,
-}
-
-#[derive(Debug)]
-struct Thread {
-    handle: JoinHandle<()>,
-    /// 0 for the first thread of a job, one more for each replacement.
-    number: u64,
 }
 
 #[derive(Debug, Default)]
@@ -149,7 +129,7 @@ struct State {
     stop: bool,
     /// True if a position has moved since the committer's last pass.
     moved: bool,
-    /// For each job, the number of its current thread.
+    /// For each job, the number of its current thread. The first has 0, and each replacement a higher one.
     numbers: [u64; JOBS.len()],
 }
 
@@ -168,7 +148,7 @@ impl Background {
         Ok(())
     }
 
-    fn spawn(&self, store: &Weak<Inner>, index: usize, number: u64) -> Result<Thread> {
+    fn spawn(&self, store: &Weak<Inner>, index: usize, number: u64) -> Result<JoinHandle<()>> {
         let job = JOBS.get(index).copied().ok_or(Error::Internal { what: "a thread without a job" })?;
         let (store, signal) = (store.clone(), self.signal.clone());
         let run = move || {
@@ -179,30 +159,28 @@ impl Background {
             }
         };
         let spawned = std::thread::Builder::new().name(job.name.to_owned()).spawn(run);
-        let handle = spawned.map_err(|error| Error::io("spawn", job.name, error))?;
-        Ok(Thread { handle, number })
+        spawned.map_err(|error| Error::io("spawn", job.name, error))
     }
 
     /// Replaces threads that hang or have panicked. A hung thread ends when its step returns.
     pub(super) fn replace_those_that_hang(&self, store: &Inner, now: Duration) {
         let mut threads = self.threads.lock();
-        for (index, job) in JOBS.iter().enumerate() {
-            let hangs = job.beat.is_some_and(|beat| beat(store).hangs(now));
-            let Some(number) = threads.running.get(index).map(|thread| thread.number) else { continue };
-            if !hangs {
+        for (index, job) in JOBS.iter().enumerate().take(threads.running.len()) {
+            let Some(beat) = job.beat.map(|beat| beat(store)).filter(|beat| beat.hangs(now)) else {
                 continue;
-            }
+            };
             if threads.replaced >= MOST_REPLACED {
                 tracing::error!(thread = job.name, "it hangs, as those before it; not starting another");
                 continue;
             }
             tracing::error!(thread = job.name, "it has not moved for a minute; another takes its place");
-            match self.spawn(&threads.store, index, number + 1) {
+            let number = threads.replaced + 1;
+            match self.spawn(&threads.store, index, number) {
                 Ok(thread) => {
-                    self.signal.replace(index, thread.number);
+                    self.signal.replace(index, number);
                     threads.running.splice(index..=index, [thread]).for_each(drop);
                     threads.replaced += 1;
-                    job.beat.iter().for_each(|beat| beat(store).rests());
+                    beat.rests();
                     store.counts.lock().reaper_restarts += 1;
                 }
                 Err(error) => tracing::error!(thread = job.name, %error, "could not start another"),
@@ -222,7 +200,7 @@ impl Background {
         self.signal.stop();
         let me = std::thread::current().id();
         let running = std::mem::take(&mut self.threads.lock().running);
-        for Thread { handle, .. } in running.into_iter().filter(|thread| thread.handle.thread().id() != me) {
+        for handle in running.into_iter().filter(|handle| handle.thread().id() != me) {
             if handle.join().is_err() {
                 tracing::error!("a background thread of the store had panicked");
             }

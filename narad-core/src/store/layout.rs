@@ -133,14 +133,13 @@ impl Layout {
     }
 
     fn set_aside(&self, name: &str, mark: &str, id: Incarnation) -> impl Iterator<Item = PathBuf> {
-        let first = self.topics().join(format!("{name}{mark}{id}"));
-        let more = first.clone();
-        std::iter::once(first).chain((1u32..=9999).map(move |n| {
-            let mut numbered = more.clone().into_os_string();
-            numbered.push(format!("-{n}"));
-            numbered.into()
-        }))
+        numbered(self.topics(), format!("{name}{mark}{id}"))
     }
+}
+
+/// Returns `name` in `dir`, and then the same with `-1`, `-2`, ...
+fn numbered(dir: PathBuf, name: String) -> impl Iterator<Item = PathBuf> {
+    std::iter::once(dir.join(&name)).chain((1u32..=9999).map(move |n| dir.join(format!("{name}-{n}"))))
 }
 
 /// Returns true if an entry of `topics/` is the leftover of an interrupted delete.
@@ -242,9 +241,7 @@ impl PartitionPaths {
     /// Returns the candidate paths for old segments that reappear after their loss was accepted and the log restarted
     /// at `start`.
     pub(super) fn set_aside(&self, start: Offset) -> impl Iterator<Item = PathBuf> {
-        let first = self.dir.join(format!("stale-{start}"));
-        let more = self.dir.clone();
-        std::iter::once(first).chain((1u32..=9999).map(move |n| more.join(format!("stale-{start}-{n}"))))
+        numbered(self.dir.clone(), format!("stale-{start}"))
     }
 
     pub(super) fn consumer_offset(&self) -> PathBuf {
