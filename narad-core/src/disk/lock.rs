@@ -5,7 +5,7 @@
 
 use std::{io, path::Path};
 
-use super::{Disk, DiskExt, File, FileExt, files::stat, if_there};
+use super::{Disk, DiskExt, File, FileExt, files::stat};
 use crate::{Error, Result};
 
 const LOCK: &str = "LOCK";

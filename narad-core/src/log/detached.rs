@@ -17,8 +17,8 @@
 use bytes::Bytes;
 
 use crate::{
-    Error, Result,
-    format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, MAX_FRAME_BYTES, Offset},
+    Result,
+    format::{Batch, CodecNumber, FrameHeader, HEADER_LEN, Offset},
     identity::LogIdentity,
     plugin::{Codec, CodecSet, FrameContext},
     segment::{DecodedFrame, Unreadable, encode_frame},

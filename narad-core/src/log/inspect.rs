@@ -10,7 +10,7 @@ use super::{
     recover::{ActiveSurvey, Survey, survey},
 };
 use crate::{
-    disk::{Disk, File, FileExt, OpenMode, files::open_file},
+    disk::{Disk, File, OpenMode, files::open_file},
     error::{Error, Result},
     format::{CodecNumber, FrameHeader, HEADER_LEN, Offset, Record},
     identity::LogIdentity,

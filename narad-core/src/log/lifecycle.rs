@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     disk::{
-        Disk, OpenMode, check_unlocked,
+        OpenMode, check_unlocked,
         files::{sync_dir, sync_file, unusable},
     },
     error::{Error, Result},

@@ -2,14 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use super::{Log, listing::list_segments};
 use crate::{
-    disk::{File, OpenMode, ThrottledFile},
     error::{Error, Result},
     format::CodecNumber,
     runtime::Runtime,

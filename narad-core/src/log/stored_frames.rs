@@ -1,14 +1,14 @@
 //! Reads a sample of a partition's frames without decoding them. The log can be open or closed.
 
-use std::{io, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use super::listing::list_segments;
 use crate::{
-    disk::{File, FileExt, OpenMode, ThrottledFile},
+    disk::FileExt,
     error::{Error, Result},
     format::{FrameHeader, HEADER_LEN},
     runtime::Runtime,
-    segment::{Place, Step, Walk},
+    segment::{Place, Walk},
 };
 
 /// How many of the newest segments are read to their end. The newest one may have no frame yet.

@@ -18,12 +18,12 @@ use super::{
 };
 use crate::{
     disk::{
-        File, FileExt, FileKind, OpenMode,
+        File, FileKind, OpenMode,
         files::{open_file, sync_dir},
     },
     error::{Error, Result},
     format::{Batch, FrameHeader, Offset, write_entry},
-    segment::{Bounds, DecodedFrame, Place, Segment, Step, Stored, Walk, read_frame},
+    segment::{Bounds, DecodedFrame, Place, Segment, Stored, Walk, read_frame},
     sync::{MutexGuard, atomic::Ordering},
 };
 

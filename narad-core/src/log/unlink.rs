@@ -1,6 +1,6 @@
 //! Removes the files that have left a log's view, in the order of a queue.
 
-use std::{io, path::Path};
+use std::path::Path;
 
 use super::{Inner, indexes::remove_index};
 use crate::{

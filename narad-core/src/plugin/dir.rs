@@ -3,7 +3,6 @@
 //! All access goes through the trait `Disk`. A plugin never reaches a file outside its own directory.
 
 use std::{
-    io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
@@ -12,7 +11,6 @@ use crate::{
     disk::{
         Disk, DiskExt, FileExt, FileKind, Metadata, OpenMode,
         files::{kind, make_directory, open_file, stat, sync_dir, unlink, unusable},
-        parent_of,
     },
     error::{Error, Result},
 };

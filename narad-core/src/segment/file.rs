@@ -16,7 +16,7 @@ use super::{
     seek::StoredIndex,
 };
 use crate::{
-    disk::{Disk, File, FileExt, OpenMode, files::open_file},
+    disk::{Disk, File, OpenMode, files::open_file},
     error::{Error, Result},
     format::{FrameHeader, HEADER_LEN, Offset},
     identity::LogIdentity,

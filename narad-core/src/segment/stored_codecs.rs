@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 
 use super::{
     reading::Bounds,
-    scan::{Place, Step, Walk},
+    scan::{Place, Walk},
     window::{READ_CHUNK, ReadWindow},
 };
 use crate::{

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::{DiskExt, File, FileKind, OpenMode},
+    disk::{File, OpenMode},
     format::{FanoutCursor, decode_fanout_cursor, encode_fanout_cursor},
     identity::PartitionId,
 };

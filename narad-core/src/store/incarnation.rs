@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     Error, Result,
-    disk::{Disk, DiskExt, FileExt, FileKind, OpenMode},
+    disk::{Disk, FileExt, FileKind},
     identity::Incarnation,
     store::{
         files::{Content, create_dir, kind, open_or_create, read, sync_dir, sync_file, unusable},

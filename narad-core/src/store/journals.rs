@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::{Disk, FileKind, OpenMode, if_there},
+    disk::{Disk, FileKind, OpenMode},
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{Journal, Log, LogOptions, is_journaled},
     runtime::Runtime,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::{DiskExt, FileKind, if_there},
+    disk::{DiskExt, FileKind},
     format::Offset,
     identity::{Incarnation, PartitionId},
 };

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use super::{Inner, directory::Guarded, files, incarnation::Owner};
 use crate::{
     Error, Result,
-    disk::{DiskExt, FileKind},
+    disk::FileKind,
     identity::Incarnation,
     plugin::{PluginPlace, Visit},
 };

@@ -3,12 +3,12 @@
 //!
 //! Only reads. Invalid files are ignored: that can cause duplicates, but never a skipped record.
 
-use std::{io, path::Path};
+use std::path::Path;
 
 use super::ConsumerPosition;
 use crate::{
-    Error, Result,
-    disk::{Disk, DiskExt, FileKind},
+    Result,
+    disk::Disk,
     format::{AHEAD_SLOT_LEN, AheadSlots, Offset, POSITION_LEN, UNCHECKED_LEN, decode_consumer_offset},
     store::{
         files::{Content, read},
