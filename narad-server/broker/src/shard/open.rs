@@ -203,7 +203,7 @@ impl Shard {
         }
 
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
-        let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, (&settings.fanout).into());
+        let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, settings.fanout.clone());
         let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
         store.set_followers(Arc::new(needs));
 

@@ -227,8 +227,8 @@ impl Copy<'_> {
         mut next: Offset,
         progress: &mut Progress,
     ) -> Result<(Log, Salvaged), Stop> {
-        let options = &self.shared.options;
-        let most = options.batch_records.min(progress.read_limit.unwrap_or(usize::MAX));
+        let settings = &self.shared.settings;
+        let most = (settings.max_batch_records as usize).min(progress.read_limit.unwrap_or(usize::MAX));
         let start = self.shared.store.log_start(parent, self.partition);
         if next < start {
             // These offsets were given up together with the parent's messages, so they do not count as dropped here.
@@ -240,7 +240,7 @@ impl Copy<'_> {
             let open = |_| self.shared.store.log_async(parent, self.partition);
             let read = move |log: Log| async move {
                 let end = log.high_watermark();
-                let batch = log.salvage_async(next.min(end), most, options.batch_bytes).await?;
+                let batch = log.salvage_async(next.min(end), most, settings.max_batch_bytes as usize).await?;
                 Ok((log, end, batch))
             };
             match with_open_log(open, read).await.map_err(failed("open"))? {

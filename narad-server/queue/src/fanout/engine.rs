@@ -21,15 +21,19 @@ use parking_lot::RwLock;
 use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
-    FanoutOptions, Lag, LinkStats, Signals,
+    Lag, LinkStats, Signals,
     certainty::Linking,
     followers::Children,
     lag::{lag, stats},
-    link::ActiveLink,
+    link::{ActiveLink, PASSES, PASSES_PER_CHILD},
     linked::Link,
+    settings,
     shared::Shared,
     task,
 };
+
+/// How long the removal of a link waits for the disk.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Copies messages along all links of a server, in one task. Dropping it stops the task like a crash would; use
 /// [`close`](Self::close) for a clean stop.
@@ -39,7 +43,7 @@ pub struct Fanout {
 
 impl std::fmt::Debug for Fanout {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Fanout").field("options", &self.shared.options).finish_non_exhaustive()
+        f.debug_struct("Fanout").field("settings", &self.shared.settings).finish_non_exhaustive()
     }
 }
 
@@ -52,15 +56,15 @@ impl Fanout {
         store: Store,
         partitions: Arc<dyn Partitions>,
         signals: Arc<Signals>,
-        options: FanoutOptions,
+        settings: settings::Fanout,
     ) -> Self {
         let shared = Arc::new(Shared {
             runtime: runtime.clone(),
             store,
             partitions,
             signals: Arc::clone(&signals),
-            slots: Semaphore::new(options.parallel.max(1)),
-            options,
+            slots: Semaphore::new(PASSES.into()),
+            settings,
             links: RwLock::default(),
             certainty: Arc::default(),
             closed: AtomicBool::new(false),
@@ -112,7 +116,7 @@ impl Fanout {
                     continue;
                 }
                 let sibling = known.by_parent.get(&link.parent_id).and_then(|children| children.first());
-                let active = Arc::new(ActiveLink::new(link, sibling, &shared.options, shared.now()));
+                let active = Arc::new(ActiveLink::new(link, sibling, shared.now()));
                 to_look_at.push(Arc::clone(&active));
                 shared.signals.set_parent(active.link().parent_id, true);
                 known.add(active);
@@ -138,7 +142,7 @@ impl Fanout {
             shared.signals.set_parent(parent, known.by_parent.contains_key(&parent));
             active
         };
-        if !active.end(shared.options.patience).await {
+        if !active.end(REMOVAL_TIMEOUT).await {
             tracing::warn!(child = %active.link().child, "a link ended while a copy waits for the disk");
         }
         let link = active.link();
@@ -151,7 +155,7 @@ impl Fanout {
                 }
             }
         };
-        let forgotten = timeout(shared.options.patience, shared.runtime.run_blocking(&group, forget)).await;
+        let forgotten = timeout(REMOVAL_TIMEOUT, shared.runtime.run_blocking(&group, forget)).await;
         if forgotten.is_err() {
             tracing::warn!(parent = %group, "the cursors of a link were not removed: the disk does not answer");
         }
@@ -175,9 +179,8 @@ impl Fanout {
 
     /// Waits for the passes that are copying messages of `parent`. Later passes read the parent anew.
     pub async fn finish_passes(&self, parent: Incarnation) {
-        let all = u32::try_from(self.shared.options.parallel_per_child.max(1)).unwrap_or(u32::MAX);
         for link in self.shared.children_of(parent) {
-            _ = link.slots.acquire_many(all).await;
+            _ = link.slots.acquire_many(PASSES_PER_CHILD.into()).await;
         }
     }
 
@@ -193,8 +196,7 @@ impl Fanout {
         let shared = &self.shared;
         shared.closed.store(true, Ordering::SeqCst);
         shared.signals.nudge();
-        let all = u32::try_from(shared.options.parallel.max(1)).unwrap_or(u32::MAX);
-        if timeout(deadline, shared.slots.acquire_many(all)).await.is_err() {
+        if timeout(deadline, shared.slots.acquire_many(PASSES.into())).await.is_err() {
             tracing::warn!("a copy to a child is still on its way, and may be made twice");
         }
     }

@@ -13,8 +13,13 @@ use narad_core::identity::PartitionId;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{RwLockReadGuard, Semaphore};
 
-use super::{FanoutOptions, cursor::Cursor, linked::Link};
+use super::{cursor::Cursor, linked::Link};
 use crate::leases::due::Now;
+
+/// The most passes that run at the same time. A parent leaves one of them to the others.
+pub(super) const PASSES: u16 = 16;
+/// The most passes to one child that run at the same time, so that a slow child leaves room for others.
+pub(super) const PASSES_PER_CHILD: u16 = 4;
 
 /// A link along which messages are copied.
 #[derive(Debug)]
@@ -41,8 +46,8 @@ pub(super) struct ActiveLink {
 }
 
 impl ActiveLink {
-    pub(super) fn new(link: Link, sibling: Option<&Arc<Self>>, options: &FanoutOptions, since: Now) -> Self {
-        let all_but_one = || Arc::new(Semaphore::new(options.parallel.saturating_sub(1).max(1)));
+    pub(super) fn new(link: Link, sibling: Option<&Arc<Self>>, since: Now) -> Self {
+        let all_but_one = || Arc::new(Semaphore::new(usize::from(PASSES - 1)));
         Self {
             epoch: link.epoch,
             delay_ms: i64::try_from(link.delay_ms).unwrap_or(i64::MAX),
@@ -51,7 +56,7 @@ impl ActiveLink {
             cursors: Mutex::default(),
             committed: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
-            slots: Semaphore::new(options.parallel_per_child.max(1)),
+            slots: Semaphore::new(PASSES_PER_CHILD.into()),
             parent_slots: sibling.map_or_else(all_but_one, |sibling| Arc::clone(&sibling.parent_slots)),
             ended: AtomicBool::new(false),
             commits: tokio::sync::RwLock::default(),

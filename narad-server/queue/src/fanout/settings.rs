@@ -1,11 +1,7 @@
 //! The section `fanout` of the configuration.
 
-use std::time::Duration;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::FanoutOptions;
 
 /// Copying from parent topics to their children. A batch is copied when it is full, or a while after its first message.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -23,17 +19,5 @@ pub struct Fanout {
 impl Default for Fanout {
     fn default() -> Self {
         Self { max_batch_records: 4096, max_batch_bytes: 4 << 20, linger_ms: 25 }
-    }
-}
-
-impl From<&Fanout> for FanoutOptions {
-    fn from(settings: &Fanout) -> Self {
-        let size = |value: u32| usize::try_from(value).unwrap_or(usize::MAX);
-        Self {
-            batch_records: size(settings.max_batch_records),
-            batch_bytes: size(settings.max_batch_bytes),
-            linger: Duration::from_millis(settings.linger_ms),
-            ..Self::default()
-        }
     }
 }

@@ -18,7 +18,7 @@ use narad_core::{
 use parking_lot::RwLock;
 use tokio::{sync::Semaphore, time::Instant};
 
-use super::{FanoutOptions, Signals, certainty::Certainty, link::ActiveLink};
+use super::{Signals, certainty::Certainty, link::ActiveLink, settings};
 use crate::leases::due::Now;
 
 /// State shared by the fan-out's calls, its task and its passes. Dropping the last handle stops the task.
@@ -27,7 +27,7 @@ pub(super) struct Shared {
     pub(super) store: Store,
     pub(super) partitions: Arc<dyn Partitions>,
     pub(super) signals: Arc<Signals>,
-    pub(super) options: FanoutOptions,
+    pub(super) settings: settings::Fanout,
     /// One permit for each pass that may run.
     pub(super) slots: Semaphore,
     pub(super) links: RwLock<Links>,
@@ -76,6 +76,11 @@ impl Shared {
         Now::on(&**self.runtime.clock())
     }
 
+    /// Returns how long a pass waits for more messages after the first one was announced, or for more to become due.
+    pub(super) fn linger(&self) -> Duration {
+        Duration::from_millis(self.settings.linger_ms)
+    }
+
     /// Notes when new records of a parent's partition came, if the child has a delay.
     pub(super) fn note_commit(&self, link: &ActiveLink, partition: PartitionId) {
         let cursor = link.cursor(partition);
@@ -96,7 +101,7 @@ impl Shared {
     /// Schedules a pass for a cursor after the linger time, unless one is already scheduled.
     pub(super) fn look_later(&self, link: &ActiveLink, partition: PartitionId) {
         if link.cursor(partition).announce() {
-            self.set_alarm(self.options.linger, link.epoch, partition);
+            self.set_alarm(self.linger(), link.epoch, partition);
         }
     }
 

@@ -1,6 +1,9 @@
 //! The task that starts passes and decides what follows each of them.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use narad_core::{identity::PartitionId, units::duration::millis};
 use tokio::time::{Instant, sleep};
@@ -12,6 +15,9 @@ use super::{
     shared::Shared,
     signals::Signals,
 };
+
+/// How long to wait before a failed pass is retried.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs until the fan-out is dropped or closed.
 pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
@@ -63,7 +69,7 @@ impl Drop for Unwinding<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.cursor.wait();
-            self.shared.set_alarm(self.shared.options.retry, self.link.epoch, self.partition);
+            self.shared.set_alarm(RETRY, self.link.epoch, self.partition);
         }
     }
 }
@@ -87,14 +93,14 @@ async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition
             Pass::More => {}
             Pass::Idle => {
                 if cursor.rest() {
-                    shared.set_alarm(shared.options.linger, link.epoch, partition);
+                    shared.set_alarm(shared.linger(), link.epoch, partition);
                 }
                 return;
             }
             // Records that become due one after the other share a commit.
-            Pass::Due(at_ms) if at_ms < shared.now().steady.saturating_add(millis(shared.options.linger)) => {
+            Pass::Due(at_ms) if at_ms < shared.now().steady.saturating_add(millis(shared.linger())) => {
                 cursor.wait();
-                return shared.set_alarm(shared.options.linger, link.epoch, partition);
+                return shared.set_alarm(shared.linger(), link.epoch, partition);
             }
             Pass::Due(at_ms) => {
                 cursor.wait();
@@ -102,7 +108,7 @@ async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition
             }
             Pass::Failed => {
                 cursor.wait();
-                return shared.set_alarm(shared.options.retry, link.epoch, partition);
+                return shared.set_alarm(RETRY, link.epoch, partition);
             }
             Pass::Ended => return,
         }

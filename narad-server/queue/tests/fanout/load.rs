@@ -40,10 +40,9 @@ async fn the_due_lag_grows_while_a_pass_hangs() {
 #[tokio::test(start_paused = true)]
 async fn the_due_lag_is_the_age_of_a_backlog_that_is_being_copied() {
     let (disk, clock) = disk(seed());
-    let bed = Bed::open_with(&disk, &clock, |options| {
-        (options.batch_records, options.linger) = (1, Duration::ZERO)
-    })
-    .unwrap();
+    let bed =
+        Bed::open_with(&disk, &clock, |settings| (settings.max_batch_records, settings.linger_ms) = (1, 0))
+            .unwrap();
     bed.produce(0, &["x"; 5000]);
     clock.advance(MINUTE);
 
@@ -59,8 +58,10 @@ async fn the_due_lag_is_the_age_of_a_backlog_that_is_being_copied() {
 #[tokio::test(start_paused = true)]
 async fn a_parent_leaves_a_slot_to_the_others() {
     let (disk, clock) = disk(seed());
-    let bed = Bed::open_with(&disk, &clock, |options| options.parallel = 2).unwrap();
-    let mut links = vec![link(CHILD, 1, Duration::ZERO), link("sibling", 2, Duration::ZERO)];
+    let bed = Bed::open(&disk, &clock);
+    // As many children as there are slots.
+    let mut links =
+        Vec::from_iter((1..=16).map(|epoch| link(&format!("child-{epoch}"), epoch, Duration::ZERO)));
     bed.produce(0, &["hangs"]);
     bed.let_new_passes_hang(true);
     bed.link(&links).await;
@@ -68,8 +69,9 @@ async fn a_parent_leaves_a_slot_to_the_others() {
     bed.let_new_passes_hang(false);
 
     bed.log(CHILD, 0).commit(Batch::of(b"", b"other")).unwrap();
-    links.push(link(CHILDREN[1], 3, Duration::ZERO));
-    (links[2].parent, links[2].parent_id) = (CHILD.into(), child_id(CHILD));
+    let mut other = link(CHILDREN[1], 17, Duration::ZERO);
+    (other.parent, other.parent_id) = (CHILD.into(), child_id(CHILD));
+    links.push(other);
     bed.link(&links).await;
     settle().await;
 

@@ -25,7 +25,7 @@ use narad_core::{
     testkit::{ManualClock, SimDisk},
 };
 use narad_queue::{
-    fanout::{Fanout, FanoutOptions, Link, Signals},
+    fanout::{Fanout, Link, Signals, settings},
     partitions::{Lookup, Partitions},
 };
 use parking_lot::Mutex;
@@ -130,7 +130,7 @@ impl Bed {
     pub(crate) fn open_with(
         disk: &SimDisk,
         clock: &ManualClock,
-        adjust: impl FnOnce(&mut FanoutOptions),
+        adjust: impl FnOnce(&mut settings::Fanout),
     ) -> narad_core::Result<Self> {
         let (process, ticking): (Arc<dyn Disk>, Arc<dyn Clock>) =
             (Arc::new(disk.process()), Arc::new(clock.clone()));
@@ -147,11 +147,11 @@ impl Bed {
             let spec = TopicSpec::new(child, child_id(child), PARTITIONS, Arc::<Flaky>::clone(codec));
             topics.0.lock().insert(child.to_owned(), Arc::new(spec));
         }
-        let mut options = FanoutOptions::default();
-        adjust(&mut options);
+        let mut settings = settings::Fanout::default();
+        adjust(&mut settings);
         topics.2.set(store.clone()).unwrap();
         let partitions: Arc<dyn Partitions> = Arc::<Directory>::clone(&topics);
-        let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, options);
+        let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, settings);
         Ok(Self { disk: disk.clone(), runtime, store, topics, fanout, codecs })
     }
 
