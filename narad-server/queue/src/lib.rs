@@ -10,6 +10,7 @@ pub mod headers;
 pub mod leases;
 pub mod partitioner;
 pub mod partitions;
+mod signals;
 pub mod spans;
 mod trace_context;
 

@@ -1,4 +1,4 @@
-//! The in-memory cursor of a child in one partition of its parent, and whether a pass or a timer is active for it.
+//! The in-memory cursor of a child in one partition of its parent, and whether it has a task.
 
 use std::{
     collections::BTreeSet,
@@ -22,16 +22,16 @@ pub(super) struct Cursor {
     pub(super) parent: OnceLock<Arc<TopicSpec>>,
 }
 
-/// What is active for a cursor: nothing, one timer, or one pass.
+/// Says whether a cursor has a task. It never has two.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
-    /// No timer and no pass. The last pass found nothing to copy.
+    /// It has none. The last pass found nothing to copy.
     #[default]
     Idle,
-    /// A timer is set.
-    Waiting,
-    /// A pass is running. `again` is true if messages were announced since it read the log.
-    Running { again: bool },
+    /// Its task must read the log, because messages were announced.
+    Announced,
+    /// Its task has begun to read the log since the last announcement.
+    Reading,
 }
 
 /// The progress of a cursor.
@@ -72,49 +72,23 @@ impl Cursor {
         Self { phase, progress, ages: Mutex::new(Ages::new(since)), parent }
     }
 
-    /// Notes that messages were announced. Returns true if the caller must set a timer.
+    /// Notes that messages were announced. Returns true if the caller must start the task.
     pub(super) fn announce(&self) -> bool {
-        let mut phase = self.phase.lock();
-        match *phase {
-            Phase::Idle => {
-                *phase = Phase::Waiting;
-                true
-            }
-            Phase::Waiting => false,
-            Phase::Running { .. } => {
-                *phase = Phase::Running { again: true };
-                false
-            }
-        }
-    }
-
-    /// Called when the timer fires. Returns true if the caller must start a pass.
-    pub(super) fn begin(&self) -> bool {
-        let mut phase = self.phase.lock();
-        let begins = *phase == Phase::Waiting;
-        if begins {
-            *phase = Phase::Running { again: false };
-        }
-        begins
+        std::mem::replace(&mut *self.phase.lock(), Phase::Announced) == Phase::Idle
     }
 
     /// Called when a pass is about to read the log. Later announcements require another read.
     pub(super) fn looks(&self) {
-        *self.phase.lock() = Phase::Running { again: false };
+        *self.phase.lock() = Phase::Reading;
     }
 
-    /// Called when a pass found nothing more. Returns true if messages were announced meanwhile; the caller must then
-    /// set a timer.
+    /// Called when a pass found nothing more. Returns true if the task must end, because nothing was announced meanwhile.
     pub(super) fn rest(&self) -> bool {
         let mut phase = self.phase.lock();
-        let again = *phase == Phase::Running { again: true };
-        *phase = if again { Phase::Waiting } else { Phase::Idle };
-        again
-    }
-
-    /// Called when a pass ends and the caller sets a timer for the next one.
-    pub(super) fn wait(&self) {
-        *self.phase.lock() = Phase::Waiting;
+        if *phase == Phase::Reading {
+            *phase = Phase::Idle;
+        }
+        *phase == Phase::Idle
     }
 
     /// Notes that the next record, if there is one, is due at `at_ms` or earlier.

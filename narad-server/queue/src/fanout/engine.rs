@@ -18,7 +18,7 @@ use narad_core::{
     store::Store,
 };
 use parking_lot::RwLock;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
 
 use super::{
     Lag, LinkStats, Signals,
@@ -35,7 +35,7 @@ use super::{
 /// How long the removal of a link waits for the disk.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Copies messages along all links of a server, in one task. Dropping it stops the task like a crash would; use
+/// Copies messages along all links of a server. Dropping it stops its tasks like a crash would; use
 /// [`close`](Self::close) for a clean stop.
 pub struct Fanout {
     shared: Arc<Shared>,
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Fanout {
 
 impl Fanout {
     /// Creates a fan-out over the logs of `store`, which must be opened with `signals` as their notifier. It copies
-    /// nothing until [`set_links`](Self::set_links) is called. Must be called within a tokio runtime; its task runs
+    /// nothing until [`set_links`](Self::set_links) is called. Must be called within a tokio runtime; its tasks run
     /// there.
     pub fn new(
         runtime: &Runtime,
@@ -60,6 +60,7 @@ impl Fanout {
     ) -> Self {
         let shared = Arc::new(Shared {
             runtime: runtime.clone(),
+            tasks: Handle::current(),
             store,
             partitions,
             signals: Arc::clone(&signals),
@@ -118,7 +119,7 @@ impl Fanout {
                 let sibling = known.by_parent.get(&link.parent_id).and_then(|children| children.first());
                 let active = Arc::new(ActiveLink::new(link, sibling, shared.now()));
                 to_look_at.push(Arc::clone(&active));
-                shared.signals.set_parent(active.link().parent_id, true);
+                shared.signals.watch(active.link().parent_id);
                 known.add(active);
             }
         }
@@ -126,7 +127,7 @@ impl Fanout {
         // Schedule the first passes last: from here on, the logs announce every commit.
         for active in to_look_at {
             for partition in (0..active.link().parent_partitions).map(PartitionId) {
-                shared.look_later(&active, partition);
+                task::announce(shared, &active, partition);
             }
         }
     }
@@ -139,7 +140,9 @@ impl Fanout {
             let mut known = shared.links.write();
             let Some(active) = known.remove(epoch) else { return };
             let parent = active.link().parent_id;
-            shared.signals.set_parent(parent, known.by_parent.contains_key(&parent));
+            if !known.by_parent.contains_key(&parent) {
+                shared.signals.unwatch(parent);
+            }
             active
         };
         if !active.end(REMOVAL_TIMEOUT).await {

@@ -4,8 +4,8 @@
 //! the cursor, commits those that are due to the child's partitions, and only then writes the cursor to disk. So a
 //! crash may repeat a batch but never loses one. If a child's commits fail, only that child is retried, once a second.
 //!
-//! An idle fan-out costs nothing: a commit to a parent's log starts a pass, and one timer handles lingering, retries
-//! and delayed messages.
+//! An idle fan-out costs nothing: a commit to a parent's log starts a task for each of its cursors, which ends when
+//! nothing is left to copy.
 //!
 //! The fan-out does not decide which topics are linked. It keeps no unused log open, and copies no message before it is
 //! due.
@@ -21,7 +21,6 @@ mod link;
 mod linked;
 pub mod settings;
 mod shared;
-mod signals;
 mod stats;
 mod task;
 
@@ -29,5 +28,6 @@ pub use certainty::Linking;
 pub use engine::Fanout;
 pub use followers::NotKnownYet;
 pub use linked::Link;
-pub use signals::Signals;
 pub use stats::{Lag, LinkStats, PartitionLag};
+
+pub use crate::signals::Signals;

@@ -16,14 +16,16 @@ use narad_core::{
     store::Store,
 };
 use parking_lot::RwLock;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{runtime::Handle, sync::Semaphore};
 
 use super::{Signals, certainty::Certainty, link::ActiveLink, settings};
 use crate::leases::due::Now;
 
-/// State shared by the fan-out's calls, its task and its passes. Dropping the last handle stops the task.
+/// State shared by the fan-out's calls, its tasks and its passes. Dropping the last handle stops the tasks.
 pub(super) struct Shared {
     pub(super) runtime: Runtime,
+    /// Runs the tasks of the cursors.
+    pub(super) tasks: Handle,
     pub(super) store: Store,
     pub(super) partitions: Arc<dyn Partitions>,
     pub(super) signals: Arc<Signals>,
@@ -72,6 +74,11 @@ impl Shared {
         self.closed.load(Ordering::SeqCst)
     }
 
+    /// Returns true if no further pass may run for `link`.
+    pub(super) fn has_ended(&self, link: &ActiveLink) -> bool {
+        self.is_closed() || link.has_ended()
+    }
+
     pub(super) fn now(&self) -> Now {
         Now::on(&**self.runtime.clock())
     }
@@ -90,23 +97,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn link(&self, epoch: u64) -> Option<Arc<ActiveLink>> {
-        self.links.read().by_epoch.get(&epoch).cloned()
-    }
-
     pub(super) fn children_of(&self, parent: Incarnation) -> Vec<Arc<ActiveLink>> {
         self.links.read().by_parent.get(&parent).cloned().unwrap_or_default()
-    }
-
-    /// Schedules a pass for a cursor after the linger time, unless one is already scheduled.
-    pub(super) fn look_later(&self, link: &ActiveLink, partition: PartitionId) {
-        if link.cursor(partition).announce() {
-            self.set_alarm(self.linger(), link.epoch, partition);
-        }
-    }
-
-    pub(super) fn set_alarm(&self, wait: Duration, epoch: u64, partition: PartitionId) {
-        let now = Instant::now();
-        self.signals.set_alarm(now.checked_add(wait).unwrap_or(now), (epoch, partition));
     }
 }

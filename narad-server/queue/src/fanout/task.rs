@@ -1,116 +1,96 @@
-//! The task that starts passes and decides what follows each of them.
+//! Starts a task for each cursor that has work. The task runs passes and waits between them, until nothing is left.
 
 use std::{
+    panic::AssertUnwindSafe,
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use narad_core::{identity::PartitionId, units::duration::millis};
-use tokio::time::{Instant, sleep};
+use futures_util::FutureExt;
+use narad_core::identity::PartitionId;
 
 use super::{
     copy::{self, Pass},
     cursor::Cursor,
     link::ActiveLink,
     shared::Shared,
-    signals::Signals,
 };
+use crate::signals::Signals;
 
 /// How long to wait before a failed pass is retried.
 const RETRY: Duration = Duration::from_secs(1);
+/// How often to check the runtime's clock while a delayed message waits. It need not be the clock of the timers.
+const LOOK_AT_CLOCK: Duration = Duration::from_secs(1);
 
-/// Runs until the fan-out is dropped or closed.
+/// Passes the commits of parents on to their cursors, until the fan-out is dropped or closed.
 pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
     loop {
-        let wait = {
-            let Some(shared) = shared.upgrade().filter(|shared| !shared.is_closed()) else { return };
-            let (ready, wait) = signals.take(Instant::now(), shared.now().steady);
-            for (parent, partition) in ready.logs {
-                for link in shared.children_of(parent) {
-                    shared.note_commit(&link, partition);
-                    shared.look_later(&link, partition);
-                }
+        signals.woken().await;
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.is_closed()) else { return };
+        for (parent, partition) in signals.take_ready() {
+            let Some(partition) = partition else { continue };
+            for link in shared.children_of(parent) {
+                shared.note_commit(&link, partition);
+                announce(&shared, &link, partition);
             }
-            for (epoch, partition) in ready.cursors {
-                begin(&shared, epoch, partition);
-            }
-            wait
-        };
-        tokio::select! {
-            () = signals.notified() => {}
-            () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}
         }
     }
 }
 
-fn begin(shared: &Arc<Shared>, epoch: u64, partition: PartitionId) {
-    let Some(link) = shared.link(epoch) else { return };
+/// Tells a cursor that its partition may have new messages. Starts its task, unless that runs.
+pub(super) fn announce(shared: &Arc<Shared>, link: &Arc<ActiveLink>, partition: PartitionId) {
+    if link.cursor(partition).announce() {
+        shared.tasks.spawn(follow(Arc::downgrade(shared), Arc::clone(link), partition, shared.linger()));
+    }
+}
+
+/// The task of a cursor. It does not keep the fan-out alive while it sleeps.
+async fn follow(shared: Weak<Shared>, link: Arc<ActiveLink>, partition: PartitionId, linger: Duration) {
     let cursor = link.cursor(partition);
-    if cursor.begin() {
-        let shared = Arc::clone(shared);
-        tokio::spawn(async move {
-            // If a plugin panics, the cursor is retried instead of lost.
-            let guard = Unwinding { shared: &shared, link: &link, cursor: &cursor, partition };
-            copy_all(&shared, &link, &cursor, partition).await;
-            std::mem::forget(guard);
-        });
-    }
-}
-
-/// Schedules a retry when a pass panics.
-struct Unwinding<'a> {
-    shared: &'a Shared,
-    link: &'a ActiveLink,
-    cursor: &'a Cursor,
-    partition: PartitionId,
-}
-
-impl Drop for Unwinding<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.cursor.wait();
-            self.shared.set_alarm(RETRY, self.link.epoch, self.partition);
+    let mut pause = linger;
+    let mut due_ms = i64::MIN;
+    loop {
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
         }
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.has_ended(&link)) else { return };
+        if let Ok(left @ 1..) = u64::try_from(due_ms.saturating_sub(shared.now().steady)) {
+            pause = Duration::from_millis(left).min(LOOK_AT_CLOCK);
+            continue;
+        }
+        // In a box, so that a sleeping task is small. If a plugin panics, the cursor is retried instead of lost.
+        let passes = AssertUnwindSafe(Box::pin(copy_all(&shared, &link, &cursor, partition)));
+        pause = match passes.catch_unwind().await.unwrap_or(Pass::Failed) {
+            Pass::Ended => return,
+            Pass::Idle if cursor.rest() => return,
+            Pass::Idle | Pass::More => linger,
+            Pass::Failed => RETRY,
+            Pass::Due(at_ms) => {
+                due_ms = at_ms;
+                // Records that become due one after the other share a commit.
+                linger
+            }
+        };
     }
 }
 
-/// Runs passes until there is nothing more to copy for now.
-async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition: PartitionId) {
+/// Runs passes until there is nothing more to copy for now. Returns the result of the last one.
+async fn copy_all(shared: &Shared, link: &ActiveLink, cursor: &Cursor, partition: PartitionId) -> Pass {
     cursor.expect_due(shared.now().steady.saturating_add(link.delay_ms));
     loop {
         // In this order, neither a slow child nor a busy parent uses up the shared slots.
-        let Ok(_own) = link.slots.acquire().await else { return };
-        let Ok(_of_parent) = link.parent_slots.acquire().await else { return };
-        let Ok(_slot) = shared.slots.acquire().await else { return };
-        if shared.is_closed() || link.has_ended() {
-            return;
+        let _own = link.slots.acquire().await;
+        let _of_parent = link.parent_slots.acquire().await;
+        let _slot = shared.slots.acquire().await;
+        if shared.has_ended(link) {
+            return Pass::Ended;
         }
         cursor.looks();
         let mut progress = cursor.progress();
         let pass = copy::pass(shared, link, cursor, partition, &mut progress).await;
         cursor.publish(&progress);
-        match pass {
-            Pass::More => {}
-            Pass::Idle => {
-                if cursor.rest() {
-                    shared.set_alarm(shared.linger(), link.epoch, partition);
-                }
-                return;
-            }
-            // Records that become due one after the other share a commit.
-            Pass::Due(at_ms) if at_ms < shared.now().steady.saturating_add(millis(shared.linger())) => {
-                cursor.wait();
-                return shared.set_alarm(shared.linger(), link.epoch, partition);
-            }
-            Pass::Due(at_ms) => {
-                cursor.wait();
-                return shared.signals.set_due(at_ms, (link.epoch, partition));
-            }
-            Pass::Failed => {
-                cursor.wait();
-                return shared.set_alarm(RETRY, link.epoch, partition);
-            }
-            Pass::Ended => return,
+        if pass != Pass::More {
+            return pass;
         }
     }
 }

@@ -87,7 +87,7 @@ impl State {
         let next = earlier(self.deadlines.expiry, due_in.map(|left| now.saturating_add(left.min(LOOK))));
         if let Some(at) = next.filter(|&at| self.alarm.is_none_or(|alarm| at < alarm)) {
             self.alarm = Some(at);
-            shared.signals.set_alarm(at, id);
+            shared.set_alarm(at, id);
         }
     }
 }

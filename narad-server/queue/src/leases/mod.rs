@@ -37,7 +37,6 @@ mod requests;
 mod runs;
 pub(crate) mod seek;
 mod shared;
-mod signals;
 mod topic;
 mod waiter;
 mod waiters;

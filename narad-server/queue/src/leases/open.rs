@@ -83,7 +83,7 @@ impl Shared {
             let now = self.now();
             if state.retry_at <= now {
                 state.retry_at = now.saturating_add(RETRY);
-                self.signals.set_alarm(state.retry_at, queue.id);
+                self.set_alarm(state.retry_at, queue.id);
             }
         });
     }

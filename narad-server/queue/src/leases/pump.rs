@@ -5,7 +5,10 @@
 
 use std::sync::{Arc, Weak};
 
-use super::{shared::Shared, signals::Signals};
+use foldhash::HashSet;
+
+use super::{group::QueueId, shared::Shared};
+use crate::signals::Signals;
 
 /// Runs until the queues are dropped.
 pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
@@ -15,10 +18,10 @@ pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
         let sleep = {
             let Some(shared) = shared.upgrade() else { return };
             shared.look_at_ready(&signals.take_ready());
-            for queue in signals.take_due(shared.now()).into_iter().filter_map(|id| shared.find(id)) {
+            for queue in take_due(&shared).into_iter().filter_map(|id| shared.find(id)) {
                 shared.look_at(&queue);
             }
-            signals.next_alarm().map(|at| at.saturating_sub(shared.now()))
+            shared.alarms.lock().first().map(|(at, _)| at.saturating_sub(shared.now()))
         };
         let timer = tokio::time::sleep(sleep.unwrap_or_default());
         tokio::select! {
@@ -26,4 +29,15 @@ pub(super) async fn run(shared: Weak<Shared>, signals: Arc<Signals>) {
             () = timer, if sleep.is_some() => {}
         }
     }
+}
+
+/// Returns the queues whose alarms are due.
+fn take_due(shared: &Shared) -> HashSet<QueueId> {
+    let now = shared.now();
+    let mut alarms = shared.alarms.lock();
+    std::iter::from_fn(|| {
+        alarms.first().filter(|(at, _)| *at <= now)?;
+        alarms.pop_first().map(|(_, id)| id)
+    })
+    .collect()
 }

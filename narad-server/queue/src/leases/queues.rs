@@ -19,8 +19,9 @@ use tokio::sync::watch;
 
 use super::{
     Consume, DeadLetters, Delivery, Group, QueueError, QueueTopic, Receipt, Settle, consume, group::QueueId,
-    partition::SavedQueue, pump, shared::Shared, signals::Signals, topic::Cell,
+    partition::SavedQueue, pump, shared::Shared, topic::Cell,
 };
+use crate::signals::Signals;
 
 /// How many deleted incarnations to remember, so that a late request does not recreate their queue.
 const FORGOTTEN: usize = 1024;
@@ -76,6 +77,7 @@ impl Queues {
             store,
             runtime: runtime.clone(),
             signals: Arc::clone(&signals),
+            alarms: Mutex::default(),
             topics: RwLock::default(),
             closed: watch::Sender::new(false),
             hands_over: false.into(),

@@ -1,7 +1,7 @@
 //! State shared by the calls, the pump and the consumers.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -24,9 +24,9 @@ use super::{
     details::PartitionDetails,
     group::QueueId,
     hold::{Expiries, Searched},
-    signals::{Ready, Signals},
     topic::TopicQueue,
 };
+use crate::signals::{Ready, Signals};
 
 /// State shared by the calls, the pump and the consumers. Dropping the last handle stops the pump.
 #[derive(Debug)]
@@ -34,6 +34,8 @@ pub(super) struct Shared {
     pub(super) store: Store,
     pub(super) runtime: Runtime,
     pub(super) signals: Arc<Signals>,
+    /// When the pump looks at a queue again: a lease ends, a message is due, or a partition is opened again.
+    pub(super) alarms: Mutex<BTreeSet<(Duration, QueueId)>>,
     pub(super) topics: RwLock<Topics>,
     pub(super) closed: watch::Sender<bool>,
     /// True if open leases are saved for the next owner of the store.
@@ -75,7 +77,7 @@ impl Topics {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.signals.end();
+        self.signals.nudge();
         // The store can still write details whole. An old state would then replace the changes that it has written since.
         for details in self.details.lock().values() {
             details.catch_up(self);
@@ -96,10 +98,16 @@ impl Shared {
         self.hands_over.load(Ordering::SeqCst)
     }
 
+    /// Makes the pump look at a queue at the time `at`.
+    pub(super) fn set_alarm(&self, at: Duration, id: QueueId) {
+        self.alarms.lock().insert((at, id));
+        self.signals.nudge();
+    }
+
     /// Gives available records to the consumers in line. Wakes the pump if a partition has to be opened first.
     pub(super) fn assign(self: &Arc<Self>, queue: &Arc<TopicQueue>) {
         if queue.assign(self) {
-            self.signals.set_alarm(self.now(), queue.id);
+            self.set_alarm(self.now(), queue.id);
         }
     }
 

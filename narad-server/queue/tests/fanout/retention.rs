@@ -58,7 +58,8 @@ async fn the_slowest_child_counts_and_what_is_not_known_is_said_so() {
     assert_eq!(followed(&bed), below(0), "the second child gets nothing for a minute");
     clock.advance(MINUTE);
     bed.produce(0, &["c"]);
-    settle().await;
+    // A cursor that waits looks at the test's clock once a second.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(followed(&bed), below(2));
 
     let linking = bed.fanout.linking(parent);

@@ -1,6 +1,6 @@
-//! Wakes the pump on commits and when a queue's alarm is due.
+//! Wakes a task when logs have new records. The queues and the fan-out each have such a task.
 
-use std::{collections::BTreeSet, iter, time::Duration};
+use std::{collections::BTreeSet, iter};
 
 use foldhash::HashSet;
 use narad_core::{
@@ -11,74 +11,49 @@ use parking_lot::{Mutex, RwLock};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use super::group::QueueId;
-
 /// A partition that may have new records. `None` stands for all partitions of the topic.
-pub(super) type Ready = (Incarnation, Option<PartitionId>);
+pub(crate) type Ready = (Incarnation, Option<PartitionId>);
 
-/// Collects the events that wake the pump. The logs hold it as their notifier, so it must not refer to them.
+/// Collects the events that wake the task. The logs hold it as their notifier, so it must not refer to them.
 #[derive(Debug, Default)]
-pub(super) struct Signals {
-    /// The topics that have a queue. Commits to other topics are ignored.
+pub struct Signals {
+    /// The topics that have a queue, or children. Commits to other topics are ignored.
     watched: RwLock<HashSet<Incarnation>>,
     ready: Mutex<BTreeSet<Ready>>,
-    /// When to look at a queue again: a lease ends, a message is due, or a partition is opened again.
-    alarms: Mutex<BTreeSet<(Duration, QueueId)>>,
     wake: Notify,
 }
 
 impl Signals {
-    /// Lets the commits to a topic wake the pump. Call it before a new queue first looks at the logs.
-    pub(super) fn watch(&self, id: Incarnation) {
+    /// Lets the commits to a topic wake the task. Call it before the first look at its logs.
+    pub(crate) fn watch(&self, id: Incarnation) {
         self.watched.write().insert(id);
     }
 
-    pub(super) fn unwatch(&self, id: Incarnation) {
+    pub(crate) fn unwatch(&self, id: Incarnation) {
         self.watched.write().remove(&id);
     }
 
     /// Notes that a topic may have records in `partition`, or in any if it is `None`.
-    pub(super) fn ready(&self, id: Incarnation, partition: Option<PartitionId>) {
+    pub(crate) fn ready(&self, id: Incarnation, partition: Option<PartitionId>) {
         self.ready.lock().insert((id, partition));
         self.wake.notify_one();
     }
 
-    /// Schedules a check of a queue at the time `at`.
-    pub(super) fn set_alarm(&self, at: Duration, id: QueueId) {
-        self.alarms.lock().insert((at, id));
-        self.wake.notify_one();
-    }
-
     /// Waits for the next signal. Returns at once if one came since the last wait.
-    pub(super) async fn woken(&self) {
+    pub(crate) async fn woken(&self) {
         self.wake.notified().await;
     }
 
-    /// Wakes the pump so that it notices that the queues are gone.
-    pub(super) fn end(&self) {
+    /// Wakes the task so that it checks its state.
+    pub(crate) fn nudge(&self) {
         self.wake.notify_one();
     }
 
     /// Returns the partitions that may have records, sorted by topic.
-    pub(super) fn take_ready(&self) -> SmallVec<[Ready; 4]> {
+    pub(crate) fn take_ready(&self) -> SmallVec<[Ready; 4]> {
         let mut ready = self.ready.lock();
         // Unlike `mem::take`, this keeps the set's memory, so the next commit need not allocate.
         iter::from_fn(|| ready.pop_first()).collect()
-    }
-
-    /// Returns the queues whose alarms are due.
-    pub(super) fn take_due(&self, now: Duration) -> HashSet<QueueId> {
-        let (mut due, mut alarms) = (HashSet::default(), self.alarms.lock());
-        while let Some(&(at, id)) = alarms.first().filter(|(at, _)| *at <= now) {
-            alarms.remove(&(at, id));
-            due.insert(id);
-        }
-        due
-    }
-
-    /// Returns the time of the next alarm.
-    pub(super) fn next_alarm(&self) -> Option<Duration> {
-        self.alarms.lock().first().map(|&(at, _)| at)
     }
 }
 
@@ -109,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_commits_to_a_watched_topic_wake_the_pump() {
+    fn only_commits_to_a_watched_topic_wake_the_task() {
         let (signals, [one, other]) = (Signals::default(), [1, 2].map(Incarnation::new));
         let wakes = |id| {
             signals.wake(&LogIdentity::partition("t", id, PartitionId(0)), WakeReason::Committed);
