@@ -59,27 +59,6 @@ pub enum Lookup<T> {
     Unavailable(Error),
 }
 
-/// Runs `work` on the log of a partition, with the retries of [`with_open_log`].
-pub async fn on_log<T, W: Future<Output = Result<T>>>(
-    partitions: &dyn Partitions,
-    topic: &str,
-    id: Incarnation,
-    partition: PartitionId,
-    work: impl Fn(Log) -> W,
-) -> Lookup<T> {
-    let find = |_| async {
-        match partitions.partition(topic, id, partition).await {
-            Lookup::Here(log) => Ok(log),
-            Lookup::Gone => Err(Lookup::Gone),
-            Lookup::Unavailable(error) => Err(Lookup::Unavailable(error)),
-        }
-    };
-    match with_open_log(find, work).await {
-        Ok(done) => done.map_or_else(Lookup::Unavailable, Lookup::Here),
-        Err(not_found) => not_found,
-    }
-}
-
 /// Runs `work` on the log that `find` returns. If the log was closed for being idle before `work` used it, repeats
 /// both. `find` is told whether it is such a retry.
 ///

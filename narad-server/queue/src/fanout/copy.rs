@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use crate::partitions::{Lookup, on_log, with_open_log};
+use crate::partitions::{Lookup, with_open_log};
 use futures_util::future::join_all;
 use narad_core::{
     Error,
@@ -138,8 +138,8 @@ impl Copy<'_> {
         let lost = batch.unreadable.iter().map(|range| below(range, reached)).sum();
         self.drop_behind(lost, "records of the parent cannot be read; the child never gets them");
         self.active.committed.fetch_add(records.len() as u64, Ordering::Relaxed);
-        progress.partial.take_if(|partial| partial.end <= reached);
-        (progress.next, progress.unsaved, progress.head_due_ms) = (Some(reached), true, due);
+        progress.advance(reached);
+        progress.head_due_ms = due;
         progress.estimated_due_ms = records.last().map(|record| self.due_ms(record, now));
         progress.read_limit = due.map(|_| (records.len() * 2).max(SMALLEST_READ));
         self.save(&parent, progress).await?;
@@ -163,11 +163,7 @@ impl Copy<'_> {
     }
 
     async fn topic(&self, name: &str, id: Incarnation) -> Result<Arc<TopicSpec>, Stop> {
-        match self.shared.partitions.topic(name, id).await {
-            Lookup::Here(spec) => Ok(spec),
-            Lookup::Gone => Err(Stop::Ended),
-            Lookup::Unavailable(error) => Err(failed("lookup")(error)),
-        }
+        found(self.shared.partitions.topic(name, id).await, "lookup")
     }
 
     /// Returns the cursor's position, read from disk on first use. Returns `None` if the parent's files show that there
@@ -233,8 +229,7 @@ impl Copy<'_> {
         if next < start {
             // These offsets were given up together with the parent's messages, so they do not count as dropped here.
             next = start;
-            progress.partial.take_if(|partial| partial.end <= start);
-            (progress.next, progress.unsaved) = (Some(next), true);
+            progress.advance(next);
         }
         loop {
             let open = |_| self.shared.store.log_async(parent, self.partition);
@@ -256,8 +251,7 @@ impl Copy<'_> {
                         "retention, a trim or a purge has passed a child; it never gets what was taken",
                     );
                     next = oldest;
-                    progress.partial.take_if(|partial| partial.end <= oldest);
-                    (progress.next, progress.unsaved) = (Some(next), true);
+                    progress.advance(next);
                 }
                 Err(error) => return Err(failed("read")(error)),
             }
@@ -314,31 +308,14 @@ impl Copy<'_> {
             groups.entry(partition).or_default().push(record);
         }
         groups.retain(|partition, _| !partial.done.contains(partition));
-        // Commit concurrently, so that the child's partitions sync in parallel.
-        let commits = join_all(groups.into_iter().map(async |(partition, records)| {
-            if !child.is_here(partition) {
-                return (partition, self.shared.partitions.copy_elsewhere(&child, partition, &records).await);
-            }
-            let commit = |log: Log| {
-                let mut batch =
-                    Batch::with_room(records.len(), records.iter().map(|record| record.size()).sum());
-                records.iter().for_each(|record| batch.push_parts(record.parts()));
-                let (child, records) = (&child, &records);
-                async move {
-                    let offsets = log.commit_async(batch).await?;
-                    self.shared.partitions.note_copies(child, &log, offsets, records);
-                    Ok(())
-                }
-            };
-            let (child, id) = (&self.link.child, self.link.child_id);
-            (partition, on_log(&*self.shared.partitions, child, id, partition, commit).await)
-        }));
+        // Concurrently, so that the commits share an fsync.
+        let commits = groups.iter().map(|(&partition, records)| self.commit_to(&child, partition, records));
         let mut outcome = Ok(());
-        for (partition, committed) in commits.await {
+        for (committed, &partition) in join_all(Vec::from_iter(commits)).await.into_iter().zip(groups.keys())
+        {
             match committed {
-                Lookup::Here(()) => drop(partial.done.insert(partition)),
-                Lookup::Gone => outcome = Err(Stop::Ended),
-                Lookup::Unavailable(error) => outcome = Err(failed("commit")(error)),
+                Ok(()) => _ = partial.done.insert(partition),
+                Err(stop) => outcome = Err(stop),
             }
         }
         progress.partial = match outcome {
@@ -346,6 +323,29 @@ impl Copy<'_> {
             Err(_) => Some(partial),
         };
         outcome
+    }
+
+    async fn commit_to(
+        &self,
+        child: &TopicSpec,
+        partition: PartitionId,
+        records: &[&Record],
+    ) -> Result<(), Stop> {
+        let partitions = &self.shared.partitions;
+        if !child.is_here(partition) {
+            return found(partitions.copy_elsewhere(child, partition, records).await, "commit");
+        }
+        let find = |_| async {
+            found(partitions.partition(&child.name, child.incarnation, partition).await, "commit")
+        };
+        let commit = |log: Log| async move {
+            let mut batch = Batch::with_room(records.len(), records.iter().map(|record| record.size()).sum());
+            records.iter().for_each(|record| batch.push_parts(record.parts()));
+            let offsets = log.commit_async(batch).await?;
+            partitions.note_copies(child, &log, offsets, records);
+            Ok(())
+        };
+        with_open_log(find, commit).await?.map_err(failed("commit"))
     }
 
     /// Returns the child's partition for a record: by its key, or else the parent's partition number.
@@ -374,6 +374,15 @@ impl Copy<'_> {
             );
             self.active.dropped.fetch_add(messages, Ordering::Relaxed);
         }
+    }
+}
+
+/// Returns what a lookup has found. `what` names the step if it has failed.
+fn found<T>(lookup: Lookup<T>, what: &'static str) -> Result<T, Stop> {
+    match lookup {
+        Lookup::Here(value) => Ok(value),
+        Lookup::Gone => Err(Stop::Ended),
+        Lookup::Unavailable(error) => Err(Stop::Failed { what, error }),
     }
 }
 

@@ -65,6 +65,14 @@ pub(super) struct Partial {
     pub(super) done: BTreeSet<PartitionId>,
 }
 
+impl Progress {
+    /// Moves the cursor forwards to `next`.
+    pub(super) fn advance(&mut self, next: Offset) {
+        self.partial.take_if(|partial| partial.end <= next);
+        (self.next, self.unsaved) = (Some(next), true);
+    }
+}
+
 impl Cursor {
     /// Creates a cursor for a link that became active at `since`.
     pub(super) fn new(since: Now) -> Self {

@@ -3,7 +3,7 @@
 //! Answers from memory. A child counts as soon as its link is being made. While the position of a child is unknown,
 //! nothing counts as settled.
 
-use std::{fmt, sync::Weak};
+use std::sync::Weak;
 
 use narad_core::{
     format::Offset,
@@ -30,13 +30,8 @@ impl Followers for NotKnownYet {
 }
 
 /// The children of all links of a fan-out.
+#[derive(Debug)]
 pub(super) struct Children(pub(super) Weak<Shared>);
-
-impl fmt::Debug for Children {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Children")
-    }
-}
 
 impl Followers for Children {
     fn followed(&self, _: &str, incarnation: Incarnation, partition: PartitionId) -> Followed {
