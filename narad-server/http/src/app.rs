@@ -78,7 +78,7 @@ impl App {
     pub fn routes_beside(self, others: Router) -> Routes {
         let beside_api = if self.0.settings.console { console::routes() } else { Router::new() };
         let routes = openapi::served(&self)
-            .fold(beside_api, |routes, operation| routes.route(operation.path, (operation.handler)()));
+            .fold(beside_api, |routes, operation| routes.route(operation.path, operation.handler.clone()));
         let access = self.0.broker.access();
         self.served(routes, others, access, true)
     }

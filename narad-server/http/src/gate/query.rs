@@ -71,7 +71,7 @@ pub(crate) fn check(route: Option<&str>, method: &Method, query: &Query) -> Resu
         if let Some(advice) = path.and_then(|path| misplaced(path, &name)) {
             return Err(ApiError::bad_request(format!("{name}: {advice}")));
         }
-        if operation.strict {
+        if operation.is_strict {
             return Err(ApiError::bad_request(format!("{name}: unknown parameter")));
         }
     }

@@ -1,7 +1,7 @@
 //! The responses in the OpenAPI document: statuses, contents and headers.
 
-use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde_json::{Value, json};
+use schemars::{Schema, SchemaGenerator};
+use serde_json::{Map, Value, json};
 
 use crate::requests::form::BINARY;
 
@@ -17,17 +17,10 @@ pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) says: &'static str,
     pub(crate) content: Content,
-    /// The headers that it may have, each with a description.
-    pub(crate) headers: &'static [(&'static str, &'static str)],
-    /// The follow-up operations that use values from this response.
-    pub(crate) links: &'static [Link],
-}
-
-/// An OpenAPI link to a follow-up operation. Each parameter is paired with the location of its value in the request or
-/// the response.
-pub(crate) struct Link {
-    pub(crate) operation: &'static str,
-    pub(crate) parameters: &'static [(&'static str, &'static str)],
+    /// The operations that can follow this response.
+    pub(crate) next: &'static [&'static str],
+    /// Their parameters, each with the location of its value in the request or the response.
+    pub(crate) values: &'static [(&'static str, &'static str)],
 }
 
 /// The content of an answer.
@@ -40,54 +33,35 @@ pub(crate) enum Content {
 }
 
 impl Answer {
-    pub(crate) const fn new(status: u16, says: &'static str, content: Content) -> Self {
-        Self { status, says, content, headers: &[], links: &[] }
-    }
-
-    pub(crate) const fn json<T: JsonSchema>(status: u16, says: &'static str) -> Self {
-        Self::new(status, says, Content::Json(SchemaGenerator::subschema_for::<T>))
-    }
-
-    pub(crate) const fn empty(status: u16, says: &'static str) -> Self {
-        Self::new(status, says, Content::None)
-    }
-
-    pub(crate) const fn leads_to(self, links: &'static [Link]) -> Self {
-        Self { links, ..self }
-    }
-
-    pub(crate) fn describe(&self, answers: &mut SchemaGenerator) -> Value {
-        let mut described = json!({"description": self.says});
-        let headers = self.headers.iter().map(|(name, says)| {
-            ((*name).to_owned(), json!({"description": says, "schema": {"type": "string"}}))
-        });
-        let headers: serde_json::Map<_, _> = headers.collect();
+    /// Describes the answer. `may_wait` is true if its operation has the parameter `wait`.
+    pub(crate) fn describe(&self, answers: &mut SchemaGenerator, may_wait: bool) -> Value {
         let content = match self.content {
-            Content::None => None,
-            Content::Json(schema) => Some(json!({"application/json": {"schema": schema(answers)}})),
-            Content::Messages(schema) => Some(both_forms(schema(answers))),
-            Content::Text => Some(json!({"text/plain": {"schema": {"type": "string"}}})),
+            Content::None => Value::Null,
+            Content::Json(schema) => json!({"application/json": {"schema": schema(answers)}}),
+            Content::Messages(schema) => both_forms(schema(answers)),
+            Content::Text => json!({"text/plain": {"schema": {"type": "string"}}}),
         };
-        if let Value::Object(described) = &mut described {
-            described.extend(content.map(|content| ("content".to_owned(), content)));
-            if !headers.is_empty() {
-                described.insert("headers".to_owned(), headers.into());
-            }
-            let links: serde_json::Map<_, _> = self.links.iter().map(Link::describe).collect();
-            if !links.is_empty() {
-                described.insert("links".to_owned(), links.into());
-            }
-        }
-        described
+        let clamped =
+            json!({"description": "The longest wait, when `wait` was longer", "schema": {"type": "string"}});
+        let values: Map<_, _> =
+            self.values.iter().map(|&(name, place)| (name.into(), place.into())).collect();
+        let link = |&id: &&str| (id.to_owned(), json!({"operationId": id, "parameters": values}));
+        let links: Map<_, _> = self.next.iter().map(link).collect();
+        without_nulls(json!({
+            "description": self.says,
+            "content": content,
+            "headers": may_wait.then(|| json!({"X-Narad-Wait-Clamped": clamped})),
+            "links": (!links.is_empty()).then_some(links),
+        }))
     }
 }
 
-impl Link {
-    fn describe(&self) -> (String, Value) {
-        let parameters = self.parameters.iter().map(|(name, place)| ((*name).to_owned(), (*place).into()));
-        let parameters: serde_json::Map<_, _> = parameters.collect();
-        (self.operation.to_owned(), json!({"operationId": self.operation, "parameters": parameters}))
+/// Leaves out the fields of an object that are null.
+pub(super) fn without_nulls(mut object: Value) -> Value {
+    if let Value::Object(fields) = &mut object {
+        fields.retain(|_, value| !value.is_null());
     }
+    object
 }
 
 /// Describes a body that is JSON with this schema, or has the binary form.
@@ -121,10 +95,9 @@ pub(crate) fn error(status: u16, body: &Schema) -> Value {
         }
         _ => ("The server failed", None),
     };
-    let mut described =
-        json!({"description": says, "content": {"application/json": {"schema": body.as_value()}}});
-    if let (Some(name), Value::Object(described)) = (header, &mut described) {
-        described.insert("headers".to_owned(), json!({name: {"schema": {"type": "string"}}}));
-    }
-    described
+    without_nulls(json!({
+        "description": says,
+        "content": {"application/json": {"schema": body.as_value()}},
+        "headers": header.map(|name| json!({name: {"schema": {"type": "string"}}})),
+    }))
 }

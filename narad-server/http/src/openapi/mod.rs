@@ -6,18 +6,11 @@
 mod administration;
 mod answers;
 mod description;
+mod operation;
 mod parameters;
 mod table;
 #[cfg(test)]
 mod tests;
-mod upkeep;
 
 pub use self::description::openapi;
-use self::{
-    answers::{Answer, Content, Link},
-    description::Body,
-};
-pub(crate) use self::{
-    description::{Operation, document},
-    table::{operation, served},
-};
+pub(crate) use self::table::{operation, served};

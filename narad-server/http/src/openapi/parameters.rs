@@ -4,6 +4,10 @@ use serde_json::{Value, json};
 
 use crate::PATTERN_OF_NAMES;
 
+/// The answers of an operation with this parameter say if they have shortened the wait.
+pub(super) const WAIT: Parameter =
+    Parameter::new("wait", Kind::Duration, "How long to wait for a message, such as `5s`");
+
 /// An optional query parameter.
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
