@@ -75,7 +75,7 @@ impl App {
 
     /// Like [`routes`](Self::routes), and also serves `others` at paths that the broker does not use. The same checks
     /// apply to those requests.
-    pub fn routes_beside(self, others: Router) -> Routes {
+    pub(crate) fn routes_beside(self, others: Router) -> Routes {
         let beside_api = if self.0.settings.console { console::routes() } else { Router::new() };
         let routes = openapi::served(&self)
             .fold(beside_api, |routes, operation| routes.route(operation.path, operation.handler.clone()));
@@ -84,7 +84,7 @@ impl App {
     }
 
     /// Returns only `/metrics`, for a listener of its own. No password is needed there.
-    pub fn metrics_routes(self) -> Routes {
+    pub(crate) fn metrics_routes(self) -> Routes {
         let access = match self.0.broker.access() {
             Access::Users | Access::Anybody => Access::Anybody,
             Access::Loopback => Access::Loopback,

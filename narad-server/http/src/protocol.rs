@@ -19,7 +19,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 pub use crate::requests::headers::trace_of;
 use crate::{
-    ApiError, CONSUME, Link, Peer, Routes, Tls,
+    ApiError, CONSUME, Link, Peer, Tls,
     gate::{body, guard},
     listen,
     settings::Http,
@@ -31,15 +31,6 @@ pub trait Protocol: Send + Sync + 'static {
     fn answer<B>(&self, request: Request<B>, peer: Peer, link: Link) -> impl Future<Output = Response> + Send
     where
         B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static;
-}
-
-impl Protocol for Routes {
-    fn answer<B>(&self, request: Request<B>, peer: Peer, link: Link) -> impl Future<Output = Response> + Send
-    where
-        B: Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
-    {
-        Self::answer(self, request, peer, link)
-    }
 }
 
 /// Serves `protocol` until `stop` begins, and then finishes its requests. Uses the limits of connections in `settings`.

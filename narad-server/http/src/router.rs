@@ -4,14 +4,10 @@
 //! allocations for a request, which is more work than everything else that is done for a message. It has these routes
 //! too, and answers the methods that they do not take. Both ways lead through the same checks to the same handlers.
 
-use std::{
-    convert::Infallible,
-    pin::{Pin, pin},
-    task,
-};
+use std::pin::pin;
 
 use axum::{
-    Extension, Router,
+    BoxError, Extension, Router,
     body::Body,
     extract::{MatchedPath, Request, State},
     http::{HeaderValue, Method, header::CACHE_CONTROL},
@@ -26,15 +22,11 @@ use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
     gate::{Admitted, admit::is_open, counting::Counted, prepare, unsent},
     handlers::{messages, settle},
+    protocol::Protocol,
     requests::{form::Form, params::NamePath},
 };
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
 /// The routes of a broker, and those that are served beside them. Cheap to clone.
-///
-/// As a [`Service`] it takes requests that have the [`Peer`] as an extension. To notice when a client leaves, they also
-/// need the [`Link`] of their connection.
 #[derive(Debug, Clone)]
 pub struct Routes {
     app: App,
@@ -63,11 +55,12 @@ impl Routes {
     fn single<B>(&self, request: &Request<B>) -> Option<(Single, NamePath)> {
         self.carry_messages.then(|| Single::find(request.method(), request.uri().path()))?
     }
+}
 
-    /// Answers a request that `peer` sends over `link`.
-    pub async fn answer<B>(&self, mut request: Request<B>, peer: Peer, link: Link) -> Response
+impl Protocol for Routes {
+    async fn answer<B>(&self, mut request: Request<B>, peer: Peer, link: Link) -> Response
     where
-        B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static,
+        B: hyper::body::Body<Data = Bytes, Error: Into<BoxError> + Send> + Unpin + Send + 'static,
     {
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let is_live = is_read && request.uri().path().starts_with("/v1/");
@@ -163,30 +156,6 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
         })
     };
     counted.run(pin!(answer)).await
-}
-
-impl Service<Request> for Routes {
-    type Response = Response;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut task::Context<'_>) -> task::Poll<Result<(), Infallible>> {
-        task::Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request) -> Self::Future {
-        let peer = request.extensions().get().copied().unwrap_or_default();
-        let link = request.extensions().get().cloned().unwrap_or_default();
-        let routes = self.clone();
-        Box::pin(async move { Ok(routes.answer(request, peer, link).await) })
-    }
-}
-
-/// Makes a router of the routes, so that layers can be put around them.
-impl From<Routes> for Router {
-    fn from(routes: Routes) -> Self {
-        Self::new().fallback_service(routes)
-    }
 }
 
 #[cfg(test)]

@@ -2,26 +2,20 @@
 //! no unsynced message is acknowledged.
 
 use std::{
-    net::Ipv4Addr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use axum::{Extension, Router};
 use narad_core::{
     internal::testkit::{CallKind, Fault, Gate, seed},
     testkit::SimDisk,
 };
-use narad_server::{
-    broker::Broker,
-    http::{App, Peer},
-};
+use narad_server::broker::Broker;
 use reqwest::{Client, Method, Response};
-use tokio::net::TcpListener;
 
 use crate::{
     clean_env,
-    simulated::{JOURNAL, open_broker},
+    simulated::{JOURNAL, open_broker, serve_api},
 };
 
 /// Longer than anything that a test waits for.
@@ -49,11 +43,7 @@ impl Api {
         let config = crate::http_support::config(dir.path());
         let disk = SimDisk::new(seed());
         let broker = open_broker(Arc::new(disk.clone()), &config).await;
-        let routes = App::new(broker.clone(), config.http).routes();
-        let routes = Router::from(routes).layer(Extension(Peer(Ipv4Addr::LOCALHOST.into())));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, routes).await });
+        let url = serve_api(&broker, config.http).await;
         let api = Self { disk, client: clean_env::client(), url, broker, _dir: dir };
         while api.send(Method::GET, "/readyz", "").await.status() != 200 {
             tokio::task::yield_now().await;

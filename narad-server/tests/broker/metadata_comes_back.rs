@@ -1,9 +1,8 @@
 //! Tests a broker whose metastore fails: the responses to clients, the report of `/readyz`, and that no message is
 //! lost.
 
-use std::{net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use axum::{Extension, Router};
 use narad_core::{
     clock::{Clock, SystemClock},
     disk::Disk,
@@ -15,14 +14,13 @@ use narad_meta::UpTo;
 use narad_server::{
     broker::{Broker, BrokerError, ChildOf, NewTopic, TopicEdit, default_plugins},
     config::{Config, Overrides, load},
-    http::{App, Peer},
 };
 use reqwest::{Client, Method};
 use serde_json::Value;
 
 use crate::{
     session,
-    simulated::{SECOND, Simulated, hold, message, until},
+    simulated::{SECOND, Simulated, hold, message, serve_api, until},
 };
 
 const FILE: &str = "/data/meta/meta.redb";
@@ -52,11 +50,7 @@ struct Api {
 impl Api {
     async fn start(disk: &SimDisk) -> Self {
         let broker = open(disk).await.unwrap();
-        let routes = App::new(broker.clone(), config().http).routes();
-        let routes = Router::from(routes).layer(Extension(Peer(Ipv4Addr::LOCALHOST.into())));
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, routes).await });
+        let url = serve_api(&broker, config().http).await;
         let api = Self {
             client: crate::clean_env::client_builder().timeout(Duration::from_secs(30)).build().unwrap(),
             url,

@@ -271,3 +271,16 @@ pub(crate) fn text(delivery: &Delivery) -> String {
 }
 
 pub(crate) const NOTHING: [&str; 0] = [];
+
+/// Serves the HTTP API of `broker` until the test ends, and returns its URL.
+pub(crate) async fn serve_api(broker: &Broker, settings: narad_http::settings::Http) -> String {
+    use narad_http::{App, Link, Peer, protocol::Protocol};
+    let routes = App::new(broker.clone(), settings).routes();
+    let answer = move |request: axum::extract::Request| async move {
+        routes.answer(request, Peer(std::net::Ipv4Addr::LOCALHOST.into()), Link::default()).await
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(answer)).await });
+    url
+}

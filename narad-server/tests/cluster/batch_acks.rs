@@ -6,7 +6,7 @@ use axum::{
 };
 use futures_util::future::join_all;
 use narad_core::identity::PartitionId;
-use narad_server::http::{App, Link, Peer, settings::Http};
+use narad_server::http::{App, Link, Peer, protocol::Protocol, settings::Http};
 use serde::Serialize;
 use serde_json::{Value, json};
 

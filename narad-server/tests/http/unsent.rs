@@ -10,7 +10,7 @@ use axum::{
 use bytes::Bytes;
 use narad_server::{
     broker::Session,
-    http::{App, Link, Peer, Routes, settings::Http},
+    http::{App, Link, Peer, Routes, protocol::Protocol, settings::Http},
     security::Caller,
 };
 use serde_json::{Value, json};

@@ -70,7 +70,7 @@ enum Phase {
 impl Activity {
     pub(super) fn request_began(&self) {
         *self.phase.lock() = Phase::Body;
-        self.link.request_began();
+        self.link.request_ended();
     }
 
     /// Reports that the request's body is not read any more. What the client sends from now on belongs to its next

@@ -50,12 +50,7 @@ impl Link {
         *self.0.handed.lock() = Some(Handed(Box::new(undo)));
     }
 
-    /// Reports that a request began. The client keeps what the previous response handed over.
-    pub fn request_began(&self) {
-        self.request_ended();
-    }
-
-    /// Reports that the response was written whole. The client keeps what it handed over.
+    /// Reports that the response was written whole, or that the next request began. The client keeps what it handed over.
     pub fn request_ended(&self) {
         self.0.handed.lock().take();
     }
@@ -110,10 +105,6 @@ mod tests {
         assert!(!link.is_in_doubt());
         link.broke();
         assert_eq!(undone(), 1, "it was written whole");
-        hand_over();
-        link.request_began();
-        link.broke();
-        assert_eq!(undone(), 1, "the client went on");
     }
 
     #[tokio::test]
