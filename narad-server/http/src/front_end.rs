@@ -11,7 +11,7 @@ use narad_broker::{
 
 use crate::{App, Tls, TlsError, gate::counting::RequestCounts, protocol::serve, settings::Http};
 
-/// The connection limit of [`Metrics`].
+/// The connection limit of the listener for metrics.
 const METRICS_CONNECTIONS: u32 = 64;
 
 type MakeRoutes = Box<dyn FnOnce(Broker) -> Router + Send>;
@@ -22,15 +22,8 @@ pub struct Api {
     tls: Option<Arc<Tls>>,
     requests: Arc<RequestCounts>,
     beside: Vec<MakeRoutes>,
-}
-
-/// `/metrics` on an address of its own, without a password.
-#[derive(Debug)]
-pub struct Metrics {
-    addr: Address,
-    settings: Http,
-    tls: Option<Arc<Tls>>,
-    requests: Arc<RequestCounts>,
+    /// True for the listener that serves only `/metrics`, without a password.
+    is_for_metrics: bool,
 }
 
 impl fmt::Debug for Api {
@@ -46,7 +39,7 @@ impl Api {
     /// The TLS files cannot be used.
     pub fn new(settings: Http) -> Result<Self, TlsError> {
         let tls = Tls::load(&settings)?;
-        Ok(Self { settings, tls, requests: Arc::default(), beside: Vec::new() })
+        Ok(Self { settings, tls, requests: Arc::default(), beside: Vec::new(), is_for_metrics: false })
     }
 
     /// Returns the certificate of the listeners, if they have one.
@@ -62,16 +55,17 @@ impl Api {
     }
 
     /// Returns the front end for `http.metrics_addr`, if that is set.
-    pub fn metrics(&self) -> Option<Metrics> {
+    pub fn metrics(&self) -> Option<Self> {
         let addr = self.settings.metrics_addr.clone()?;
-        let (settings, tls) = (self.settings.clone(), self.tls.clone());
-        Some(Metrics { addr, settings, tls, requests: Arc::clone(&self.requests) })
+        let settings = Http { addr, max_connections: METRICS_CONNECTIONS, ..self.settings.clone() };
+        let requests = Arc::clone(&self.requests);
+        Some(Self { settings, tls: self.tls(), requests, beside: Vec::new(), is_for_metrics: true })
     }
 }
 
 impl FrontEnd for Api {
     fn name(&self) -> &str {
-        "http"
+        if self.is_for_metrics { "metrics" } else { "http" }
     }
 
     fn addr(&self) -> &Address {
@@ -89,42 +83,21 @@ impl FrontEnd for Api {
     /// # Panics
     /// If two of the added routes have the same path, as axum does.
     fn serve(self, listener: Listener, broker: Broker, stop: Stop) -> impl Future<Output = ()> + Send {
-        // Merged here, not in the returned future: if two have the same path, axum panics, and the start must fail.
-        // Remove fallbacks: they would never be used, and two of them could not be merged.
-        let made = self.beside.into_iter().map(|make| make(broker.clone()).reset_fallback());
-        let beside = made.fold(Router::new(), Router::merge);
-        self.requests.publish(&broker);
-        if let Some(tls) = &self.tls {
-            tls.publish(&broker, narad_broker::metric_names::TLS_EXPIRY);
-        }
-        let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
-        // Boxed, so that only this crate compiles the connections.
-        serve(listener, app.routes_beside(beside), self.settings, self.tls, stop).boxed()
-    }
-}
-
-impl FrontEnd for Metrics {
-    fn name(&self) -> &str {
-        "metrics"
-    }
-
-    fn addr(&self) -> &Address {
-        &self.addr
-    }
-
-    fn protection(&self) -> Protection {
-        Tls::protection(self.tls.as_deref())
-    }
-
-    fn max_connections(&self) -> u32 {
-        METRICS_CONNECTIONS
-    }
-
-    fn serve(self, listener: Listener, broker: Broker, stop: Stop) -> impl Future<Output = ()> + Send {
-        let serve = async move {
-            let app = App::counting(broker, self.settings.clone(), self.requests, stop.clone());
-            serve(listener, app.metrics_routes(), self.settings, self.tls, stop).await;
+        let app =
+            App::counting(broker.clone(), self.settings.clone(), Arc::clone(&self.requests), stop.clone());
+        let routes = if self.is_for_metrics {
+            app.metrics_routes()
+        } else {
+            self.requests.publish(&broker);
+            if let Some(tls) = &self.tls {
+                tls.publish(&broker, narad_broker::metric_names::TLS_EXPIRY);
+            }
+            // Merged here, not in the returned future: if two have the same path, axum panics, and the start must fail.
+            // Remove fallbacks: they would never be used, and two of them could not be merged.
+            let made = self.beside.into_iter().map(|make| make(broker.clone()).reset_fallback());
+            app.routes_beside(made.fold(Router::new(), Router::merge))
         };
-        serve.boxed()
+        // Boxed, so that only this crate compiles the connections.
+        serve(listener, routes, self.settings, self.tls, stop).boxed()
     }
 }

@@ -24,7 +24,7 @@ pub use app::App;
 pub(crate) use app::{ACK, CONSUME, METRICS, OPENAPI, PATTERN_OF_NAMES, PRODUCE, PRODUCE_BATCH};
 pub use error::ApiError;
 pub use exposition::metrics_text;
-pub use front_end::{Api, Metrics};
+pub use front_end::Api;
 pub use openapi::openapi;
 pub use requests::{link::Link, peer::Peer};
 pub use router::Routes;
