@@ -40,12 +40,15 @@ use crate::{
 
 type Millis = UpTo<{ i64::MAX as u64 }>;
 
-/// A batch that is read message by message, so that an error can say which one is wrong.
-#[derive(Deserialize)]
+/// The body of a batch.
+// It is read message by message, so that an error can say which one is wrong.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct RawBatch<'a> {
+pub(crate) struct Batch<'a> {
     #[serde(borrow, deserialize_with = "first_messages")]
+    #[schemars(with = "Vec<MessageBody<'a>>", length(min = 1, max = MAX_BATCH_MESSAGES))]
     messages: FirstMessages<'a>,
+    /// Store the messages only if the first gets this offset. They go to the one partition that they name.
     expected_offset: Option<GivenOffset>,
 }
 
@@ -60,17 +63,6 @@ struct Parsed {
 struct FirstMessages<'a> {
     first: Vec<&'a RawValue>,
     count: usize,
-}
-
-/// The body of a batch.
-#[derive(JsonSchema)]
-#[schemars(deny_unknown_fields)]
-#[expect(dead_code, reason = "its schema is what counts")]
-pub(crate) struct Batch<'a> {
-    #[schemars(length(min = 1, max = MAX_BATCH_MESSAGES))]
-    messages: Vec<MessageBody<'a>>,
-    /// Store the messages only if the first gets this offset. They go to the one partition that they name.
-    expected_offset: Option<GivenOffset>,
 }
 
 // Rare fields are in boxes, because each message of a batch is moved several times.
@@ -149,7 +141,7 @@ fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
         Cow::Borrowed(part) => body.slice_ref(part.as_bytes()),
         Cow::Owned(converted) => converted.into(),
     };
-    let RawBatch { messages: FirstMessages { first, count }, expected_offset } = json_object(&body)?;
+    let Batch { messages: FirstMessages { first, count }, expected_offset } = json_object(&body)?;
     if count > MAX_BATCH_MESSAGES {
         return Err(too_many(count));
     }

@@ -1,16 +1,10 @@
 //! Encodes messages as JSON. The object is written by hand, so that a JSON payload is passed on byte for byte.
 
-use std::{
-    borrow::Cow,
-    io::{self, Write},
-};
+use std::io::{self, Write};
 
 use axum::http::StatusCode;
 use base64::{Engine, display::Base64Display, engine::general_purpose::STANDARD};
-use narad_core::{
-    format::{Headers, Record},
-    identity::PartitionId,
-};
+use narad_core::{format::Record, identity::PartitionId};
 use narad_queue::leases::Receipt;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, de::IgnoredAny};
@@ -18,52 +12,30 @@ use serde::{Serialize, de::IgnoredAny};
 use crate::{ApiError, requests::headers::JsonHeaders};
 
 /// Everything except the payload. At least one field is always present, so the payload can follow a comma.
-// The `serde` attributes only tell the schema which fields `write` can leave out.
+// The `serde` attributes only tell the schema which fields `Object::write` can leave out.
 #[derive(JsonSchema)]
 #[schemars(rename = "Message", transform = with_payload)]
+#[expect(dead_code, reason = "its schema is what counts")]
 struct Head<'a> {
     topic: &'a str,
     partition: u32,
     offset: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<Cow<'a, str>>,
+    key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_encoding: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_encoding: Option<&'static str>,
     #[serde(skip_serializing_if = "Headers::is_empty")]
-    #[schemars(with = "JsonHeaders")]
-    headers: &'a Headers,
+    headers: JsonHeaders,
     #[schemars(extend("enum" = ["json", "text", "binary", "null"]))]
     payload_type: &'static str,
     timestamp: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
-    receipt_handle: Option<Receipt>,
+    receipt_handle: Option<&'a str>,
     /// How often the message was delivered to the group, this time included. Only with a lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     deliveries: Option<u32>,
-}
-
-impl Head<'_> {
-    /// Appends the JSON object without its closing brace.
-    ///
-    /// A derived `Serialize` is slower, because it searches each name for characters to escape.
-    fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
-        field(body, r#"{"topic":"#, Some(self.topic))?;
-        field(body, r#","partition":"#, Some(self.partition))?;
-        field(body, r#","offset":"#, Some(self.offset))?;
-        field(body, r#","key":"#, self.key.as_deref())?;
-        field(body, r#","key_encoding":"#, self.key_encoding)?;
-        field(body, r#","payload_encoding":"#, self.payload_encoding)?;
-        field(body, r#","headers":"#, Some(self.headers).filter(|headers| !headers.is_empty()))?;
-        field(body, r#","payload_type":"#, Some(self.payload_type))?;
-        field(body, r#","timestamp":"#, Some(self.timestamp))?;
-        if let Some(receipt) = self.receipt_handle {
-            write!(body, r#","receipt_handle":"{receipt}""#)?;
-        }
-        field(body, r#","deliveries":"#, self.deliveries)
-    }
 }
 
 /// Appends `start` and the value as JSON, or nothing if there is no value.
@@ -140,28 +112,25 @@ impl Object<'_> {
         USUAL_HEAD_BYTES + self.record.size()
     }
 
+    /// Appends the JSON object. A derived `Serialize` is slower, because it searches each name for characters to escape.
     pub(super) fn write(&self, body: &mut Vec<u8>) -> io::Result<()> {
         let &Self { topic, partition, record, lease } = self;
         let (payload_type, payload) = classify(record);
-        let (key, key_encoding) = match std::str::from_utf8(&record.key) {
-            Ok("") => (None, None),
-            Ok(key) => (Some(key.into()), None),
-            Err(_) => (Some(STANDARD.encode(&record.key).into()), Some("base64")),
-        };
-        let head = Head {
-            topic,
-            partition: partition.0,
-            offset: record.offset.get(),
-            key,
-            key_encoding,
-            payload_encoding: (payload_type == "binary").then_some("base64"),
-            headers: &record.headers,
-            payload_type,
-            timestamp: record.committed_at_ms.div_euclid(1000),
-            receipt_handle: lease.map(|lease| lease.receipt),
-            deliveries: lease.map(|lease| lease.deliveries),
-        };
-        head.write(body)?;
+        field(body, r#"{"topic":"#, Some(topic))?;
+        field(body, r#","partition":"#, Some(partition.0))?;
+        field(body, r#","offset":"#, Some(record.offset.get()))?;
+        match std::str::from_utf8(&record.key) {
+            Ok(key) => field(body, r#","key":"#, Some(key).filter(|key| !key.is_empty()))?,
+            Err(_) => write!(body, r#","key":"{}","key_encoding":"base64""#, STANDARD.encode(&record.key))?,
+        }
+        field(body, r#","payload_encoding":"#, (payload_type == "binary").then_some("base64"))?;
+        field(body, r#","headers":"#, Some(&record.headers).filter(|headers| !headers.is_empty()))?;
+        field(body, r#","payload_type":"#, Some(payload_type))?;
+        field(body, r#","timestamp":"#, Some(record.committed_at_ms.div_euclid(1000)))?;
+        if let Some(Lease { receipt, deliveries }) = lease {
+            write!(body, r#","receipt_handle":"{receipt}""#)?;
+            field(body, r#","deliveries":"#, Some(deliveries))?;
+        }
         body.extend_from_slice(b",\"payload\":");
         match payload {
             Payload::Json(json) => body.extend_from_slice(json.as_bytes()),
@@ -193,7 +162,7 @@ fn classify(record: &Record) -> (&'static str, Payload<'_>) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use narad_core::format::{Batch, Offset, RecordParts};
+    use narad_core::format::{Batch, Headers, Offset, RecordParts};
     use serde_json::{Value, json};
 
     use super::*;

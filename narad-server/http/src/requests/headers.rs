@@ -27,12 +27,8 @@ const TOO_MANY: &str = "headers: a message has at most 64";
 /// # Errors
 /// A name is empty.
 pub(crate) fn of_request(request: &HeaderMap) -> Result<Headers, ApiError> {
-    let named = |(name, value)| {
-        let name: &axum::http::HeaderName = name;
-        let value: &axum::http::HeaderValue = value;
-        Some((name.as_str().strip_prefix(PREFIX)?, Some(value.as_bytes())))
-    };
-    Headers::new(request.iter().filter_map(named))
+    let named = request.iter().filter_map(|(name, value)| Some((name.as_str().strip_prefix(PREFIX)?, value)));
+    Headers::new(named.map(|(name, value)| (name, Some(value.as_bytes()))))
         .map_err(|_| ApiError::bad_request("Narad-Header-: the name of the header is missing".to_owned()))
 }
 
@@ -135,7 +131,8 @@ impl<'de> Deserialize<'de> for JsonHeaders {
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let (mut headers, mut count) = (Vec::new(), 0);
-                while let Some((name, Values(values))) = map.next_entry()? {
+                while let Some(name) = map.next_key::<String>()? {
+                    let values = map.next_value_seed(OneOrSeveral { several: true })?;
                     count += values.len();
                     if count > MAX_HEADERS {
                         return Err(A::Error::custom(TOO_MANY));
@@ -151,15 +148,6 @@ impl<'de> Deserialize<'de> for JsonHeaders {
         }
 
         deserializer.deserialize_map(Object)
-    }
-}
-
-/// The values of one name.
-struct Values(Vec<Value>);
-
-impl<'de> Deserialize<'de> for Values {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(OneOrSeveral { several: true }).map(Self)
     }
 }
 
