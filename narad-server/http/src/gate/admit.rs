@@ -19,6 +19,7 @@ use narad_broker::{
     security::{Access, Caller},
 };
 use narad_core::units::secret::Secret;
+use tokio::time::timeout;
 
 use super::body;
 use crate::{ApiError, App, METRICS, OPENAPI, handlers::console};
@@ -56,17 +57,19 @@ pub(super) async fn log_in<B: Body<Data = Bytes> + Unpin>(
     request: &mut Request<B>,
 ) -> Result<Caller, Response> {
     if access == Access::Users && route == Some(READY) {
-        let shown = credentials(request.headers());
-        return Ok(Box::pin(optional_caller(app, shown)).await.unwrap_or_else(Caller::anybody));
+        // A health check must not fail for its login, and one without a login must not be logged as refused.
+        let Some(shown) = credentials(request.headers()) else { return Ok(Caller::anybody()) };
+        let login = Box::pin(timeout(OPTIONAL_LOGIN, caller(app, Some(shown))));
+        return Ok(login.await.ok().and_then(Result::ok).unwrap_or_else(Caller::anybody));
     }
-    let shown = shown(app, access, route, request.headers());
-    let has_token = matches!(shown, Ok(Some(Credentials::Token(_))));
-    let caller = match shown {
-        Ok(None) => return Ok(Caller::anybody()),
-        Ok(Some(shown)) => caller(app, shown).await,
-        Err(error) => Err(error),
-    };
-    let error = match caller {
+    let is_free =
+        route.is_some_and(is_open) || (route == Some(METRICS) && app.0.settings.metrics_unauthenticated);
+    if is_free || access != Access::Users {
+        return Ok(Caller::anybody());
+    }
+    let shown = credentials(request.headers());
+    let has_token = matches!(shown, Some(Credentials::Token(_)));
+    let error = match caller(app, shown).await {
         Ok(caller) => return Ok(caller),
         Err(error) => error,
     };
@@ -76,11 +79,6 @@ pub(super) async fn log_in<B: Body<Data = Bytes> + Unpin>(
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge(has_token, request.headers()));
     }
     Err(response)
-}
-
-/// Returns `None` for every failure, because a health check must not fail for its login.
-async fn optional_caller(app: &App, shown: Option<Credentials>) -> Option<Caller> {
-    tokio::time::timeout(OPTIONAL_LOGIN, caller(app, shown?)).await.ok()?.ok()
 }
 
 fn challenge(has_token: bool, headers: &HeaderMap) -> HeaderValue {
@@ -113,40 +111,18 @@ pub(crate) fn is_open(route: &str) -> bool {
     matches!(route, "/healthz" | READY | OPENAPI) || console::PATHS.contains(&route)
 }
 
-/// Returns the credentials of the request; `None` if it needs none.
-fn shown(
-    app: &App,
-    access: Access,
-    route: Option<&str>,
-    headers: &HeaderMap,
-) -> Result<Option<Credentials>, ApiError> {
-    let is_open = match route {
-        Some(METRICS) => app.0.settings.metrics_unauthenticated,
-        Some(path) => is_open(path),
-        None => false,
-    };
-    if is_open || access != Access::Users {
-        return Ok(None);
-    }
-    match credentials(headers) {
-        Some(shown) => Ok(Some(shown)),
+async fn caller(app: &App, shown: Option<Credentials>) -> Result<Caller, ApiError> {
+    let (found, refusal) = match shown {
         None => {
             // A challenge would make the client send its password in clear.
             app.broker().check_login()?;
-            Err(unauthorized(
-                "credentials are needed: HTTP Basic with a user and its password, or a token as Bearer",
-            ))
+            (None, "credentials are needed: HTTP Basic with a user and its password, or a token as Bearer")
         }
-    }
-}
-
-async fn caller(app: &App, shown: Credentials) -> Result<Caller, ApiError> {
-    let (found, refusal) = match shown {
-        Credentials::Password { user, password } => {
+        Some(Credentials::Password { user, password }) => {
             let found = app.broker().authenticate(&user, &password).await?;
             (found, "there is no such user, or the password is wrong")
         }
-        Credentials::Token(token) => {
+        Some(Credentials::Token(token)) => {
             let found = app.broker().authenticate_token(&token).await?;
             (found, "the token is wrong, was deleted, or has expired")
         }

@@ -41,8 +41,6 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Socket + Unpin + Send>(
         head: http.read_header_timeout.0,
         first: first_byte_timeout(&http, &stop),
         idle: http.idle_timeout.0,
-        // A client that reads none of its response for this long counts as gone.
-        write: http.idle_timeout.0,
     };
     let link = Link::default();
     let (io, activity) = TimedIo::new(stream, times, link.clone());

@@ -40,10 +40,8 @@ pub(super) struct Times {
     pub(super) head: Duration,
     /// From the start of the connection to its first byte.
     pub(super) first: Duration,
-    /// From the end of a request to the first byte of the next.
+    /// From the end of a request to the first byte of the next. A write of the response may stall for as long.
     pub(super) idle: Duration,
-    /// How long a write of the response may stall.
-    pub(super) write: Duration,
 }
 
 /// The state of a connection. The service reports when a request begins and ends. Other changes follow from the I/O.
@@ -141,11 +139,10 @@ impl<S> TimedIo<S> {
         let by = Instant::now() + times.first;
         let phase = Mutex::new(Phase::Idle(by));
         let activity = Arc::new(Activity { times, phase, is_body_unread: AtomicBool::new(false), link });
-        let (of_io, read) = (Arc::clone(&activity), Box::pin(sleep_until(by)));
         let io = Self {
             stream,
-            activity: of_io,
-            read,
+            activity: Arc::clone(&activity),
+            read: Box::pin(sleep_until(by)),
             write: None,
             is_awaited: false,
             ahead: BytesMut::new(),
@@ -182,7 +179,7 @@ impl<S> TimedIo<S> {
 
     /// Ready once a write has waited too long for the client.
     fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
-        let limit = self.activity.times.write;
+        let limit = self.activity.times.idle;
         let stalled = self.write.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + limit)));
         stalled.as_mut().poll(cx).map(|()| io::ErrorKind::TimedOut.into())
     }
@@ -247,34 +244,25 @@ impl<S: AsyncRead + Socket + Unpin> AsyncRead for TimedIo<S> {
             return Poll::Ready(Ok(()));
         }
         let before = buf.filled().len();
-        match this.poll_stream(cx, buf) {
-            Poll::Ready(Ok(())) => {
-                if buf.filled().len() > before {
-                    this.activity.bytes_arrived();
-                } else if buf.remaining() > 0 {
-                    this.at_end = true;
-                }
-                Poll::Ready(Ok(()))
+        if this.poll_stream(cx, buf)?.is_pending() {
+            this.is_awaited = true;
+            if this.activity.is_arriving() {
+                this.stream.ask_for_rest();
             }
-            Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            Poll::Pending => {
-                this.is_awaited = true;
-                if this.activity.is_arriving() {
-                    this.stream.ask_for_rest();
-                }
-                this.poll_overdue(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
-            }
+            return this.poll_overdue(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
         }
+        if buf.filled().len() > before {
+            this.activity.bytes_arrived();
+        } else if buf.remaining() > 0 {
+            this.at_end = true;
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Socket + Unpin> AsyncWrite for TimedIo<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        if std::task::ready!(self.poll_needs_probe(cx)) {
-            return self.poll_probe(cx, buf);
-        }
-        let poll = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.timed_write(cx, poll)
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
     }
 
     fn poll_write_vectored(

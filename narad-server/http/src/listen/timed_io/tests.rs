@@ -8,12 +8,8 @@ impl Socket for tokio::io::DuplexStream {}
 
 impl Socket for BufWriter<tokio::io::DuplexStream> {}
 
-const TIMES: Times = Times {
-    head: Duration::from_secs(10),
-    first: Duration::from_secs(30),
-    idle: Duration::from_secs(60),
-    write: Duration::from_secs(60),
-};
+const TIMES: Times =
+    Times { head: Duration::from_secs(10), first: Duration::from_secs(30), idle: Duration::from_secs(60) };
 
 async fn waited(io: &mut TimedIo<tokio::io::DuplexStream>) -> (Duration, io::Result<usize>) {
     let start = Instant::now();
@@ -103,7 +99,7 @@ async fn a_client_that_does_not_take_the_last_bytes_of_a_shutdown_is_given_up() 
     let (_client, server) = duplex(4);
     let (mut io, _) = TimedIo::new(BufWriter::new(server), TIMES, Link::default());
     io.write_all(b"more than fits").await.unwrap();
-    let shut = tokio::time::timeout(2 * TIMES.write, io.shutdown()).await.unwrap();
+    let shut = tokio::time::timeout(2 * TIMES.idle, io.shutdown()).await.unwrap();
     assert_eq!(shut.unwrap_err().kind(), io::ErrorKind::TimedOut);
 }
 
