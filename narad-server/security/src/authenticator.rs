@@ -13,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use crate::{
-    AccessKey, Caller, access_key, guesses::Guesses, hasher::Hasher, quotas::whole_seconds, scram, token,
+    AccessKey, Caller, access_key, guesses::Guesses, hasher, hasher::Hasher, quotas::whole_seconds, scram,
+    token,
 };
 
 /// How long correct credentials are accepted without a new hash, counted from their last use.
@@ -118,7 +119,8 @@ impl Authenticator {
     /// last minutes. `Busy`; a failure of the metastore.
     pub async fn verify(&self, name: &str, password: &Secret) -> Result<Option<Arc<User>>, AuthError> {
         let Some(user) = self.find(name).await? else {
-            self.0.hasher.verify_unknown_user(password.clone()).await?;
+            let password = password.clone();
+            self.0.hasher.run(move || hasher::matches(&password, hasher::DECOY)).await?;
             return Ok(None);
         };
         let digest = self.digest(name, password);
@@ -252,7 +254,7 @@ impl Authenticator {
     /// # Errors
     /// `Busy`, `Hash`.
     pub async fn hash(&self, password: Secret) -> Result<PasswordHash, AuthError> {
-        self.0.hasher.hash(password).await
+        self.0.hasher.run(move || hasher::hash(&password)).await?
     }
 
     /// Makes the keys of `password` for SCRAM, for a user's record that has the `former` ones.
@@ -264,7 +266,7 @@ impl Authenticator {
         password: Secret,
         former: Option<PasswordHash>,
     ) -> Result<PasswordHash, AuthError> {
-        self.0.hasher.scram_keys(password, former).await
+        self.0.hasher.run(move || scram::make_keys(&password, former.as_ref())).await
     }
 
     /// Returns how many hashes were computed since the start.
@@ -289,7 +291,8 @@ impl Authenticator {
         if self.0.is_known_as_wrong(&user, &digest)? {
             return Ok(None);
         }
-        let is_right = self.0.hasher.verify(password, user.password.clone()).await?;
+        let hash = user.password.clone();
+        let is_right = self.0.hasher.run(move || hasher::matches(&password, hash.as_str())).await?;
         // The password may have changed meanwhile.
         let current = self.find(name).await?.filter(|current| current.password == user.password);
         let now = self.0.clock.monotonic();

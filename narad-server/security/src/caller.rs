@@ -67,8 +67,7 @@ impl Caller {
                 let patterns: Vec<String> = grant.patterns.iter().filter(is_common).cloned().collect();
                 (!patterns.is_empty()).then_some(Grant { action: grant.action, patterns })
             };
-            let users = [&self.user, &other.user].into_iter().flatten();
-            user.grants = users.flat_map(|user| &user.grants).filter_map(common).collect();
+            user.grants = self.granted().iter().chain(other.granted()).filter_map(common).collect();
         }
         Self { user: Some(Arc::new(user)), ..self }
     }
@@ -100,21 +99,18 @@ impl Caller {
 
     /// Returns true if the caller may do everything except what is reserved for root.
     pub fn is_admin(&self) -> bool {
-        self.is_root() || self.grants(|action| action == Action::Admin)
+        self.is_root() || self.granted().iter().any(|grant| grant.action == Action::Admin)
     }
 
     /// Returns true if a grant allows `action` on the topic, which need not exist. Owning the topic is not enough: a
     /// client that fills a queue need not be able to empty it.
     pub fn may(&self, action: Action, topic: &str) -> bool {
-        let granted = |user: &Arc<User>| {
-            user.grants.iter().any(|grant| grant.action == action && matches(grant, topic))
-        };
-        self.is_admin() || self.user.as_ref().is_some_and(granted)
+        self.is_admin() || self.granted().iter().any(|grant| grant.action == action && matches(grant, topic))
     }
 
     /// Returns true if a grant allows `action` on any topic, which need not exist.
     pub fn may_some(&self, action: Action) -> bool {
-        self.is_admin() || self.grants(|granted| granted == action)
+        self.is_admin() || self.granted().iter().any(|grant| grant.action == action)
     }
 
     /// Returns true if the caller may change, delete and link the topic, as its owner or as an admin. To attach a
@@ -131,8 +127,7 @@ impl Caller {
 
     /// Returns true if any grant of the caller matches the topic, which need not exist.
     pub fn has_grant_for(&self, topic: &str) -> bool {
-        let concerned = |user: &Arc<User>| user.grants.iter().any(|grant| matches(grant, topic));
-        self.is_admin() || self.user.as_ref().is_some_and(concerned)
+        self.is_admin() || self.granted().iter().any(|grant| matches(grant, topic))
     }
 
     /// Returns true if metrics and reports may show the caller the groups of the topic, which need not exist.
@@ -144,10 +139,6 @@ impl Caller {
     pub fn lacks(&self, action: Action, topic: &str) -> String {
         let name = self.name().map(|name| &**name).unwrap_or_default();
         format!("user {name} has no grant to {} {topic}", name_of(action))
-    }
-
-    fn grants(&self, wanted: impl Fn(Action) -> bool) -> bool {
-        self.user.as_ref().is_some_and(|user| user.grants.iter().any(|grant| wanted(grant.action)))
     }
 }
 

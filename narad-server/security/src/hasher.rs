@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, AtomicUsize, Ordering},
+    atomic::{AtomicU64, Ordering},
 };
 
 use argon2::{
@@ -26,14 +26,14 @@ const WAITING: usize = 128;
 const RESERVED_BLOCKS: usize = 33 << 10;
 /// The hash that is checked for a user who does not exist. No password is known for it, and the check takes as long as
 /// any other.
-const DECOY: &str =
+pub(crate) const DECOY: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-/// Hashes and checks passwords, within these limits.
+/// Runs the work on passwords, within these limits.
 #[derive(Debug)]
 pub(crate) struct Hasher {
     slots: Arc<Semaphore>,
-    waiting: AtomicUsize,
+    waiting: Semaphore,
     hashes: AtomicU64,
 }
 
@@ -41,7 +41,7 @@ impl Hasher {
     pub(crate) fn new() -> Self {
         Self {
             slots: Arc::new(Semaphore::new(AT_ONCE)),
-            waiting: AtomicUsize::new(0),
+            waiting: Semaphore::new(WAITING),
             hashes: AtomicU64::new(0),
         }
     }
@@ -51,55 +51,18 @@ impl Hasher {
         self.hashes.load(Ordering::Relaxed)
     }
 
-    /// Hashes `password` with a new salt.
-    ///
-    /// # Errors
-    /// `Busy`; `Hash` if the system has no randomness.
-    pub(crate) async fn hash(&self, password: Secret) -> Result<PasswordHash, AuthError> {
-        self.run(move || {
-            let hash: phc::PasswordHash =
-                Argon2::default().hash_password(password.expose()).map_err(|_| AuthError::Hash)?;
-            Ok(PasswordHash::new(hash.to_string()))
-        })
-        .await?
-    }
-
-    /// Makes the keys of `password` for SCRAM.
+    /// Runs `work`, which computes one hash.
     ///
     /// # Errors
     /// `Busy`.
-    pub(crate) async fn scram_keys(
-        &self,
-        password: Secret,
-        former: Option<PasswordHash>,
-    ) -> Result<PasswordHash, AuthError> {
-        self.run(move || crate::scram::make_keys(&password, former.as_ref())).await
-    }
-
-    /// Returns true if `hash` was made from `password`.
-    ///
-    /// # Errors
-    /// `Busy`.
-    pub(crate) async fn verify(&self, password: Secret, hash: PasswordHash) -> Result<bool, AuthError> {
-        self.run(move || matches(&password, hash.as_str())).await
-    }
-
-    /// Takes as long as [`verify`](Self::verify). Call it if the user does not exist.
-    ///
-    /// # Errors
-    /// `Busy`.
-    pub(crate) async fn verify_unknown_user(&self, password: Secret) -> Result<(), AuthError> {
-        self.run(move || matches(&password, DECOY)).await.map(drop)
-    }
-
-    async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, AuthError> {
         let slot = match Arc::clone(&self.slots).try_acquire_owned() {
             Ok(slot) => slot,
             Err(_) => {
-                let _place = Place::take(&self.waiting)?;
+                let _place = self.waiting.try_acquire().map_err(|_| AuthError::Busy)?;
                 Arc::clone(&self.slots).acquire_owned().await.map_err(|_| AuthError::Stopped)?
             }
         };
@@ -114,23 +77,15 @@ impl Hasher {
     }
 }
 
-/// A place in the queue of waiting hashes.
-struct Place<'a>(&'a AtomicUsize);
-
-impl<'a> Place<'a> {
-    fn take(waiting: &'a AtomicUsize) -> Result<Self, AuthError> {
-        let place = Self(waiting);
-        if waiting.fetch_add(1, Ordering::AcqRel) >= WAITING { Err(AuthError::Busy) } else { Ok(place) }
-    }
+/// Hashes `password` with a new salt. Fails if the system has no randomness.
+pub(crate) fn hash(password: &Secret) -> Result<PasswordHash, AuthError> {
+    let hash: phc::PasswordHash =
+        Argon2::default().hash_password(password.expose()).map_err(|_| AuthError::Hash)?;
+    Ok(PasswordHash::new(hash.to_string()))
 }
 
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
-    }
-}
-
-fn matches(password: &Secret, phc: &str) -> bool {
+/// Returns true if the hash `phc` was made from `password`.
+pub(crate) fn matches(password: &Secret, phc: &str) -> bool {
     compute(password, phc).is_some_and(|(computed, expected)| computed == expected)
 }
 
@@ -158,6 +113,8 @@ pub fn generate_password() -> Secret {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicUsize;
+
     use super::*;
 
     #[test]
@@ -193,7 +150,7 @@ mod tests {
                 hasher.run(work).await
             });
         }
-        while hasher.waiting.load(Ordering::Acquire) < WAITING {
+        while hasher.waiting.available_permits() > 0 {
             tokio::task::yield_now().await;
         }
         assert!(matches!(hasher.run(|| ()).await, Err(AuthError::Busy)));
@@ -203,17 +160,17 @@ mod tests {
             assert!(done.unwrap().is_ok());
         }
         assert_eq!(gate.load(Ordering::Acquire), WAITING);
-        assert_eq!(hasher.waiting.load(Ordering::Acquire), 0);
+        assert_eq!(hasher.waiting.available_permits(), WAITING);
     }
 
-    #[tokio::test]
-    async fn a_hash_knows_its_password_and_no_other() {
-        let hasher = Hasher::new();
-        let hash = hasher.hash("secret".into()).await.unwrap();
-        assert!(hash.as_str().starts_with("$argon2id$v=19$") && !hash.as_str().contains("secret"));
-        assert!(hasher.verify("secret".into(), hash.clone()).await.unwrap());
-        assert!(!hasher.verify("Secret".into(), hash.clone()).await.unwrap());
-        assert!(!hasher.verify("secret".into(), PasswordHash::new("nonsense")).await.unwrap());
-        assert_ne!(hasher.hash("secret".into()).await.unwrap(), hash, "each has a salt of its own");
+    #[test]
+    fn a_hash_knows_its_password_and_no_other() {
+        let password = Secret::from("secret");
+        let made = hash(&password).unwrap();
+        assert!(made.as_str().starts_with("$argon2id$v=19$") && !made.as_str().contains("secret"));
+        assert!(matches(&password, made.as_str()));
+        assert!(!matches(&"Secret".into(), made.as_str()));
+        assert!(!matches(&password, "nonsense"));
+        assert_ne!(hash(&password).unwrap(), made, "each has a salt of its own");
     }
 }
