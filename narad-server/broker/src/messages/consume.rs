@@ -15,16 +15,8 @@ use narad_queue::{
 };
 use tracing::Instrument;
 
-use super::{
-    Messages,
-    headers::{hide_own, trace_context},
-    traced,
-};
-use crate::{
-    BrokerError,
-    routing::calls,
-    topics::{TopicEntry, TopicLife},
-};
+use super::{Messages, headers::hide_own, traced};
+use crate::{BrokerError, routing::calls, topics::TopicEntry};
 
 /// The shortest lease that a consumer can ask for.
 pub const SHORTEST_LEASE: Duration = Duration::from_secs(1);
@@ -46,12 +38,6 @@ struct Waiting<'a> {
     since: Duration,
     /// `None` if there is nothing to record.
     outcome: Option<&'a Histogram>,
-}
-
-impl<'a> Waiting<'a> {
-    fn begin(life: &'a TopicLife, clock: &'a dyn Clock) -> Self {
-        Self { clock, since: clock.monotonic(), outcome: Some(&life.waits.cancelled) }
-    }
 }
 
 impl Drop for Waiting<'_> {
@@ -91,12 +77,7 @@ impl Messages {
             if let Some(first) = deliveries.first() {
                 spans::offset(&span, first.record.offset);
             }
-            for delivery in &deliveries {
-                let sender = trace_context(&delivery.record.headers);
-                if let Some(sender) = sender.and_then(|(parent, state)| spans::remote(parent, state)) {
-                    spans::link(&span, sender);
-                }
-            }
+            traced::link_senders(&span, deliveries.iter().map(|one| &one.record.headers));
         }
         Ok(deliveries)
     }
@@ -112,7 +93,9 @@ impl Messages {
             entry.hosted.check_partition(partition)?;
         }
         entry.hosted.check_served()?;
-        let mut wait = Waiting::begin(&entry.life, &*self.clock);
+        let clock = &*self.clock;
+        let mut wait =
+            Waiting { clock, since: clock.monotonic(), outcome: Some(&entry.life.waits.cancelled) };
         let consumed = match way {
             Way::Anywhere(runs) => {
                 calls::leases::consume(&self.shards, &entry.hosted, group, request, runs).await

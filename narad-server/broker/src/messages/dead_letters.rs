@@ -13,7 +13,7 @@ use narad_core::{
     identity::PartitionId,
     internal::Header,
 };
-use narad_meta::{Topic, is_queue};
+use narad_meta::is_queue;
 use narad_queue::{
     headers::{OF_FRONT_END, PREFIX},
     leases::{DeadLetter, DeadLetters},
@@ -69,7 +69,8 @@ impl Messages {
         if entry.topic.id != first.topic.incarnation {
             return Err(BrokerError::NoTopic(first.topic.name.to_string()));
         }
-        let name = entry.topic.settings.dead_letter.clone().ok_or_else(|| no_dead_letter(&entry.topic))?;
+        let no_topic = || BrokerError::NoDeadLetter(Arc::clone(&entry.topic.name));
+        let name = entry.topic.settings.dead_letter.clone().ok_or_else(no_topic)?;
         let target = &self.topics.get(&name).await?;
         check_stays_encrypted(&entry, target, "dead_letter")?;
         let _copying = entry.hosted.copying_dead_letters();
@@ -163,8 +164,4 @@ pub(super) fn restage<'h>(
         null_payload: record.null_payload,
         ..target.hosted.staged(partition, record.key, record.payload, headers)?
     })
-}
-
-fn no_dead_letter(topic: &Topic) -> BrokerError {
-    BrokerError::NoDeadLetter(Arc::clone(&topic.name))
 }

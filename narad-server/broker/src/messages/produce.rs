@@ -45,15 +45,8 @@ impl Messages {
         let (mut staged, turn) = self.stage(&entry, messages, &homes, None)?;
         let refused = |refusal: &BrokerError| self.give_back(&entry, turn, refusal);
         self.admit(&entry, &mut staged, payer).await.inspect_err(refused)?;
-        write(
-            &entry,
-            staged,
-            lead,
-            |staged| calls::writes::produce(&self.shards, &entry.hosted, staged, first_run),
-            |_| true,
-        )
-        .await
-        .inspect_err(refused)
+        let store = |staged| calls::writes::produce(&self.shards, &entry.hosted, staged, first_run);
+        write(&entry, staged, lead, store, |_| true).await.inspect_err(refused)
     }
 
     /// Like [`produce`](Self::produce), but stores nothing if a request with this key was stored before. Once it has
@@ -163,9 +156,20 @@ impl Messages {
         let lead = Lead::of(&messages);
         let (mut staged, _) = self.stage(&entry, messages, &homes, None)?;
         self.admit(&entry, &mut staged, payer).await?;
-        let append = |staged| calls::writes::append(&self.shards, &entry.hosted, staged, expected);
-        let first = write(&entry, staged, lead, append, |_| true).await?;
+        let first = self.append_staged(&entry, staged, expected, lead).await?;
         Ok(first..first.saturating_add(count))
+    }
+
+    /// Commits messages to the one partition that they have, and returns the offset of the first.
+    pub(super) async fn append_staged(
+        &self,
+        entry: &TopicEntry,
+        staged: Vec<Staged>,
+        expected: Option<Offset>,
+        lead: Lead,
+    ) -> Result<Offset, BrokerError> {
+        let append = |staged| calls::writes::append(&self.shards, &entry.hosted, staged, expected);
+        write(entry, staged, lead, append, |_| true).await
     }
 
     /// Checks messages that a caller sends to a topic, and counts them against the quotas. Each way into a topic calls

@@ -15,10 +15,7 @@ use crate::{
     BrokerError,
     routing::{
         by_partition,
-        calls::{
-            queues::IsRepeat,
-            {self},
-        },
+        calls::{self, queues::IsRepeat},
     },
     shard::{Once, Staged},
     topics::TopicEntry,
@@ -178,14 +175,7 @@ impl Messages {
         names: Vec<Option<Once>>,
     ) -> Result<Vec<Option<u128>>, BrokerError> {
         if names.iter().all(Option::is_none) {
-            write(
-                entry,
-                staged,
-                Lead::Request,
-                |staged| calls::writes::append(&self.shards, &entry.hosted, staged, None),
-                |_| true,
-            )
-            .await?;
+            self.append_staged(entry, staged, None, Lead::Request).await?;
             return Ok(vec![None; names.len()]);
         }
         let store = |staged| calls::queues::store_once(&self.shards, &entry.hosted, staged, names);

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
 use super::{
-    MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Messages, Payer, compressed,
+    MAX_PAYLOAD_BYTES, Messages, Payer, compressed,
     headers::check_name,
     produce::reason,
-    staging::check_takes_produce,
+    staging::{check_key_size, check_takes_produce, needs_key},
     traced::{self, Lead},
 };
 use crate::{
@@ -197,9 +197,7 @@ impl Messages {
         if entry.hosted.keeps_latest
             && let Some(index) = staged.iter().position(|one| one.null_key)
         {
-            let reason =
-                format!("topic {} keeps the latest message of each key, so it needs one", entry.topic.name);
-            return Err(BrokerError::invalid("key", reason).at(index));
+            return Err(needs_key(entry).at(index));
         }
         here.shard.check_room_to_wait(&here.hosted, staged)?;
         self.topics.place_keys(entry, &*staged).await?;
@@ -254,12 +252,7 @@ fn stage(
 }
 
 fn check_limits(key: &[u8], payload: &[u8], headers: &Headers) -> Result<(), BrokerError> {
-    if key.len() > MAX_KEY_BYTES {
-        return Err(BrokerError::invalid(
-            "key",
-            format!("{} bytes; at most {MAX_KEY_BYTES} are taken", key.len()),
-        ));
-    }
+    check_key_size(key)?;
     let mut bytes = payload.len();
     for (index, (name, value)) in headers.iter().enumerate() {
         if index == MAX_RECORD_HEADERS {

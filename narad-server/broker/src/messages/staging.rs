@@ -136,11 +136,7 @@ impl Messages {
                 entry.hosted.compaction().map_err(|refusal| refusal.at(index))?;
             }
             if entry.hosted.keeps_latest && message.key.is_empty() {
-                let reason = format!(
-                    "topic {} keeps the latest message of each key, so it needs one",
-                    entry.topic.name
-                );
-                return Err(BrokerError::invalid("key", reason).at(index));
+                return Err(needs_key(entry).at(index));
             }
             self.prepare(entry, message).map_err(|refusal| refusal.at(index))?;
         }
@@ -191,10 +187,7 @@ impl Messages {
         if payload.len() > MAX_PAYLOAD_BYTES {
             return Err(BrokerError::MessageTooLarge { bytes: payload.len(), limit: MAX_PAYLOAD_BYTES });
         }
-        if key.len() > MAX_KEY_BYTES {
-            let reason = format!("{} bytes; at most {MAX_KEY_BYTES} are taken", key.len());
-            return Err(BrokerError::invalid("key", reason));
-        }
+        check_key_size(key)?;
         if let Some(partition) = *partition {
             entry.hosted.check_partition(partition)?;
         }
@@ -211,6 +204,25 @@ impl Messages {
         }
         Ok(())
     }
+}
+
+#[inline]
+pub(super) fn check_key_size(key: &[u8]) -> Result<(), BrokerError> {
+    match key.len() {
+        ..=MAX_KEY_BYTES => Ok(()),
+        bytes => {
+            Err(BrokerError::invalid("key", format!("{bytes} bytes; at most {MAX_KEY_BYTES} are taken")))
+        }
+    }
+}
+
+/// Returns the refusal of a message without a key.
+pub(super) fn needs_key(entry: &TopicEntry) -> BrokerError {
+    let topic = &entry.topic.name;
+    BrokerError::invalid(
+        "key",
+        format!("topic {topic} keeps the latest message of each key, so it needs one"),
+    )
 }
 
 /// Fails if the topic takes no new messages from callers.

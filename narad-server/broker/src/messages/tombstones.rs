@@ -4,7 +4,7 @@ use crate::shard::Staged;
 use bytes::Bytes;
 use narad_core::{format::Headers, log::Compacted};
 
-use super::{MAX_KEY_BYTES, Message, Messages, produce::write, traced::Lead};
+use super::{MAX_KEY_BYTES, Message, Messages, traced::Lead};
 use crate::{BrokerError, routing::calls, tasks::for_partitions, topics::TopicEntry};
 
 impl Message {
@@ -36,14 +36,7 @@ impl Messages {
         let append = |partition| async move {
             let empty = hosted.staged(partition, key.clone(), Bytes::new(), Headers::default())?;
             let tombstone = Staged { null_payload: true, ..empty };
-            write(
-                entry,
-                vec![tombstone],
-                Lead::Request,
-                |staged| calls::writes::append(&self.shards, hosted, staged, None),
-                |_| true,
-            )
-            .await
+            self.append_staged(entry, vec![tombstone], None, Lead::Request).await
         };
         for_partitions(hosted.partitions(), append).await?;
         calls::compaction::compact(&self.shards, hosted).await
