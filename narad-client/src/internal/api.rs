@@ -11,7 +11,7 @@ use url::Url;
 use super::{
     ClientError, Secret, TlsFiles,
     http::{self, Connections, Connector, Request, Response, Success},
-    model::{Attach, Children, Directories, Group, Groups, Redrive, Schemas, Topic, TopicPage},
+    model::{Children, Directories, Group, Groups, Redrive, Schemas, Topic, TopicPage},
 };
 
 /// The server's address if none is given.
@@ -98,18 +98,13 @@ impl Client {
         self.json(request.expecting(Success::CREATED)).await
     }
 
-    /// Returns one page of topics in name order. An empty token returns the first page.
-    async fn topics(&self, page_token: &str) -> Result<TopicPage> {
-        let request = self.request(Method::GET, &["topics"])?;
-        let request = request.query(&[("limit", "1000"), ("page_token", page_token)]);
-        self.json(request).await
-    }
-
     /// Returns all topics in name order.
     pub async fn all_topics(&self) -> Result<Vec<Topic>> {
         let (mut topics, mut page_token) = (Vec::new(), String::new());
         loop {
-            let page = self.topics(&page_token).await?;
+            let request = self.request(Method::GET, &["topics"])?;
+            let page: TopicPage =
+                self.json(request.query(&[("limit", "1000"), ("page_token", page_token.as_str())])).await?;
             topics.extend(page.topics);
             // Stop if the server repeats a token, or this loop would never end.
             if page.next_page_token.is_empty() || page.next_page_token == page_token {
@@ -131,8 +126,8 @@ impl Client {
         partition: Option<u32>,
         group: Option<&str>,
     ) -> Result<Topic> {
-        let request = self.request(Method::GET, &["topics", name])?.query(&present(("partition", partition)));
-        self.json(request.query(&present(("group", group)))).await
+        let request = self.request(Method::GET, &["topics", name])?.optional("partition", partition);
+        self.json(request.optional("group", group)).await
     }
 
     /// Changes the topic fields that are set in `change`.
@@ -192,8 +187,9 @@ impl Client {
     }
 
     /// Makes a topic the child of another, and returns the parent.
-    pub async fn attach(&self, parent: &str, link: &Attach) -> Result<Topic> {
-        self.json(self.request(Method::POST, &["topics", parent, "children"])?.json(link)).await
+    pub async fn attach(&self, parent: &str, child: &str, delay_ms: u64) -> Result<Topic> {
+        let link = json!({ "child": child, "delay_ms": delay_ms });
+        self.json(self.request(Method::POST, &["topics", parent, "children"])?.json(&link)).await
     }
 
     /// Removes the link between a parent and a child topic.
@@ -290,11 +286,6 @@ fn parse_server(given: &str) -> Result<Url> {
         "http" | "https" => Err(refuse("no host in it")),
         _ => Err(refuse("not an http URL")),
     }
-}
-
-/// Builds a query parameter from an optional value.
-pub(super) fn present<T: Copy>((name, value): (&'static str, Option<T>)) -> Vec<(&'static str, T)> {
-    value.map(|value| (name, value)).into_iter().collect()
 }
 
 /// Returns the error for an answer that is no success.

@@ -157,6 +157,11 @@ impl Request {
         self
     }
 
+    /// Adds a parameter to the URL, if it has a value.
+    pub(super) fn optional(self, name: &str, value: Option<impl Display>) -> Self {
+        self.query(value.map(|value| (name, value)).as_slice())
+    }
+
     pub(super) fn header(mut self, name: &str, value: &str) -> Self {
         match (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) {
             (Ok(name), Ok(value)) => drop(self.headers.append(name, value)),

@@ -4,23 +4,12 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{Serialize, de::IgnoredAny};
-use serde_json::{Map, Number, Value, json, value::RawValue};
+use serde_json::{
+    Map, Number, Value, json,
+    value::{RawValue, to_raw_value},
+};
 
-use super::batch::{Content, head_of_list};
-
-/// The type of a payload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum PayloadType {
-    /// Valid JSON.
-    Json,
-    /// Other UTF-8 text.
-    Text,
-    /// Anything else.
-    Binary,
-    /// The message has no payload.
-    Null,
-}
+use super::batch::{Content, LIST_MAGIC, Unread};
 
 /// A message as it was produced.
 #[derive(Debug, Clone, PartialEq)]
@@ -65,21 +54,18 @@ pub(super) fn parse_batch(topic: &str, body: &[u8]) -> Result<Vec<Message>, &'st
 
 /// Parses the answer to a request for consecutive messages. The error says what is wrong with the answer.
 pub(super) fn parse_run(topic: &str, body: &[u8]) -> Result<Run, &'static str> {
-    let List { messages, next_offset, is_compacted } = parse_list(topic, body)?;
-    Ok(Run { messages, next_offset: next_offset.ok_or("it has no next_offset")?, is_compacted })
+    let run = parse_list(topic, body)?;
+    if run.next_offset.cast_signed() < 0 { Err("it has no next_offset") } else { Ok(run) }
 }
 
-/// An answer with several messages.
-struct List {
-    messages: Vec<Message>,
-    next_offset: Option<u64>,
-    is_compacted: bool,
-}
-
-fn parse_list(topic: &str, body: &[u8]) -> Result<List, &'static str> {
-    let (head, mut unread) = head_of_list(body)?;
+/// Parses a list of messages. If they are leased, its `next_offset` is -1 as a signed number.
+fn parse_list(topic: &str, body: &[u8]) -> Result<Run, &'static str> {
+    let mut unread = Unread(body.strip_prefix(LIST_MAGIC).ok_or("it is no list of messages")?);
+    let count = unread.u32()?;
+    let next_offset = unread.u64()?;
+    let is_compacted = unread.fixed()? != [0];
     let mut messages = Vec::new();
-    for _ in 0..head.count {
+    for _ in 0..count {
         let partition = unread.u32()?;
         let offset = unread.u64()?;
         let timestamp = unread.u64()?.cast_signed().div_euclid(1000).into();
@@ -100,7 +86,7 @@ fn parse_list(topic: &str, body: &[u8]) -> Result<List, &'static str> {
         });
     }
     unread.end()?;
-    Ok(List { messages, next_offset: head.next_offset, is_compacted: head.is_compacted })
+    Ok(Run { messages, next_offset, is_compacted })
 }
 
 /// Returns headers as the JSON form has them: sorted by name, with a list for a name that comes several times.
@@ -135,7 +121,7 @@ impl Serialize for Message {
             payload: Box<RawValue>,
             #[serde(skip_serializing_if = "Option::is_none")]
             payload_encoding: Option<&'a str>,
-            payload_type: PayloadType,
+            payload_type: &'a str,
             timestamp: &'a Number,
             #[serde(skip_serializing_if = "Option::is_none")]
             headers: Option<&'a Map<String, Value>>,
@@ -153,20 +139,13 @@ impl Serialize for Message {
                 (encoded_key.as_str(), base64)
             }
         };
-        let text = String::from_utf8_lossy(&self.payload);
-        let payload_type = match str::from_utf8(&self.payload) {
-            _ if self.is_tombstone => PayloadType::Null,
-            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => PayloadType::Json,
-            Ok(_) => PayloadType::Text,
-            Err(_) => PayloadType::Binary,
-        };
-        let (payload, payload_encoding) = match payload_type {
-            PayloadType::Json => (RawValue::from_string(text.replace(['\n', '\r'], " ")), None),
-            PayloadType::Text => (serde_json::value::to_raw_value(&text), None),
-            PayloadType::Null => (RawValue::from_string("null".to_owned()), None),
-            PayloadType::Binary => {
-                (serde_json::value::to_raw_value(&BASE64_STANDARD.encode(&self.payload)), base64)
+        let (payload_type, payload) = match str::from_utf8(&self.payload) {
+            _ if self.is_tombstone => ("null", to_raw_value(&Value::Null)),
+            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => {
+                ("json", RawValue::from_string(text.replace(['\n', '\r'], " ")))
             }
+            Ok(text) => ("text", to_raw_value(text)),
+            Err(_) => ("binary", to_raw_value(&BASE64_STANDARD.encode(&self.payload))),
         };
         Line {
             topic: &self.topic,
@@ -175,7 +154,7 @@ impl Serialize for Message {
             key,
             key_encoding,
             payload: payload.map_err(serde::ser::Error::custom)?,
-            payload_encoding,
+            payload_encoding: base64.filter(|_| payload_type == "binary"),
             payload_type,
             timestamp: &self.timestamp,
             headers: self.headers.as_ref(),

@@ -12,7 +12,6 @@ use super::{
     batch::BINARY,
     http::{Request, Response, Success},
     message::{self, Message, Run},
-    present,
 };
 
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
@@ -45,19 +44,6 @@ pub struct Group {
     pub start: Option<String>,
 }
 
-impl Group {
-    /// The parameters of a consume, which creates the group if there is none yet.
-    fn to_consume(&self) -> Vec<(&'static str, &str)> {
-        let start = self.start.as_deref().map(|start| ("start", start));
-        self.to_settle().into_iter().chain(start).collect()
-    }
-
-    /// The parameters of every other request.
-    fn to_settle(&self) -> Option<(&'static str, &str)> {
-        self.name.as_deref().map(|name| ("group", name))
-    }
-}
-
 /// The parameters of a consume request.
 #[derive(Debug, Clone, Copy)]
 pub struct Poll {
@@ -67,6 +53,8 @@ pub struct Poll {
     pub partition: Option<u32>,
     /// The maximum number of messages to return, 1 to 100.
     pub max: usize,
+    /// How long the leases last, if not as the topic says.
+    pub lease: Option<Duration>,
 }
 
 /// The answer to a consume.
@@ -128,16 +116,13 @@ impl Client {
     }
 
     pub(super) fn produce_request(&self, target: &Target, payload: Bytes) -> Result<Request> {
-        let mut request = self.request(Method::POST, &["topics", &target.topic, "produce"])?;
-        if let Some(key) = &target.key {
-            request = request.query(&[("key", key)]);
-        }
-        request = request.query(&present(("tombstone", target.is_tombstone.then_some(true))));
-        request = request.query(&present(("partition", target.partition)));
-        if let Some(pause) = target.deliver_after {
-            request = request.query(&[("deliver_after", format!("{}ms", pause.as_millis()))]);
-        }
-        request = request.query(&present(("deliver_at", target.deliver_at)));
+        let mut request = self
+            .request(Method::POST, &["topics", &target.topic, "produce"])?
+            .optional("key", target.key.as_ref())
+            .optional("tombstone", target.is_tombstone.then_some(true))
+            .optional("partition", target.partition)
+            .optional("deliver_after", target.deliver_after.map(in_ms))
+            .optional("deliver_at", target.deliver_at);
         for (name, value) in &target.headers {
             request = request.header(&format!("Narad-Header-{name}"), value);
         }
@@ -163,29 +148,16 @@ impl Client {
         self.leased(topic, self.send(self.consume_request(topic, group, poll)?).await?)
     }
 
-    /// Like [`consume`](Self::consume), with leases of this `length`.
-    pub(crate) async fn consume_for(
-        &self,
-        topic: &str,
-        group: &Group,
-        poll: Poll,
-        length: Duration,
-    ) -> Result<Leased> {
-        let request = self.consume_request(topic, group, poll)?;
-        self.leased(
-            topic,
-            self.send(request.query(&[("visibility", format!("{}ms", length.as_millis()))])).await?,
-        )
-    }
-
     pub(super) fn consume_request(&self, topic: &str, group: &Group, poll: Poll) -> Result<Request> {
         Ok(self
             .list_request(topic)?
             .expecting(Success::MESSAGES)
-            .query(&[("wait", format!("{}ms", poll.wait.as_millis()))])
+            .query(&[("wait", in_ms(poll.wait))])
             .query(&[("max", poll.max)])
-            .query(&group.to_consume())
-            .query(&present(("partition", poll.partition)))
+            .optional("group", group.name.as_ref())
+            .optional("start", group.start.as_ref())
+            .optional("partition", poll.partition)
+            .optional("visibility", poll.lease.map(in_ms))
             .timeout(self.poll_timeout(poll.wait)))
     }
 
@@ -234,7 +206,7 @@ impl Client {
     pub(crate) async fn follow(&self, topic: &str, next: &[Option<u64>], wait: Duration) -> Result<Followed> {
         let request = self
             .request(Method::POST, &["topics", topic, "follow"])?
-            .query(&[("wait", format!("{}ms", wait.as_millis()))])
+            .query(&[("wait", in_ms(wait))])
             .timeout(self.poll_timeout(wait));
         self.json(request.json(&json!({ "offsets": next }))).await
     }
@@ -274,23 +246,19 @@ impl Client {
         struct Receipts<'a> {
             receipt_handles: &'a [&'a str],
         }
-        let mut request =
-            self.request(Method::POST, &["topics", topic, "ack"])?.query(group.to_settle().as_slice());
-        match how {
-            Settle::Ack => {}
-            Settle::Release => request = request.query(&[("extend", "0")]),
-            Settle::Untouched => request = request.query(&[("extend", "0"), ("untouched", "true")]),
-            Settle::ReleaseAfter(delay) => {
-                request =
-                    request.query(&[("extend", "0"), ("retry_after", &format!("{}ms", delay.as_millis()))]);
-            }
+        let request =
+            self.request(Method::POST, &["topics", topic, "ack"])?.optional("group", group.name.as_ref());
+        let request = match how {
+            Settle::Ack => request,
+            Settle::Release => request.query(&[("extend", "0")]),
+            Settle::Untouched => request.query(&[("extend", "0"), ("untouched", "true")]),
+            Settle::ReleaseAfter(delay) => request.query(&[("extend", "0"), ("retry_after", &in_ms(delay))]),
             Settle::Fail(delay, reason) => {
-                let delay = format!("{}ms", delay.as_millis());
-                request = request.query(&[("extend", "0"), ("reason", &reason), ("retry_after", &delay)]);
+                request.query(&[("extend", "0"), ("reason", &reason), ("retry_after", &in_ms(delay))])
             }
-            Settle::Reject(reason) => request = request.query(&[("reject", "true"), ("reason", &reason)]),
-            Settle::Extend => request = request.query(&[("extend", "true")]),
-        }
+            Settle::Reject(reason) => request.query(&[("reject", "true"), ("reason", &reason)]),
+            Settle::Extend => request.query(&[("extend", "true")]),
+        };
         Ok(request.json(&Receipts { receipt_handles: receipts }))
     }
 
@@ -307,4 +275,9 @@ impl Client {
         };
         Err(self.not_understood("POST ack".into(), reason))
     }
+}
+
+/// Writes a duration for a query.
+fn in_ms(duration: Duration) -> String {
+    format!("{}ms", duration.as_millis())
 }

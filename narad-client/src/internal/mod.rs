@@ -26,7 +26,7 @@ mod tokens;
 mod upkeep;
 mod users;
 
-use self::api::{Result, present};
+use self::api::Result;
 pub use self::{
     api::{Client, Credentials, DEFAULT_SERVER, without_secrets},
     compaction::Compacted,

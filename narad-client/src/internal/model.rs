@@ -135,15 +135,6 @@ pub struct TopicPage {
     pub next_page_token: String,
 }
 
-/// The topic to attach as a child.
-#[derive(Debug, Serialize)]
-pub struct Attach {
-    /// The topic.
-    pub child: String,
-    /// How old a message must be before it is copied.
-    pub delay_ms: u64,
-}
-
 /// The children of a topic.
 #[derive(Debug, Deserialize)]
 pub struct Children {

@@ -1,11 +1,11 @@
 //! The requests that change a partition at an offset: an append and a trim.
 
 use bytes::Bytes;
-use hyper::{Method, header::CONTENT_TYPE};
+use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Client, Result, batch::BINARY};
+use super::{Client, Result, http::Success};
 
 impl Client {
     /// Produces a binary batch that has `expected_offset`, and checks that its messages begin there.
@@ -14,8 +14,7 @@ impl Client {
         struct Appended {
             offset: u64,
         }
-        let request = self.request(Method::POST, &["topics", topic, "produce", "batch"])?;
-        let request = request.header(CONTENT_TYPE.as_str(), BINARY).body(body);
+        let request = self.batch_request(topic, body)?.expecting(Success::OK);
         let Appended { offset } = self.json(request).await?;
         if offset == expected {
             return Ok(());

@@ -13,7 +13,6 @@ use tower_service::Service;
 
 use super::{
     Client, ClientError, Group, Leased, Poll, Result, Settle, Target,
-    batch::Batch,
     http::{CONNECT_TIMEOUT, Request, Response},
     messages::Settled,
 };
@@ -36,10 +35,7 @@ impl Client {
 
     /// Prepares the request of [`produce_batch`](Self::produce_batch).
     pub fn prepare_batch(&self, topic: &str, messages: u64, binary: Bytes) -> Result<Prepared> {
-        Ok(Prepared {
-            request: self.batch_request(topic, &Batch::new(messages, binary))?,
-            messages: Some(messages),
-        })
+        Ok(Prepared { request: self.batch_request(topic, binary)?, messages: Some(messages) })
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     Client, Error, ErrorKind,
     internal::{
         self,
-        batch::{HEAD_BYTES, fill_head_of_append},
+        batch::{HEAD_BYTES, fill_head},
         produce,
         sizes::MAX_BATCH,
     },
@@ -64,6 +64,6 @@ fn body_of<'a>(
         message.into().partition(partition).prepare()?.write(&mut body);
         count += 1;
     }
-    fill_head_of_append(&mut body, count, expected_offset);
+    fill_head(&mut body, count, Some(expected_offset));
     Ok((count, body.into()))
 }

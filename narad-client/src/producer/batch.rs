@@ -70,7 +70,7 @@ impl Batch {
 
     pub(super) fn seal(self) -> Sealed {
         let Self { number, newest, mut body, ends, report, .. } = self;
-        fill_head(&mut body, ends.len());
+        fill_head(&mut body, ends.len(), None);
         Sealed { number, newest, body: body.into(), ends, report }
     }
 }
@@ -94,7 +94,7 @@ impl Sealed {
         let start = end_before(messages.start).unwrap_or(HEAD_BYTES);
         let end = end_before(messages.end).unwrap_or(start);
         let mut body = [&[0; HEAD_BYTES], self.body.get(start..end).unwrap_or_default()].concat();
-        fill_head(&mut body, messages.len());
+        fill_head(&mut body, messages.len(), None);
         body.into()
     }
 }

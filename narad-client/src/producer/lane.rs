@@ -99,9 +99,9 @@ async fn request(
         Ok(elapsed) if elapsed > LONGEST_RETRY => Poll::Ready(()),
         _ => Poll::Pending,
     });
-    let batch = &internal::batch::Batch::new(messages as u64, body.clone());
-    let call =
-        |api: internal::Client, key: String| async move { api.produce_batch(topic, &key, batch).await };
+    let call = |api: internal::Client, key: String| async move {
+        api.produce_batch(topic, &key, messages as u64, body.clone()).await
+    };
     produce::once(api, Retry::of_service(within), None, key_expired, call).await
 }
 

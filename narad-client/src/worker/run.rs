@@ -169,10 +169,10 @@ async fn leases_of(worker: &Worker) -> Result<Leases, ClientError> {
 /// Leases up to `max` messages. Repeats a failed request until the worker is `stopping`.
 async fn take(leases: &Leases, max: usize, stopping: &Notify) -> Result<Leased, ClientError> {
     let Leases { api, topic, group, length, .. } = leases;
-    let poll = Poll { wait: POLL_WAIT, partition: None, max };
-    let asked = Instant::now();
     // The request names the length, because the worker's can differ from the topic's.
-    let attempt = || api.consume_for(topic, group, poll, *length);
+    let poll = Poll { wait: POLL_WAIT, partition: None, max, lease: Some(*length) };
+    let asked = Instant::now();
+    let attempt = || api.consume(topic, group, poll);
     let leased = Retry::of_service(Duration::MAX).run_until(stopping.notified(), attempt).await.0?;
     if leased.batch.is_empty() {
         sleep(PAUSE.saturating_sub(asked.elapsed())).await;

@@ -5,10 +5,7 @@ use narad_core::units::duration::shown;
 use serde_json::{Value, json};
 
 use crate::{
-    client::{
-        Client,
-        model::{Attach, Topic},
-    },
+    client::{Client, model::Topic},
     error::CliError,
     output::Output,
     topic::millis,
@@ -50,9 +47,8 @@ pub struct AttachArgs {
 pub(super) async fn run(command: LinkCommand, client: &Client, out: &mut Output) -> Result<(), CliError> {
     match command {
         LinkCommand::Attach(AttachArgs { parent, child, delay }) => {
-            let link = Attach { child: child.clone(), delay_ms: delay };
-            let topic = client.attach(&parent, &link).await?;
-            let text = format!("attached {child} to {parent}: messages are copied {}", after(link.delay_ms));
+            let topic = client.attach(&parent, &child, delay).await?;
+            let text = format!("attached {child} to {parent}: messages are copied {}", after(delay));
             Ok(out.result(&topic, text)?)
         }
         LinkCommand::Detach { parent, child } => {

@@ -123,7 +123,7 @@ pub(super) async fn run(args: SubArgs, client: &Client, out: &mut Output) -> Res
         let wait = left.unwrap_or(Duration::MAX).min(longest_poll.get());
         let max = usize::try_from(room).unwrap_or(1);
         let asked_at = Instant::now();
-        let poll = Poll { wait, partition: args.partition, max };
+        let poll = Poll { wait, partition: args.partition, max, lease: None };
         let mut retry = Retry::of_consumer(left);
         retry.has_answered = has_answered;
         let taken = tokio::select! {

@@ -6,17 +6,16 @@ mod request;
 mod write;
 
 pub use accepted::{Accepted, Place};
+pub(super) use read::Unread;
 pub use read::contents;
-pub(super) use read::head_of_list;
-pub use request::Batch;
-pub use write::{Content, Deliver, HEAD_BYTES, fill_head, fill_head_of_append};
+pub use write::{Content, Deliver, HEAD_BYTES, fill_head};
 
 /// The media type of the binary form.
 pub(super) const BINARY: &str = "application/vnd.narad.batch";
 /// How a produce begins.
 const BATCH_MAGIC: &[u8] = b"NRB1";
 /// How the answer to a consume begins.
-const LIST_MAGIC: &[u8] = b"NRM1";
+pub(super) const LIST_MAGIC: &[u8] = b"NRM1";
 /// The length that stands for a null payload or a null header value.
 const NULL: u32 = u32::MAX;
 

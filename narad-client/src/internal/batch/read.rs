@@ -1,28 +1,11 @@
 //! Reads the binary form. A length or a count in a body never decides how much memory is reserved.
 
-use super::{BATCH_MAGIC, Content, Deliver, LIST_MAGIC, NULL, flags};
+use super::{BATCH_MAGIC, Content, Deliver, NULL, flags};
 
 /// What is wrong with a body.
 type Result<T> = std::result::Result<T, &'static str>;
 
 const ENDS_EARLY: &str = "it ends early";
-
-/// What the answer to a consume says before its messages.
-pub(in crate::internal) struct ListHead {
-    pub(in crate::internal) count: u32,
-    /// `None` for leased messages.
-    pub(in crate::internal) next_offset: Option<u64>,
-    pub(in crate::internal) is_compacted: bool,
-}
-
-/// Splits the answer to a consume into its head and its messages.
-pub(in crate::internal) fn head_of_list(body: &[u8]) -> Result<(ListHead, Unread<'_>)> {
-    let mut unread = Unread(body.strip_prefix(LIST_MAGIC).ok_or("it is no list of messages")?);
-    let count = unread.u32()?;
-    let next_offset = Some(unread.u64()?).filter(|offset| offset.cast_signed() >= 0);
-    let [compacted] = unread.fixed()?;
-    Ok((ListHead { count, next_offset, is_compacted: compacted != 0 }, unread))
-}
 
 /// Returns the messages in the body of a produce.
 pub fn contents(body: &[u8]) -> Result<Vec<Content<'_>>> {
@@ -34,7 +17,7 @@ pub fn contents(body: &[u8]) -> Result<Vec<Content<'_>>> {
 }
 
 /// The rest of a body.
-pub(in crate::internal) struct Unread<'a>(&'a [u8]);
+pub(in crate::internal) struct Unread<'a>(pub(in crate::internal) &'a [u8]);
 
 impl<'a> Unread<'a> {
     pub(in crate::internal) fn content(&mut self) -> Result<Content<'a>> {
@@ -69,7 +52,7 @@ impl<'a> Unread<'a> {
         if self.0.is_empty() { Ok(()) } else { Err("bytes follow its last message") }
     }
 
-    fn fixed<const N: usize>(&mut self) -> Result<[u8; N]> {
+    pub(in crate::internal) fn fixed<const N: usize>(&mut self) -> Result<[u8; N]> {
         let (bytes, rest) = self.0.split_first_chunk().ok_or(ENDS_EARLY)?;
         self.0 = rest;
         Ok(*bytes)

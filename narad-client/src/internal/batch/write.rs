@@ -26,20 +26,13 @@ pub enum Deliver {
     AtUnixMs(u64),
 }
 
-/// Fills in the first [`HEAD_BYTES`] of a body that has `count` messages after them.
-pub fn fill_head(mut body: &mut [u8], count: usize) {
-    body.put_slice(BATCH_MAGIC);
-    body.put_u32(count as u32);
-    // The batch expects no offset.
-    body.put_i64(-1);
-}
-
-/// Like [`fill_head`], for a batch that must begin at the offset `expected`.
-pub fn fill_head_of_append(mut body: &mut [u8], count: usize, expected: u64) {
+/// Fills in the first [`HEAD_BYTES`] of a body that has `count` messages after them. With `expected`, the batch must
+/// begin at that offset.
+pub fn fill_head(mut body: &mut [u8], count: usize, expected: Option<u64>) {
     body.put_slice(BATCH_MAGIC);
     body.put_u32(count as u32);
     // No partition reaches the largest offset. A cast could give -1, which expects none.
-    body.put_i64(i64::try_from(expected).unwrap_or(i64::MAX));
+    body.put_i64(expected.map_or(-1, |offset| i64::try_from(offset).unwrap_or(i64::MAX)));
 }
 
 impl Content<'_> {

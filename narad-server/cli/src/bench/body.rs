@@ -52,7 +52,7 @@ impl Batch {
             ));
         }
         (1..messages).for_each(|_| push(&mut whole));
-        fill_head(&mut whole, length(messages));
+        fill_head(&mut whole, length(messages), None);
         Ok(Self { whole: whole.into(), each, messages })
     }
 
@@ -62,7 +62,7 @@ impl Batch {
             return self.whole.clone();
         }
         let mut body = self.whole.slice(..HEAD_BYTES + length(messages) * self.each).to_vec();
-        fill_head(&mut body, length(messages));
+        fill_head(&mut body, length(messages), None);
         body.into()
     }
 }

@@ -27,7 +27,7 @@ pub(super) async fn connection(
     let mut failures = 0;
     while !stop.load(Ordering::Relaxed) && failures < PATIENCE {
         let began = Instant::now();
-        let poll = Poll { wait: QUIET, partition: None, max: LARGEST_BATCH };
+        let poll = Poll { wait: QUIET, partition: None, max: LARGEST_BATCH, lease: None };
         let batch = match repeater.consume(topic, poll).await {
             Ok(leased) if leased.batch.is_empty() => {
                 if began.elapsed() < QUIET / 2 {

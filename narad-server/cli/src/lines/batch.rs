@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::client::{
     Target,
-    batch::{Content, Deliver, HEAD_BYTES, fill_head, fill_head_of_append},
+    batch::{Content, Deliver, HEAD_BYTES, fill_head},
 };
 
 /// The size of the length before a payload.
@@ -31,7 +31,7 @@ impl Envelope {
 
     pub(super) fn body(&self, payloads: &[&Bytes]) -> Bytes {
         let mut body = vec![0; HEAD_BYTES];
-        fill_head(&mut body, payloads.len());
+        fill_head(&mut body, payloads.len(), None);
         for payload in payloads {
             body.extend_from_slice(&self.head);
             body.extend_from_slice(&(payload.len() as u32).to_be_bytes());
@@ -44,7 +44,7 @@ impl Envelope {
 /// Returns a batch of one message that must get the offset `expected`.
 pub(crate) fn append_body(target: &Target, expected: u64, payload: &[u8]) -> Bytes {
     let mut body = vec![0; HEAD_BYTES];
-    fill_head_of_append(&mut body, 1, expected);
+    fill_head(&mut body, 1, Some(expected));
     write_message(target, (!target.is_tombstone).then_some(payload), &mut body);
     body.into()
 }

@@ -134,10 +134,12 @@ impl Publisher<'_> {
                 produce::once(self.client, retry, None, stop, call).await
             }
             _ => {
-                let batch =
-                    &crate::client::batch::Batch::new(payloads.len() as u64, self.envelope.body(payloads));
+                let body = &self.envelope.body(payloads);
                 let call = |client: Client, key: String| async move {
-                    client.produce_batch(&target.topic, &key, batch).await.map(drop)
+                    client
+                        .produce_batch(&target.topic, &key, payloads.len() as u64, body.clone())
+                        .await
+                        .map(drop)
                 };
                 produce::once(self.client, retry, None, stop, call).await
             }
