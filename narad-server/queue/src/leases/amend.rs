@@ -81,7 +81,7 @@ impl Queues {
         let now = shared.now();
         let amended = queue.with(|state| {
             let is_ordered = state.topic.ordered;
-            let amended = state.change(partition, &shared.store, |open| {
+            let amended = state.change(partition, |open| {
                 open.expire(now);
                 let keeps_order = !is_ordered || how == Amend::Ack && open.came_back(receipt.offset);
                 let by_offset = proof == Proof::Offset && keeps_order && receipt.offset < end;
@@ -95,7 +95,7 @@ impl Queues {
                 Some(amend(open, receipt, how, by_offset, now))
             })?;
             if (how, amended) == (Amend::Ack, Some(Amended::Done)) {
-                state.record(partition, &shared.store);
+                state.record(partition);
             }
             Some(amended)
         });
@@ -116,8 +116,8 @@ impl Queues {
         let (queue, log) = self.opened(topic, partition).await?;
         let end = end.min(log.high_watermark());
         queue.with(|state| {
-            state.change(partition, &self.shared.store, |queue| queue.ack_below(end));
-            state.record(partition, &self.shared.store);
+            state.change(partition, |queue| queue.ack_below(end));
+            state.record(partition);
         });
         self.shared.assign(&queue);
         Ok(())

@@ -124,9 +124,9 @@ impl State {
         }
         let log = self.cell(partition).filter(|cell| !cell.is_shut())?.log.as_ref()?;
         let (oldest, end) = (log.oldest_offset(), log.high_watermark());
-        self.jump(partition, oldest, &shared.store);
+        self.jump(partition, oldest);
         let nonce = rand::random();
-        let taken = self.change(partition, &shared.store, |queue| {
+        let taken = self.change(partition, |queue| {
             queue.pass_known(|| shared.clocks());
             if has_room_left {
                 queue.take_out_of_turn(now, end, max_in_flight, nonce)

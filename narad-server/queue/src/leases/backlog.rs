@@ -123,7 +123,7 @@ impl Queues {
         };
         let counted = queue.with(|state| {
             let (oldest, end) = (log.oldest_offset(), log.high_watermark());
-            state.jump(partition, oldest, &shared.store);
+            state.jump(partition, oldest);
             state.end_waits(shared, shared.now());
             let delays = Arc::clone(&state.cell(partition)?.delays);
             let Some(queue) = state.queue(partition) else {

@@ -207,7 +207,7 @@ impl Reader<'_> {
         let next = offset.saturating_add(1);
         match error {
             Error::Expired { oldest, .. } => {
-                self.queue.with(|state| state.jump(partition, oldest, &self.shared.store));
+                self.queue.with(|state| state.jump(partition, oldest));
                 Ok(oldest.max(next))
             }
             _ if error.is_unreadable_record() => {
@@ -292,8 +292,8 @@ impl Reader<'_> {
         let inside = |grant: &Receipt| grant.partition == partition && range.contains(&grant.offset);
         let (lost, held) = self.waiter.held.iter().copied().partition(inside);
         self.waiter.held = held;
-        let (now, store) = (self.shared.now(), &self.shared.store);
-        if self.queue.with(|state| state.skip(partition, range, &lost, store, now)) > 0 {
+        let now = self.shared.now();
+        if self.queue.with(|state| state.skip(partition, range, &lost, now)) > 0 {
             self.shared.runtime.metrics().error("queue", "damage");
         }
     }
@@ -307,7 +307,7 @@ impl Reader<'_> {
         let (removed, held): (Grants, _) = self.waiter.held.iter().copied().partition(inside);
         self.waiter.held = held;
         let now = self.shared.now();
-        self.queue.with(|state| state.skip_removed(partition, gaps, &removed, &self.shared.store, now));
+        self.queue.with(|state| state.skip_removed(partition, gaps, &removed, now));
     }
 
     /// Starts the leases of the records that were read, and gives the others back.

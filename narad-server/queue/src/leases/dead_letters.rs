@@ -119,21 +119,22 @@ impl Queues {
 impl Shared {
     /// Moves the dead messages of a queue until none are left. At most one such task runs per queue.
     pub(super) fn move_dead(self: &Arc<Self>, queue: &Arc<TopicQueue>) {
-        let (shared, queue) = (Arc::downgrade(self), Arc::clone(queue));
+        let (shared, queue) = (Arc::downgrade(self), Arc::downgrade(queue));
         tokio::spawn(async move {
             loop {
-                let Some(shared) = shared.upgrade() else { return };
+                let Some((shared, queue)) = shared.upgrade().zip(queue.upgrade()) else { return };
                 let running = shared.moves_stopped.subscribe();
                 let is_stopped = *running.borrow() || shared.is_closed();
                 let dead = queue.with(|state| {
                     let most = if state.move_fails { FEW } else { BATCH };
-                    state.take_dead(if is_stopped { 0 } else { most }, &shared.store)
+                    state.take_dead(if is_stopped { 0 } else { most })
                 });
                 let is_done = dead.is_empty();
                 let fails = !shared.move_all(&queue, dead).await;
                 drop((running, shared));
                 queue.with(|state| state.move_fails = fails);
                 queue.moved.notify_waiters();
+                drop(queue);
                 if is_done {
                     return;
                 }
@@ -153,7 +154,7 @@ impl Shared {
                 self.move_next(queue, &line, &mut moved).await;
             }
             for dead in line.iter().skip(moved.len()) {
-                queue.with(|state| state.moved(dead.partition, dead.offset, false, &self.store));
+                queue.with(|state| state.moved(dead.partition, dead.offset, false));
                 moved.push(false);
             }
             moved
@@ -190,7 +191,7 @@ impl Shared {
         };
         for (dead, outcome) in batch {
             let is_moved = outcome.or_else(|| copied.next()) == Some(true);
-            queue.with(|state| state.moved(dead.partition, dead.offset, is_moved, &self.store));
+            queue.with(|state| state.moved(dead.partition, dead.offset, is_moved));
             moved.push(is_moved);
         }
         // The next messages of their keys are free now, or these must be tried again.
@@ -216,7 +217,7 @@ impl Shared {
             Ok(Err(Error::Removed { .. })) => Read::Lost,
             Ok(Err(Error::Expired { oldest, .. })) => {
                 // Retention came first, so the message counts as lost.
-                queue.with(|state| state.jump(partition, oldest, &self.store));
+                queue.with(|state| state.jump(partition, oldest));
                 Read::Lost
             }
             Ok(Err(_)) | Err(_) => Read::Failed,
@@ -235,8 +236,8 @@ impl Shared {
             let deliveries = queue.with(|state| {
                 // A message that retention has deleted cannot be copied.
                 let oldest = state.cell(partition)?.log.as_ref()?.oldest_offset();
-                state.jump(partition, oldest, &self.store);
-                state.change(partition, &self.store, |queue| queue.reject(offset, nonce, now, reason))?.ok()
+                state.jump(partition, oldest);
+                state.change(partition, |queue| queue.reject(offset, nonce, now, reason))?.ok()
             })?;
             Some(Dead { partition, offset, deliveries, reason: Arc::clone(reason), key: None })
         };

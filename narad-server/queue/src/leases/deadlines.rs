@@ -65,7 +65,7 @@ impl State {
             };
             let has_expired = queue.next_expiry().is_some_and(|at| at <= now);
             if has_expired || queue.next_due().any(|due| due.left(clocks) <= 0) {
-                self.change(PartitionId(number), &shared.store, |queue| {
+                self.change(PartitionId(number), |queue| {
                     queue.expire(now);
                     queue.recall(clocks);
                 });

@@ -22,19 +22,18 @@ impl State {
         let &Receipt { partition, offset, nonce } = grant;
         let (is_ours, due) =
             if record.headers.is_empty() { (true, None) } else { self.read(&record.headers, shared) };
-        let (ordered, store) = (self.topic.ordered, &shared.store);
-        let key = (ordered && !record.key.is_empty()).then(|| partitioner::hash(&record.key));
+        let key = (self.topic.ordered && !record.key.is_empty()).then(|| partitioner::hash(&record.key));
         // No message of a key is settled before one that is parked, or may be parked later.
         let is_behind = |(key, queue): (u64, &PartitionQueue)| {
             queue.is_behind_parked(key, offset) || queue.before_in_key(key, offset).is_some()
         };
         if !is_ours && !key.zip(self.queue(partition)).is_some_and(is_behind) {
             // This dead letter was moved back for another group only.
-            self.change(partition, store, |queue| queue.ack(offset, nonce, now))?.ok()?;
-            self.record(partition, store);
+            self.change(partition, |queue| queue.ack(offset, nonce, now))?.ok()?;
+            self.record(partition);
             return None;
         }
-        self.change(partition, store, |queue| {
+        self.change(partition, |queue| {
             if let Some(key) = key
                 && !queue.keep_order(offset, nonce, key).ok()?
             {

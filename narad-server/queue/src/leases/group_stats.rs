@@ -30,8 +30,8 @@ impl Queues {
     ) -> Option<QueueStats> {
         let queue = self.shared.find(QueueId { topic, group: 0 })?;
         queue.with(|state| {
-            state.change(partition, &self.shared.store, |queue| queue.jump_to(start))?;
-            state.jump(partition, oldest, &self.shared.store);
+            state.change(partition, |queue| queue.jump_to(start))?;
+            state.jump(partition, oldest);
             Some(())
         })?;
         queue.stats(self.shared.now()).into_iter().find(|stats| stats.partition == partition)

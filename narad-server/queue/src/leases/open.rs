@@ -140,7 +140,7 @@ impl Shared {
             (cell.log, cell.failing) = (Some(log), false);
             let Some((found, saved, details)) = stored else {
                 // The records before this were given up while their files were missing, so retention did not lose them.
-                state.change(partition, &self.store, |queue| queue.jump_to(start));
+                state.change(partition, |queue| queue.jump_to(start));
                 return;
             };
             let position = if group.is_default() { found.position } else { settled_below(start) };
@@ -167,10 +167,10 @@ impl Shared {
                 state.count_lost(partition, found.lost + recovery.lost);
             }
             if changed {
-                state.record(partition, &self.store);
+                state.record(partition);
             }
             // As the first change of the queue, this also notes its restored deadlines and dead letters.
-            state.limit_deliveries(partition, &self.store);
+            state.limit_deliveries(partition);
         });
         Ok(())
     }

@@ -84,12 +84,12 @@ impl Queues {
         mut next: Offset,
         most: usize,
     ) -> Result<(Log, Vec<Receipt>), Error> {
-        let (now, store) = (self.shared.now(), &self.shared.store);
+        let now = self.shared.now();
         let leased = queue.with(|state| {
             let log = state.cell(partition)?.log.clone()?;
-            state.jump(partition, log.oldest_offset(), store);
+            state.jump(partition, log.oldest_offset());
             let end = log.high_watermark();
-            state.change(partition, store, |queue| {
+            state.change(partition, |queue| {
                 queue.recall(self.shared.clocks());
                 let mut leases = Vec::new();
                 while leases.len() < most {
@@ -131,7 +131,7 @@ impl Queues {
                         let gap = offset..next;
                         let now = self.shared.now();
                         queue.with(|state| {
-                            state.skip_removed(lease.partition, &[gap], &[lease], &self.shared.store, now);
+                            state.skip_removed(lease.partition, &[gap], &[lease], now);
                         });
                         continue;
                     }
@@ -139,7 +139,7 @@ impl Queues {
                     Ok(_) | Err(_) => {}
                 }
             }
-            queue.with(|state| state.undeliver(&[lease], &self.shared.store, self.shared.now()));
+            queue.with(|state| state.undeliver(&[lease], self.shared.now()));
         }
         outcome
     }

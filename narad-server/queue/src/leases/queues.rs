@@ -215,7 +215,7 @@ impl Queues {
             }
         }
         for queue in self.shared.queues_of(id.topic) {
-            queue.configure(topic, &self.shared.store);
+            queue.configure(topic);
         }
         self.shared.signals.ready(id.topic, None);
     }
@@ -230,7 +230,7 @@ impl Queues {
     /// The groups with an id in `spared` notice the trim at their next use.
     pub fn trimmed(&self, id: Incarnation, partition: PartitionId, oldest: Offset, spared: &[u64]) {
         for queue in self.shared.queues_of(id).into_iter().filter(|queue| !spared.contains(&queue.id.group)) {
-            queue.with(|state| state.jump(partition, oldest, &self.shared.store));
+            queue.with(|state| state.jump(partition, oldest));
         }
     }
 
@@ -364,7 +364,7 @@ impl Queues {
         for queue in self.shared.topics.read().by_id.values() {
             queue.with(|state| {
                 state.waiters.signal_all();
-                state.keep_leases(&self.shared.store);
+                state.keep_leases();
             });
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, time::Duration};
 
-use narad_core::{format::Offset, identity::PartitionId, log::Salvaged, store::Store};
+use narad_core::{format::Offset, identity::PartitionId, log::Salvaged};
 
 use super::{Receipt, topic::State};
 
@@ -24,15 +24,14 @@ impl State {
         partition: PartitionId,
         gaps: &[Range<Offset>],
         held: &[Receipt],
-        store: &Store,
         now: Duration,
     ) {
-        self.undeliver(held, store, now);
-        self.change(partition, store, |queue| {
+        self.undeliver(held, now);
+        self.change(partition, |queue| {
             for gap in gaps {
                 queue.skip(gap.clone(), now);
             }
         });
-        self.record(partition, store);
+        self.record(partition);
     }
 }

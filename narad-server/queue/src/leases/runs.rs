@@ -153,10 +153,10 @@ impl Gathering<'_> {
     /// Leases the next message of the key of `last`, if it can be delivered now.
     async fn follower(&mut self, last: &Delivery) -> Option<Delivery> {
         let key = Some(&last.record.key).filter(|key| !key.is_empty()).map(|key| partitioner::hash(key))?;
-        let (partition, nonce, store) = (last.partition, rand::random(), &self.shared.store);
+        let (partition, nonce) = (last.partition, rand::random());
         let offset = self.queue.with(|state| {
             let max_in_flight = state.topic.max_in_flight;
-            state.change(partition, store, |queue| {
+            state.change(partition, |queue| {
                 queue.take_follower((key, last.receipt.offset), max_in_flight, nonce)
             })?
         })?;
@@ -169,9 +169,7 @@ impl Gathering<'_> {
             if !is_ours || due.is_some_and(|due| due.left(self.shared.clocks()) > 0) {
                 return None;
             }
-            state
-                .change(partition, store, |queue| queue.deliver(offset, nonce, self.shared.now(), GATHERING))?
-                .ok()
+            state.change(partition, |queue| queue.deliver(offset, nonce, self.shared.now(), GATHERING))?.ok()
         })?;
         Some(Delivery { partition, record, receipt, deliveries })
     }
@@ -192,12 +190,11 @@ impl Gathering<'_> {
             state.attempts = attempts;
             let (_, leases) = state.attempts.by_name.get(&attempt)?.clone();
             for (receipt, _) in &leases {
-                state.change(receipt.partition, &self.shared.store, |queue| queue.expire(now));
+                state.change(receipt.partition, |queue| queue.expire(now));
                 state.queue(receipt.partition)?.is_leased(receipt.offset, receipt.nonce).then_some(())?;
             }
             for (receipt, _) in &leases {
-                state
-                    .change(receipt.partition, &self.shared.store, |queue| queue.note_repeat(receipt.offset));
+                state.change(receipt.partition, |queue| queue.note_repeat(receipt.offset));
             }
             Some(leases)
         })?;
@@ -216,8 +213,7 @@ impl Gathering<'_> {
         self.held.retain(|held| deliveries.iter().all(|one| one.receipt != *held));
         self.queue.with(|state| {
             deliveries.retain(|&Delivery { receipt: Receipt { partition, offset, nonce }, .. }| {
-                let renewed = state
-                    .change(partition, &shared.store, |queue| queue.renew_for(offset, nonce, now, length));
+                let renewed = state.change(partition, |queue| queue.renew_for(offset, nonce, now, length));
                 renewed == Some(Ok(()))
             });
             if let Some(attempt) = attempt.filter(|_| !deliveries.is_empty()) {
@@ -231,7 +227,7 @@ impl Gathering<'_> {
 impl Drop for Gathering<'_> {
     fn drop(&mut self) {
         if !self.held.is_empty() {
-            self.queue.with(|state| state.undeliver(&self.held, &self.shared.store, self.shared.now()));
+            self.queue.with(|state| state.undeliver(&self.held, self.shared.now()));
             self.shared.assign(self.queue);
         }
         if let Some(attempt) = self.attempt {

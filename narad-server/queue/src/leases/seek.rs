@@ -63,9 +63,9 @@ pub async fn seek(
         };
         if !is_dry_run {
             // What retention has deleted before still counts as lost.
-            state.jump(partition, oldest, &shared.store);
-            state.change(partition, &shared.store, |queue| queue.seek(to));
-            state.record(partition, &shared.store);
+            state.jump(partition, oldest);
+            state.change(partition, |queue| queue.seek(to));
+            state.record(partition);
             let cell = state.cell(partition)?;
             cell.delays = Arc::default();
             cell.failed_read = None;

@@ -149,7 +149,7 @@ impl Shared {
     pub(super) fn topic(&self, topic: &QueueTopic) -> Option<Arc<TopicQueue>> {
         let id = topic.id();
         if let Some(queue) = self.find(id) {
-            queue.configure(topic, &self.store);
+            queue.configure(topic);
             return Some(queue);
         }
         let mut topics = self.topics.write();
@@ -159,7 +159,8 @@ impl Shared {
         let newest = topics.changed.get(&id.topic).filter(|changed| changed.version > topic.version);
         let topic = QueueTopic { group: topic.group.clone(), ..newest.unwrap_or(topic).clone() };
         self.signals.watch(id.topic);
-        let queue = topics.by_id.entry(id).or_insert_with(|| Arc::new(TopicQueue::new(&topic)));
+        let queue =
+            topics.by_id.entry(id).or_insert_with(|| Arc::new(TopicQueue::new(&topic, self.store.clone())));
         Some(Arc::clone(queue))
     }
 }

@@ -41,6 +41,8 @@ pub(super) struct TopicQueue {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) topic: QueueTopic,
+    /// Gets the positions and the details after each change.
+    store: Store,
     pub(super) cells: Vec<Cell>,
     /// The partitions that may have a record to give out; see [`active`](super::active).
     pub(super) active: BTreeSet<PartitionId>,
@@ -111,9 +113,10 @@ impl Cell {
 }
 
 impl TopicQueue {
-    pub(super) fn new(topic: &QueueTopic) -> Self {
+    pub(super) fn new(topic: &QueueTopic, store: Store) -> Self {
         let mut state = State {
             topic: topic.clone(),
+            store,
             cells: Vec::new(),
             active: BTreeSet::new(),
             next_check: None,
@@ -143,12 +146,12 @@ impl TopicQueue {
 
     /// Applies settings if they are newer than the current ones. A request that looked the topic up before a change may
     /// arrive after it.
-    pub(super) fn configure(&self, topic: &QueueTopic, store: &Store) {
+    pub(super) fn configure(&self, topic: &QueueTopic) {
         self.with(|state| {
             if topic.version > state.topic.version {
                 state.topic = QueueTopic { group: state.topic.group.clone(), ..topic.clone() };
                 state.apply_settings();
-                state.numbers(None).for_each(|number| state.limit_deliveries(PartitionId(number), store));
+                state.numbers(None).for_each(|number| state.limit_deliveries(PartitionId(number)));
             }
         });
     }
@@ -189,7 +192,7 @@ impl TopicQueue {
             for run in receipts.chunk_by(|one, next| one.partition == next.partition) {
                 let mut settled_in = None;
                 for &Receipt { partition, offset, nonce } in run {
-                    let outcome = state.change(partition, &shared.store, |queue| match how {
+                    let outcome = state.change(partition, |queue| match how {
                         Settle::Ack => queue.ack(offset, nonce, now),
                         Settle::Extend => queue.renew(offset, nonce, now),
                         Settle::Release { after } => {
@@ -204,7 +207,7 @@ impl TopicQueue {
                     report(outcome.unwrap_or(Err(LeaseGone)));
                 }
                 if let (Settle::Ack, Some(partition)) = (how, settled_in) {
-                    state.record(partition, &shared.store);
+                    state.record(partition);
                 }
             }
         });
@@ -270,15 +273,14 @@ impl State {
     pub(super) fn change<T>(
         &mut self,
         partition: PartitionId,
-        store: &Store,
         change: impl FnOnce(&mut PartitionQueue) -> T,
     ) -> Option<T> {
         let outcome = change(self.cell(partition)?.queue.as_mut()?);
-        self.after_change(partition, store);
+        self.after_change(partition);
         Some(outcome)
     }
 
-    fn after_change(&mut self, partition: PartitionId, store: &Store) {
+    fn after_change(&mut self, partition: PartitionId) {
         let Some(Cell { queue: Some(queue), searched, .. }) = self.cells.get_mut(partition.0 as usize) else {
             return;
         };
@@ -292,18 +294,18 @@ impl State {
             self.with_dead.remove(&partition);
         }
         if queue.take_change() {
-            self.record_details(partition, store);
+            self.record_details(partition);
         }
     }
 
     /// Follows retention: keeps the frontier at or above the log's oldest offset.
-    pub(super) fn jump(&mut self, partition: PartitionId, oldest: Offset, store: &Store) {
+    pub(super) fn jump(&mut self, partition: PartitionId, oldest: Offset) {
         if self.queue(partition).is_some_and(|queue| queue.first_unsettled() < oldest)
-            && let Some(lost @ 1..) = self.change(partition, store, |queue| queue.jump_to(oldest))
+            && let Some(lost @ 1..) = self.change(partition, |queue| queue.jump_to(oldest))
         {
             self.count_lost(partition, lost);
             self.say_lost(partition, oldest, lost);
-            self.record(partition, store);
+            self.record(partition);
         }
     }
 
@@ -343,11 +345,10 @@ impl State {
         partition: PartitionId,
         range: Range<Offset>,
         held: &[Receipt],
-        store: &Store,
         now: Duration,
     ) -> u64 {
-        self.undeliver(held, store, now);
-        let skipped = self.change(partition, store, |queue| queue.skip(range.clone(), now));
+        self.undeliver(held, now);
+        let skipped = self.change(partition, |queue| queue.skip(range.clone(), now));
         let Some((cell, skipped)) = self.cell(partition).zip(skipped) else { return 0 };
         cell.skipped = cell.skipped.saturating_add(skipped);
         if skipped > 0 {
@@ -355,16 +356,16 @@ impl State {
                 topic = &*self.topic.spec.name, %partition, from = %range.start, to = %range.end, skipped,
                 "messages cannot be read and are passed over"
             );
-            self.record(partition, store);
+            self.record(partition);
         }
         skipped
     }
 
     /// Gives leased records back, unless their leases have ended.
-    pub(super) fn undeliver(&mut self, grants: &[Receipt], store: &Store, now: Duration) {
+    pub(super) fn undeliver(&mut self, grants: &[Receipt], now: Duration) {
         self.lacked_room |= !grants.is_empty();
         for grant in grants {
-            self.change(grant.partition, store, |queue| queue.undeliver(grant.offset, grant.nonce, now));
+            self.change(grant.partition, |queue| queue.undeliver(grant.offset, grant.nonce, now));
         }
     }
 
@@ -374,38 +375,37 @@ impl State {
     }
 
     /// Passes the partition's position to the store. Named groups have theirs in the details.
-    pub(super) fn record(&mut self, partition: PartitionId, store: &Store) {
+    pub(super) fn record(&mut self, partition: PartitionId) {
         if self.topic.group.is_default()
             && let Some(Cell { queue: Some(queue), .. }) = self.cells.get_mut(partition.0 as usize)
         {
-            store.record_position(&self.topic.spec, partition, queue.position());
+            self.store.record_position(&self.topic.spec, partition, queue.position());
         }
     }
 
     /// Makes the store write the details of a partition.
-    fn record_details(&mut self, partition: PartitionId, store: &Store) {
-        let (spec, group) = (Arc::clone(&self.topic.spec), self.topic.group.id);
+    fn record_details(&mut self, partition: PartitionId) {
         let Some(details) = self.cell(partition).and_then(|cell| cell.details.clone()) else { return };
-        details.change(group);
-        store.record_details(&spec, partition, details);
+        details.change(self.topic.group.id);
+        self.store.record_details(&self.topic.spec, partition, details);
     }
 
     /// Saves the open leases at shutdown, so that the next process knows how often their records were delivered. Also
     /// saves durations again, because the wall clock may have been set since they began.
-    pub(super) fn keep_leases(&mut self, store: &Store) {
+    pub(super) fn keep_leases(&mut self) {
         for partition in self.numbers(None).map(PartitionId) {
             let has_durations =
                 |queue: &PartitionQueue| queue.next_due().any(|due| matches!(due, Due::Steady(_)));
             if self.queue(partition).is_some_and(|queue| queue.has_leases() || has_durations(queue)) {
-                self.record_details(partition, store);
+                self.record_details(partition);
             }
         }
     }
 
     /// Applies the topic's limit of deliveries to the messages of a partition.
-    pub(super) fn limit_deliveries(&mut self, partition: PartitionId, store: &Store) {
+    pub(super) fn limit_deliveries(&mut self, partition: PartitionId) {
         let (has_dead_letter, most) = (self.topic.has_dead_letter, self.topic.max_deliveries);
-        self.change(partition, store, |queue| queue.set_limit(has_dead_letter, most));
+        self.change(partition, |queue| queue.set_limit(has_dead_letter, most));
     }
 
     /// Returns true if the caller must start to move messages to the dead-letter topic.
@@ -415,10 +415,10 @@ impl State {
     }
 
     /// Returns up to `most` messages for the dead-letter topic. If it returns none, the task that moves them ends.
-    pub(super) fn take_dead(&mut self, most: usize, store: &Store) -> Vec<Dead> {
+    pub(super) fn take_dead(&mut self, most: usize) -> Vec<Dead> {
         let mut dead = Vec::new();
         for partition in Vec::from_iter(self.with_dead.iter().copied().take(most)) {
-            self.change(partition, store, |queue| {
+            self.change(partition, |queue| {
                 while dead.len() < most
                     && let Some((offset, deliveries, reason)) = queue.take_dead()
                 {
@@ -432,12 +432,12 @@ impl State {
     }
 
     /// Settles a message that was copied to the dead-letter topic, or keeps it for a retry.
-    pub(super) fn moved(&mut self, partition: PartitionId, offset: Offset, is_moved: bool, store: &Store) {
+    pub(super) fn moved(&mut self, partition: PartitionId, offset: Offset, is_moved: bool) {
         if is_moved {
-            self.change(partition, store, |queue| queue.moved(offset));
-            self.record(partition, store);
+            self.change(partition, |queue| queue.moved(offset));
+            self.record(partition);
         } else {
-            self.change(partition, store, |queue| queue.not_moved(offset));
+            self.change(partition, |queue| queue.not_moved(offset));
         }
     }
 }

@@ -109,7 +109,7 @@ impl Waiter {
             return;
         }
         let has_read = self.queue.with(|state| {
-            state.undeliver(&held, &self.shared.store, self.shared.now());
+            state.undeliver(&held, self.shared.now());
             let has_read = state.stop_reading(self.ticket);
             if has_read {
                 // Under the same lock, or the next consumer could find neither a reader nor a record.
