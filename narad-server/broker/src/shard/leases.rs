@@ -111,11 +111,12 @@ impl Shard {
             match how {
                 LeaseChange::Settle(how) => {
                     self.queues
-                        .settle_each(&queue, &receipts, *how, |outcome| outcomes.push(done(outcome)))?;
+                        .settle_each(&queue, &receipts, *how, None, |outcome| outcomes.push(done(outcome)))?;
                 }
                 LeaseChange::Fail(after, reason) => {
                     let report = |outcome| outcomes.push(done(outcome));
-                    self.queues.fail_each(&queue, &receipts, *after, reason, report)?;
+                    let release = Settle::Release { after: *after };
+                    self.queues.settle_each(&queue, &receipts, release, Some(reason), report)?;
                 }
                 LeaseChange::Amend(how, proof) => {
                     for receipt in receipts {

@@ -269,7 +269,7 @@ impl Reader<'_> {
             self.pass_over(partition, range);
         }
         if !gaps.is_empty() {
-            self.pass_removed(partition, &gaps);
+            self.skip(partition, &gaps);
         }
         self.read.reserve(batch.records.len());
         for record in batch.records {
@@ -289,17 +289,14 @@ impl Reader<'_> {
 
     /// Skips a range that cannot be read.
     fn pass_over(&mut self, partition: PartitionId, range: Range<Offset>) {
-        let inside = |grant: &Receipt| grant.partition == partition && range.contains(&grant.offset);
-        let (lost, held) = self.waiter.held.iter().copied().partition(inside);
-        self.waiter.held = held;
-        let now = self.shared.now();
-        if self.queue.with(|state| state.skip(partition, range, &lost, now)) > 0 {
+        if let skipped @ 1.. = self.skip(partition, std::slice::from_ref(&range)) {
+            self.queue.with(|state| state.count_skipped(partition, &range, skipped));
             self.shared.runtime.metrics().error("queue", "damage");
         }
     }
 
-    /// Settles the offsets in `gaps`, which ascend.
-    fn pass_removed(&mut self, partition: PartitionId, gaps: &[Range<Offset>]) {
+    /// Settles the offsets in `gaps`, which ascend. Returns how many were not settled before.
+    fn skip(&mut self, partition: PartitionId, gaps: &[Range<Offset>]) -> u64 {
         let inside = |grant: &Receipt| {
             let gap = gaps.get(gaps.partition_point(|gap| gap.end <= grant.offset));
             grant.partition == partition && gap.is_some_and(|gap| gap.contains(&grant.offset))
@@ -307,7 +304,7 @@ impl Reader<'_> {
         let (removed, held): (Grants, _) = self.waiter.held.iter().copied().partition(inside);
         self.waiter.held = held;
         let now = self.shared.now();
-        self.queue.with(|state| state.skip_removed(partition, gaps, &removed, now));
+        self.queue.with(|state| state.skip(partition, gaps, &removed, now))
     }
 
     /// Starts the leases of the records that were read, and gives the others back.

@@ -129,10 +129,7 @@ impl Queues {
                     }
                     Err(Error::Removed { offset, next }) => {
                         let gap = offset..next;
-                        let now = self.shared.now();
-                        queue.with(|state| {
-                            state.skip_removed(lease.partition, &[gap], &[lease], now);
-                        });
+                        queue.with(|state| state.skip(lease.partition, &[gap], &[lease], self.shared.now()));
                         continue;
                     }
                     Err(error) if !error.is_unreadable_record() => outcome = Err(error),

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use narad_core::{
@@ -129,35 +128,13 @@ impl Queues {
     /// `Gone` if the lease expired, was settled, or belongs to another topic.
     pub async fn settle(&self, topic: &QueueTopic, receipt: Receipt, how: Settle) -> Result<(), QueueError> {
         let mut settled = Ok(());
-        self.settle_each(topic, &[receipt], how, |outcome| settled = outcome)?;
+        self.settle_each(topic, &[receipt], how, None, |outcome| settled = outcome)?;
         settled
     }
 
     /// Like [`settle`](Self::settle), for several leases. Calls `report` for each in order, while the queue is locked.
+    /// A message that is released after its last delivery becomes a dead letter with `reason`.
     pub fn settle_each(
-        &self,
-        topic: &QueueTopic,
-        receipts: &[Receipt],
-        how: Settle,
-        report: impl FnMut(Result<(), QueueError>),
-    ) -> Result<(), QueueError> {
-        self.settle_for(topic, receipts, how, None, report)
-    }
-
-    /// Like [`settle_each`](Self::settle_each) with [`Settle::Release`]. A message that has had its last delivery becomes
-    /// a dead letter with `reason`.
-    pub fn fail_each(
-        &self,
-        topic: &QueueTopic,
-        receipts: &[Receipt],
-        after: Duration,
-        reason: &str,
-        report: impl FnMut(Result<(), QueueError>),
-    ) -> Result<(), QueueError> {
-        self.settle_for(topic, receipts, Settle::Release { after }, Some(reason), report)
-    }
-
-    fn settle_for(
         &self,
         topic: &QueueTopic,
         receipts: &[Receipt],
@@ -320,42 +297,41 @@ impl Queues {
     /// Returns the partitions, with their topics, that give out nothing new to a group because more than ten million
     /// delivered messages wait for a retry or for the dead-letter topic.
     pub fn crowded(&self) -> BTreeSet<(Arc<str>, PartitionId)> {
-        self.find_in_cells(|cell| cell.queue.as_ref()?.is_crowded().then_some(())).into_keys().collect()
+        self.find_in_cells(|topic, partition, cell| {
+            cell.queue.as_ref()?.is_crowded().then(|| (Arc::clone(&topic.spec.name), partition))
+        })
     }
 
     /// Returns the partitions in which consumers wait for a record that could not be read, each with the reason.
     pub fn failed_reads(&self) -> BTreeMap<(Arc<str>, PartitionId), String> {
-        self.find_in_cells(|cell| {
+        self.find_in_cells(|topic, partition, cell| {
             let (offset, reason) = cell.failed_read.as_ref()?;
-            (cell.queue.as_ref()?.first_unsettled() <= *offset).then(|| reason.clone())
+            let is_unsettled = cell.queue.as_ref()?.first_unsettled() <= *offset;
+            is_unsettled.then(|| ((Arc::clone(&topic.spec.name), partition), reason.clone()))
         })
-    }
-
-    /// Returns what `find` finds in the partitions of all groups, by topic and partition.
-    fn find_in_cells<T>(&self, find: impl Fn(&Cell) -> Option<T>) -> BTreeMap<(Arc<str>, PartitionId), T> {
-        let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
-        let mut found = BTreeMap::new();
-        for queue in queues {
-            queue.with(|state| {
-                for (cell, partition) in state.cells.iter().zip((0..).map(PartitionId)) {
-                    found
-                        .extend(find(cell).map(|one| ((Arc::clone(&state.topic.spec.name), partition), one)));
-                }
-            });
-        }
-        found
     }
 
     /// Returns the messages that keep a frontier from moving, because they fail again and again.
     pub fn blocked(&self) -> Vec<Blocked> {
+        self.find_in_cells(|topic, partition, cell| {
+            let (offset, deliveries) = cell.queue.as_ref()?.blocked_by(topic.max_acked_ahead)?;
+            let group = Arc::clone(&topic.group.name);
+            Some(Blocked { topic: Arc::clone(&topic.spec.name), group, partition, offset, deliveries })
+        })
+    }
+
+    /// Collects what `find` finds in the partitions of all groups.
+    fn find_in_cells<T, All: FromIterator<T>>(
+        &self,
+        find: impl Fn(&QueueTopic, PartitionId, &Cell) -> Option<T>,
+    ) -> All {
         let queues: Vec<_> = self.shared.topics.read().by_id.values().cloned().collect();
-        queues.iter().flat_map(|queue| queue.blocked()).collect()
+        queues.iter().flat_map(|queue| queue.find_in_cells(&find)).collect()
     }
 
     /// Returns the consumers' position in each partition of a topic that was used since the start.
     pub fn stats(&self, id: Incarnation) -> Vec<QueueStats> {
-        let queue = self.shared.find(QueueId { topic: id, group: 0 });
-        queue.map(|queue| queue.stats(self.shared.now())).unwrap_or_default()
+        self.group_stats(id, &Group::default())
     }
 
     /// Answers all waiting consumers with an empty list and refuses new consume calls. Leases can still be settled.

@@ -18,20 +18,19 @@ pub(super) fn gaps(from: Offset, batch: &Salvaged) -> Vec<Range<Offset>> {
 }
 
 impl State {
-    /// Settles removed offsets, after releasing the caller's leases on them in `held`. Other leases stay, and can be acked.
-    pub(super) fn skip_removed(
+    /// Settles removed or unreadable offsets, after releasing the caller's leases on them in `held`. Other leases stay,
+    /// and can be acked. Returns how many offsets it has settled.
+    pub(super) fn skip(
         &mut self,
         partition: PartitionId,
         gaps: &[Range<Offset>],
         held: &[Receipt],
         now: Duration,
-    ) {
+    ) -> u64 {
         self.undeliver(held, now);
-        self.change(partition, |queue| {
-            for gap in gaps {
-                queue.skip(gap.clone(), now);
-            }
-        });
+        let skipped =
+            self.change(partition, |queue| gaps.iter().map(|gap| queue.skip(gap.clone(), now)).sum::<u64>());
         self.record(partition);
+        skipped.unwrap_or(0)
     }
 }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 use super::{
-    Blocked, QueueStats, QueueTopic, Receipt, Settle,
+    QueueStats, QueueTopic, Receipt, Settle,
     backlog::Delays,
     dead_letters::Dead,
     deadlines::Deadlines,
@@ -213,35 +213,31 @@ impl TopicQueue {
         });
     }
 
-    /// Returns the messages that keep failing while later ones are settled.
-    pub(super) fn blocked(&self) -> Vec<Blocked> {
-        self.with(|state| {
-            let topic = &state.topic;
-            let blocked = |(cell, index): (&Cell, u32)| {
-                let (offset, deliveries) = cell.queue.as_ref()?.blocked_by(topic.max_acked_ahead)?;
-                let (name, group) = (Arc::clone(&topic.spec.name), Arc::clone(&topic.group.name));
-                Some(Blocked { topic: name, group, partition: PartitionId(index), offset, deliveries })
-            };
-            state.cells.iter().zip(0u32..).filter_map(blocked).collect()
-        })
+    /// Returns what `find` finds in the partitions, in their order.
+    pub(super) fn find_in_cells<T>(
+        &self,
+        find: impl Fn(&QueueTopic, PartitionId, &Cell) -> Option<T>,
+    ) -> Vec<T> {
+        let state = self.state.lock();
+        (0..)
+            .zip(&state.cells)
+            .filter_map(|(number, cell)| find(&state.topic, PartitionId(number), cell))
+            .collect()
     }
 
     /// Returns the state of each partition that was used.
     pub(super) fn stats(&self, now: Duration) -> Vec<QueueStats> {
-        self.with(|state| {
-            let used = |(cell, index): (&Cell, u32)| {
-                let queue = cell.queue.as_ref()?;
-                Some(QueueStats {
-                    partition: PartitionId(index),
-                    frontier: queue.frontier(),
-                    in_flight: queue.in_flight(now),
-                    acked_ahead: queue.acked_ahead(),
-                    waiting: queue.waiting(),
-                    skipped: cell.skipped,
-                    lost: cell.lost,
-                })
-            };
-            state.cells.iter().zip(0u32..).filter_map(used).collect()
+        self.find_in_cells(|_, partition, cell| {
+            let queue = cell.queue.as_ref()?;
+            Some(QueueStats {
+                partition,
+                frontier: queue.frontier(),
+                in_flight: queue.in_flight(now),
+                acked_ahead: queue.acked_ahead(),
+                waiting: queue.waiting(),
+                skipped: cell.skipped,
+                lost: cell.lost,
+            })
         })
     }
 }
@@ -339,26 +335,15 @@ impl State {
         }
     }
 
-    /// Skips an unreadable range, after releasing the leases on it in `held`. Returns the number of messages lost.
-    pub(super) fn skip(
-        &mut self,
-        partition: PartitionId,
-        range: Range<Offset>,
-        held: &[Receipt],
-        now: Duration,
-    ) -> u64 {
-        self.undeliver(held, now);
-        let skipped = self.change(partition, |queue| queue.skip(range.clone(), now));
-        let Some((cell, skipped)) = self.cell(partition).zip(skipped) else { return 0 };
-        cell.skipped = cell.skipped.saturating_add(skipped);
-        if skipped > 0 {
-            tracing::error!(
-                topic = &*self.topic.spec.name, %partition, from = %range.start, to = %range.end, skipped,
-                "messages cannot be read and are passed over"
-            );
-            self.record(partition);
+    /// Counts and logs the records that were skipped because `range` cannot be read.
+    pub(super) fn count_skipped(&mut self, partition: PartitionId, range: &Range<Offset>, skipped: u64) {
+        if let Some(cell) = self.cell(partition) {
+            cell.skipped = cell.skipped.saturating_add(skipped);
         }
-        skipped
+        tracing::error!(
+            topic = &*self.topic.spec.name, %partition, from = %range.start, to = %range.end, skipped,
+            "messages cannot be read and are passed over"
+        );
     }
 
     /// Gives leased records back, unless their leases have ended.

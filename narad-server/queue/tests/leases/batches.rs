@@ -25,7 +25,7 @@ async fn the_acks_of_a_batch_survive_a_restart_in_each_partition() {
     let mut acked = Vec::new();
 
     let report = |outcome: Result<_, _>| acked.push(outcome.is_ok());
-    bed.queues.settle_each(&bed.topic, &[first, first, second], Settle::Ack, report).unwrap();
+    bed.queues.settle_each(&bed.topic, &[first, first, second], Settle::Ack, None, report).unwrap();
 
     assert_eq!(acked, [true, false, true]);
     assert_eq!(bed.restart().now().await, None);
@@ -92,7 +92,9 @@ async fn die_in_a_run(mut bed: Bed, text: &str, harm: impl FnOnce(&Bed)) {
     let run = bed.queues.consume_runs(&bed.topic, request, Runs::default()).await.unwrap();
     let receipts = [0, 1, 2].map(|index| run[index].receipt);
     harm(&bed);
-    bed.queues.settle_each(&bed.topic, &receipts, Settle::Release { after: Duration::ZERO }, drop).unwrap();
+    bed.queues
+        .settle_each(&bed.topic, &receipts, Settle::Release { after: Duration::ZERO }, None, drop)
+        .unwrap();
     bed.queues.dead_moved(bed.topic.spec.incarnation).await;
     bed.queues.stop_dead_letters(HOUR).await;
 }
@@ -129,7 +131,7 @@ async fn many_dead_letters_share_a_batch_and_go_apart_after_a_failure() {
     let release = Settle::Release { after: Duration::ZERO };
 
     for half in receipts.chunks(100) {
-        bed.queues.settle_each(&bed.topic, half, release, drop).unwrap();
+        bed.queues.settle_each(&bed.topic, half, release, None, drop).unwrap();
         bed.queues.dead_moved(bed.topic.spec.incarnation).await;
     }
     let retried = async {

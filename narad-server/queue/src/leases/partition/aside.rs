@@ -84,12 +84,7 @@ impl PartitionQueue {
         Ok(false)
     }
 
-    /// Returns the first unsettled record of a key, if it was read and is not parked.
-    pub(super) fn first_of_key(&self, key: u64) -> Option<Offset> {
-        self.unsettled.first_of_key(key)
-    }
-
-    /// Like [`first_of_key`](Self::first_of_key), for the last such record below `offset`.
+    /// Returns the last unsettled record of a key below `offset` that was read and is not parked.
     pub(in crate::leases) fn before_in_key(&self, key: u64, offset: Offset) -> Option<Offset> {
         self.unsettled.before_in_key(key, offset)
     }

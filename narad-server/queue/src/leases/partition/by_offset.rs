@@ -69,9 +69,7 @@ impl PartitionQueue {
         now: Duration,
         length: Duration,
     ) -> Result<(), LeaseGone> {
-        self.begin(offset, nonce, now.saturating_add(length))?;
-        self.leases.entry(offset).and_modify(|lease| lease.length = length);
-        Ok(())
+        self.begin(offset, nonce, now.saturating_add(length)).map(|lease| lease.length = length)
     }
 
     /// Like [`renew_for`](Self::renew_for), for any lease of the message. An available message is leased with `nonce`,

@@ -50,8 +50,8 @@ impl PartitionQueue {
             if self.unsettled.get(offset).is_some() || self.unsettled.last_of_key(key) > Some(offset) {
                 return;
             }
-            let is_behind =
-                key != NO_KEY && (self.first_of_key(key).is_some() || self.is_behind_parked(key, offset));
+            let is_behind = key != NO_KEY
+                && (self.unsettled.first_of_key(key).is_some() || self.is_behind_parked(key, offset));
             let due = due.filter(|due| !is_behind && due.left(now) > 0);
             if !is_behind && due.is_none() {
                 return;
@@ -111,7 +111,7 @@ impl PartitionQueue {
     /// Makes the first unsettled message of a key available, if it waits for its key. Call it when messages of the key
     /// below `from` were settled.
     pub(super) fn free_key(&mut self, key: u64, from: Offset) {
-        let in_full = self.first_of_key(key);
+        let in_full = self.unsettled.first_of_key(key);
         let parked = self.parked.next_of_key(key, from.get()..in_full.unwrap_or(Offset::MAX).get()).map(at);
         let Some(first) = parked.or(in_full).filter(|&first| !self.is_behind_parked(key, first)) else {
             return;
