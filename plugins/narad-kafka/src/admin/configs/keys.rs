@@ -57,7 +57,7 @@ pub(super) static KEYS: &[Key] = &[
     key(MAX_AHEAD, "3600000", Kind::Long, Takes::AtLeast(0)),
     key(MAX_BEHIND, LONG_MAX, Kind::Long, Takes::AtLeast(0)),
     key(TIME_TYPE, "CreateTime", Kind::String, Takes::Words(&["CreateTime", LOG_APPEND_TIME])),
-    // These are kept, and have no effect.
+    // These are kept. Only `compression.type` has an effect, on Fetch.
     key("compression.gzip.level", "-1", Kind::Int, Takes::Between(-1, 9)),
     key("compression.lz4.level", "9", Kind::Int, Takes::Between(1, 17)),
     key(
