@@ -32,6 +32,8 @@ pub(crate) struct TopicConfigs {
     default_ms: Option<u64>,
     /// The name of the topic's compaction policy.
     compaction: Option<String>,
+    /// How many messages of a key that policy keeps, if `/v1` has set it.
+    versions: Option<Value>,
     /// True if Kafka's settings cannot express the topic's retention.
     has_foreign_retention: bool,
     /// `None` if the topic does not exist yet.
@@ -70,6 +72,7 @@ impl TopicConfigs {
         }
         let policy = topic.compaction();
         configs.compaction = policy.as_ref().and_then(policies::name).map(str::to_owned);
+        configs.versions = policy.as_ref().and_then(|policy| policy.get("versions")).cloned();
         configs.follow_cleanup(retention != Some(Retention::default()));
         configs.follow_retention(retention.unwrap_or_else(|| Retention::limits(topic)));
         if let Some(policy) = policy.filter(|_| configs.has_delays()) {
@@ -251,6 +254,9 @@ impl TopicConfigs {
             if self.set.contains_key(name) || Some(ms) != self.number(name) {
                 policy.insert(key.to_owned(), json!(format!("{ms}ms")));
             }
+        }
+        if let Some(versions) = self.versions.clone().filter(|_| self.compaction.as_deref() == Some(LATEST)) {
+            policy.insert("versions".to_owned(), versions);
         }
         Some(policy.into())
     }

@@ -336,6 +336,16 @@ async fn ka_44_a_change_in_v1_is_shown_and_survives_a_change_of_another_setting(
 }
 
 #[tokio::test]
+async fn ka_43_a_change_of_a_delay_keeps_the_versions_of_v1() {
+    let (bed, mut client) = start(&[("cleanup.policy", "compact")]).await;
+    edit_in_v1(&bed, json!({}), Some(json!({ "name": "latest", "versions": 5 }))).await;
+
+    assert_eq!(alter(&mut client, &[(SET, "delete.retention.ms", "7")]).await, None);
+
+    assert_eq!(policies(&bed).await[2], json!({ "name": "latest", "versions": 5, "tombstone_life": "7ms" }));
+}
+
+#[tokio::test]
 async fn ka_43_a_replacement_of_all_settings_keeps_those_of_v1_until_a_client_names_them() {
     let (bed, mut client) = start(&[("segment.ms", "5")]).await;
     edit_in_v1(&bed, json!({ "retention_ms": 0 }), Some(json!({ "name": "latest", "max_delay": "1h" })))
