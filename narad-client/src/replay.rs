@@ -7,6 +7,7 @@ use std::{
 };
 
 use hyper::StatusCode;
+use tokio::time::{Instant, sleep_until};
 
 use crate::{
     Client, Error, ErrorKind, Message,
@@ -19,6 +20,9 @@ use crate::{
 
 /// How long the broker may hold the question for more messages. No usual proxy has a shorter timeout.
 const FOLLOW_WAIT: Duration = Duration::from_secs(10);
+
+/// The least time between two such questions without news. A broker that shuts down answers at once.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Reads a topic, one partition after the other. It does not move any consumer group.
 ///
@@ -173,12 +177,16 @@ impl Progress {
         topic: &str,
         selected: Option<u32>,
     ) -> Result<(), ClientError> {
+        let earliest_next = Instant::now() + PAUSE;
         let followed = client.retry().run(|| client.api.follow(topic, &self.next, FOLLOW_WAIT)).await.0?;
         if followed.id != self.topic_id {
             return Err(refusal(
                 StatusCode::NOT_FOUND,
                 format!("{topic} was deleted, and another topic has its name"),
             ));
+        }
+        if followed.partitions.is_empty() {
+            sleep_until(earliest_next).await;
         }
         for grown in followed.partitions {
             let count = self.next.len().max(grown.partition as usize + 1);

@@ -132,6 +132,10 @@ def test_a_replay_that_follows_waits_for_more(
     client.change_topic(name, partitions=4)
     producer.send("in a new partition", partition=3)
     assert next(messages).payload == b"in a new partition"
+    client.change_topic(name, partitions=6)
+    for partition in (5, 4):
+        producer.send(partition, partition=partition)
+        assert next(messages).json() == partition
 
     client.delete_topic(name)
     client.create_topic(name)

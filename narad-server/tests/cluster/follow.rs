@@ -35,3 +35,22 @@ fn a_wait_for_more_ends_with_a_message_at_another_node() {
         assert_eq!(session.count_messages("t", vec![remote]).await.unwrap()[0].unwrap().messages, 1);
     });
 }
+
+#[test]
+fn a_wait_for_one_partition_needs_no_other_node() {
+    simulate(async {
+        let mut cluster = start(calm()).await;
+        let session = cluster.session("a");
+        let topic = create(&session, "t", json!({})).await;
+        let own = partition_at(&cluster, &topic, "a");
+        produce(&session, "first", Some(own)).await.unwrap();
+        let known = (0..3).map(|partition| (PartitionId(partition) == own).then_some(Offset::ZERO)).collect();
+        cluster.kill("b");
+        let begun = tokio::time::Instant::now();
+
+        let (_, ends) = session.consumer("t").unwrap().wait_for_more(known, PATIENCE).await.unwrap();
+
+        assert_eq!(ends, [(own, Offset::from(1))]);
+        assert!(begun.elapsed().as_secs() < 1, "it has waited for a takeover");
+    });
+}

@@ -56,8 +56,9 @@ class Replay:
 
     async def _wait_for_more(self) -> None:
         asked_at = now()
-        # Partitions without an offset are those that were not selected.
-        body = json_body({"offsets": [self._at.get(partition) for partition in range(self._partitions)]})
+        # A partition without an offset was not selected, or is new.
+        unread = None if self._selected else 0
+        body = json_body({"offsets": [self._at.get(partition, unread) for partition in range(self._partitions)]})
         answer = await self._http.request("POST", topic_path(self._topic, "follow"), {"wait": WAIT}, body, is_read=True)
         news = read_object(answer, "id", "partitions")
         if news["id"] != self._topic_id:

@@ -1,8 +1,8 @@
-//! Waits for new messages in any partition of a topic, with one call to each of its shards.
+//! Waits for new messages in any partition of a topic, with one call to each shard that has a wanted one.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::future::select_all;
+use futures_util::{StreamExt, TryStreamExt, stream::FuturesUnordered};
 use narad_core::{format::Offset, identity::PartitionId};
 use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
@@ -28,20 +28,23 @@ pub(crate) async fn changed_ends(
     wait: Duration,
 ) -> Result<Vec<(PartitionId, Offset)>, BrokerError> {
     let begun = Instant::now();
-    let call = |wait| ChangedEnds { known: Arc::clone(&known), wait };
+    let ask = |topic: &Topic, wait| -> FuturesUnordered<_> {
+        let call = ForTopic(TopicRef::of(topic), ChangedEnds { known: Arc::clone(&known), wait });
+        let wanted = (0..topic.settings.partitions).filter(|&index| known.get(index as usize) != Some(&None));
+        let asked: BTreeSet<u32> = wanted.map(|index| topic.shard_of(PartitionId(index))).collect();
+        asked.into_iter().map(|shard| shards.call(shard, call.clone(), HAND_OVER)).collect()
+    };
     // All shards answer first. Otherwise a busy one that is near would always win, and hide the others.
-    let mut changed = shards.at_topic(topic, call(Duration::ZERO)).await?.concat();
+    let mut changed = ask(topic, Duration::ZERO).try_concat().await?;
     while changed.is_empty() && begun.elapsed() < wait {
         let current = shards.topic(&topic.name).await?.filter(|current| current.topic.id == topic.id);
         let current = current.ok_or_else(|| BrokerError::NoTopic(topic.name.to_string()))?;
-        let round = ForTopic(TopicRef::of(topic), call(wait.saturating_sub(begun.elapsed()).min(ROUND)));
-        let calls =
-            current.topic.shards().into_iter().map(|shard| shards.call(shard, round.clone(), HAND_OVER));
+        let mut round = ask(&current.topic, wait.saturating_sub(begun.elapsed()).min(ROUND));
         let earliest_next = Instant::now() + RETRY;
         changed = tokio::select! {
             biased;
             () = shards.home.consumes_stopped() => break,
-            (answer, ..) = select_all(calls) => answer?,
+            answer = round.next() => answer.transpose()?.unwrap_or_default(),
         };
         if changed.is_empty() {
             // A shard that goes to another node ends each wait at once.
