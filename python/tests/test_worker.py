@@ -332,6 +332,19 @@ def test_a_crash_on_a_repeat_would_hit_no_more_repeats_than_there_are_handlers(
     assert set(at_risk[50:]) <= {(2, 1), (2, 2)}
 
 
+def test_a_worker_takes_nothing_ahead_if_a_message_has_only_one_delivery(
+    relay: Relay, relayed: narad.Client, client: narad.Client, topic: str
+) -> None:
+    client.create_topic(f"{topic}-dead")
+    client.change_topic(topic, dead_letter=f"{topic}-dead", max_deliveries=1)
+    fill(client, topic, range(20))
+
+    with running(relayed.worker(topic, id, concurrency=1, lease=3600)):
+        until(lambda: is_settled(client, topic))
+
+    assert set(sent(relay, "max")) == {"1"}
+
+
 def test_a_handler_that_outlasts_the_grace_loses_its_message(client: narad.Client, broker: brokers.Broker, topic: str) -> None:
     def handle(_: narad.Message) -> None:
         worker.stop()

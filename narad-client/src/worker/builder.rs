@@ -60,7 +60,8 @@ impl Client {
     /// a time, unless you set its [`concurrency`](Worker::concurrency).
     ///
     /// The outcome counts for all messages of the call. A message that comes again is alone in its call, and only then
-    /// does [`Failure::reject`] move it. So one bad message takes no others to the dead-letter topic.
+    /// does [`Failure::reject`] move it. So one bad message takes no others to the dead-letter topic, unless
+    /// `max_deliveries` is 1.
     pub fn batch_worker<H, F>(&self, topic: &str, size: usize, handler: H) -> Worker
     where
         H: Fn(Vec<Message>) -> F + Send + Sync + 'static,

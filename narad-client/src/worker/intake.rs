@@ -16,6 +16,8 @@ const MOST_AHEAD: usize = 2 * MAX_POLL;
 pub(super) struct Intake {
     /// When the latest messages were finished.
     finished: VecDeque<Instant>,
+    /// True if a message has only one delivery. A crash would make a dead letter of each that was taken ahead.
+    pub(super) takes_none_ahead: bool,
 }
 
 impl Intake {
@@ -31,7 +33,7 @@ impl Intake {
         while self.finished.front().is_some_and(|ended| now.saturating_duration_since(*ended) > SOON) {
             self.finished.pop_front();
         }
-        let ahead = self.finished.len();
+        let ahead = if self.takes_none_ahead { 0 } else { self.finished.len() };
         let wanted = free.saturating_add(ahead).saturating_sub(waiting).min(MAX_POLL);
         // Waiting until half is used up keeps the batches large.
         (wanted > 0 && waiting <= ahead / 2).then_some(wanted)

@@ -98,17 +98,28 @@ pub(super) async fn until(
         return Err(Error::new(ErrorKind::Invalid, "lease: from 1 second to 12 hours"));
     }
     let mut stop = pin!(stop);
-    let leases = tokio::select! {
+    let api = &worker.client.api;
+    let topic = tokio::select! {
         biased;
         () = &mut stop => return Ok(()),
-        leases = leases_of(&worker) => Arc::new(leases.map_err(Error::of_read)?),
+        (topic, _) = Retry::of_service(Duration::MAX).run(|| api.topic(&worker.topic, Some(0))) => topic.map_err(Error::of_read)?,
     };
+    let of_topic = Duration::from_millis(topic.visibility_timeout_ms);
+    let length = worker.lease.unwrap_or(of_topic).clamp(SHORTEST_LEASE, LONGEST_LEASE);
+    let leases = Arc::new(Leases::new(
+        api.clone(),
+        worker.topic.clone(),
+        worker.group.clone(),
+        length,
+        worker.backoff.longest,
+    ));
     // These tasks end when the set is dropped.
     let mut keepers = JoinSet::new();
     keepers.spawn(Arc::clone(&leases).keep_renewing());
     keepers.spawn(Arc::clone(&leases).keep_settling());
 
     let mut jobs = Jobs::new(&worker, &leases);
+    jobs.intake.takes_none_ahead = topic.rest.get("max_deliveries").is_some_and(|most| most == 1);
     let stopping = Notify::new();
     let mut taking = pin!(Fuse::terminated());
     let result = loop {
@@ -155,15 +166,6 @@ pub(super) async fn until(
         );
     }
     result
-}
-
-/// Waits for the broker, and asks it how long the topic's leases last.
-async fn leases_of(worker: &Worker) -> Result<Leases, ClientError> {
-    let api = &worker.client.api;
-    let (described, _) = Retry::of_service(Duration::MAX).run(|| api.topic(&worker.topic, Some(0))).await;
-    let of_topic = Duration::from_millis(described?.visibility_timeout_ms);
-    let length = worker.lease.unwrap_or(of_topic).clamp(SHORTEST_LEASE, LONGEST_LEASE);
-    Ok(Leases::new(api.clone(), worker.topic.clone(), worker.group.clone(), length, worker.backoff.longest))
 }
 
 /// Leases up to `max` messages. Repeats a failed request until the worker is `stopping`.

@@ -76,6 +76,7 @@ class Work:
         self._in_pool = dict[Call, None]()
         # A moving average of the seconds that a handler takes.
         self._job_seconds: float | None = None
+        self._most_ahead = 0
         # True if the last answer suggests that the next messages are repeats.
         self._expects_repeats = False
         self._changed = asyncio.Event()
@@ -180,10 +181,11 @@ class Work:
         await self._leases.keep_renewing(await lease)
 
     async def _keep_taking(self, lease: asyncio.Future[float]) -> None:
-        if self._options.lease:
-            lease.set_result(self._options.lease)
-        elif topic := await self._get(topic_path(self._topic), {"partition": 0}):
-            lease.set_result(read_object(topic, "visibility_timeout_ms")["visibility_timeout_ms"] / 1000)
+        if described := await self._get(topic_path(self._topic), {"partition": 0}):
+            topic = read_object(described, "visibility_timeout_ms")
+            lease.set_result(self._options.lease or topic["visibility_timeout_ms"] / 1000)
+            # With only one delivery, a crash would make a dead letter of each job that was taken ahead.
+            self._most_ahead = 0 if topic.get("max_deliveries") == 1 else AHEAD_JOBS
         path = topic_path(self._topic, "consume")
         while not self._stopping.is_set():
             asked_at = now()
@@ -200,7 +202,7 @@ class Work:
     def _wanted(self) -> int:
         """Returns how many messages to ask for now."""
         concurrency, size = self._options.concurrency, self._options.size
-        most = AHEAD_JOBS // size
+        most = self._most_ahead // size
         ahead = 0 if self._job_seconds is None else int(min(concurrency * AHEAD_SECONDS / max(self._job_seconds, 1e-6), most))
         room = (concurrency + ahead - len(self._in_pool)) * size
         # While all handlers have work, wait until a request is worth its cost.
@@ -256,7 +258,7 @@ class Work:
             self._settle(call, retry(error.after))
         elif isinstance(error, Reject):
             # Of a batch, each message comes again alone, so that only the hopeless one is rejected.
-            self._settle(call, reject(str(error)) if len(call) == 1 else retry(0))
+            self._settle(call, reject(str(error)) if len(call) == 1 else fail(0, str(error)))
         elif isinstance(error, WrongHandler):
             self._settle(call, UNTOUCHED)
             self._fail(error)

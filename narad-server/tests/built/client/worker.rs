@@ -351,3 +351,19 @@ async fn a_crash_on_a_repeated_message_would_hit_no_more_repeats_than_there_are_
     }
     working.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_takes_nothing_ahead_if_a_message_has_only_one_delivery() {
+    let (broker, client) = broker_with(|topic| topic.dead_letter("dead").max_deliveries(1)).await;
+    produce(&client, &["a"; 20]).await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let mut working = Working::start(&proxy.client(), |worker| worker.concurrency(1));
+
+    for _ in 0..20 {
+        working.next().await.end(Ok(()));
+    }
+    working.stop().await;
+
+    let asked = proxy.asked("consume");
+    assert!(asked.len() >= 20 && asked.iter().all(|asked| asked.uri.contains("max=1&")));
+}
