@@ -115,6 +115,14 @@ impl Client {
         self.change(|| self.api.purge(topic, false)).await
     }
 
+    /// Returns how many messages a [`purge`](Self::purge) would delete now.
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such topic.
+    pub async fn purge_dry_run(&self, topic: &str) -> Result<u64, Error> {
+        self.retry().run(|| self.api.purge(topic, true)).await.0.map_err(Error::of_read)
+    }
+
     /// Moves the messages that the dead-letter topic `topic` has now, and returns their number. If an answer was lost,
     /// the number is too low.
     ///
@@ -131,13 +139,17 @@ impl Client {
         let ends: Option<Vec<u64>> = partitions.iter().map(|stats| stats.high_watermark).collect();
         let away = || Error::new(ErrorKind::Unavailable, format!("a partition of {topic} is unavailable"));
         let before = &ends.ok_or_else(away)?;
-        let request = model::Redrive { to, group, reason, max: MAX_BATCH as u64, before };
+        let mut request =
+            model::Redrive { to, group, reason, max: MAX_BATCH as u64, before, from: Vec::new() };
         let mut moved = 0;
         loop {
-            match self.retry().run(|| self.api.redrive(topic, &request)).await.0.map_err(Error::of_write)? {
-                0 => return Ok(moved),
-                more => moved += more,
+            let (step, _) = self.retry().run(|| self.api.redrive(topic, &request)).await;
+            let (more, next) = step.map_err(Error::of_write)?;
+            if more == 0 {
+                return Ok(moved);
             }
+            moved += more;
+            request.from = next;
         }
     }
 }

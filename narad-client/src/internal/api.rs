@@ -176,14 +176,17 @@ impl Client {
         self.parse(answer).map(|_: Group| is_new)
     }
 
-    /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved.
-    pub async fn redrive(&self, topic: &str, request: &Redrive<'_>) -> Result<u64> {
+    /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved, and the
+    /// `from` of the next request.
+    pub async fn redrive(&self, topic: &str, request: &Redrive<'_>) -> Result<(u64, Vec<u64>)> {
         #[derive(Deserialize)]
         struct Moved {
             moved: u64,
+            #[serde(default)]
+            next: Vec<u64>,
         }
         let request = self.request(Method::POST, &["topics", topic, "redrive"])?.json(request);
-        self.json(request).await.map(|Moved { moved }| moved)
+        self.json(request).await.map(|Moved { moved, next }| (moved, next))
     }
 
     /// Makes a topic the child of another, and returns the parent.

@@ -317,7 +317,7 @@ pub struct AccessKey {
 }
 
 /// Which dead letters a redrive moves, and where to.
-#[derive(Debug, Clone, Copy, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct Redrive<'a> {
     /// Another topic for all of them.
     pub to: Option<&'a str>,
@@ -329,4 +329,6 @@ pub struct Redrive<'a> {
     pub max: u64,
     /// For each partition, the offset below which messages move.
     pub before: &'a [u64],
+    /// Where the search goes on. It is empty at first.
+    pub from: Vec<u64>,
 }

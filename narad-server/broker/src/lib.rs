@@ -61,7 +61,7 @@ pub use self::{
     messages::{
         DeliverTime, Envelope, LONGEST_LEASE, MAX_BATCH_MESSAGES, MAX_BATCH_RECORD_BYTES, MAX_BATCH_RECORDS,
         MAX_HEADER_BYTES, MAX_HEADERS, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, MAX_RECORD_HEADERS, Message,
-        NewRecord, ReadFrom, ReadLimits, RecordBatch, Redrive, SHORTEST_LEASE, check_headers,
+        NewRecord, ReadFrom, ReadLimits, RecordBatch, Redrive, Redriven, SHORTEST_LEASE, check_headers,
     },
     observe::{Activity, ActivitySample, TopicActivity, metric_names},
     routing::calls::offset_groups::{GroupPartition, OffsetGroup},

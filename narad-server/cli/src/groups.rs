@@ -92,19 +92,23 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     // A message that dies again comes back behind these ends.
     let ends: Vec<u64> = partitions.iter().map(|stats| stats.high_watermark.unwrap_or(u64::MAX)).collect();
     let is_selective = args.group.is_some() || args.reason.is_some();
-    let request = Redrive {
+    let mut request = Redrive {
         to: args.to.as_deref(),
         group: args.group.as_deref(),
         reason: args.reason.as_deref(),
         max: if is_selective { SELECTIVE_STEP } else { STEP },
         before: &ends,
+        from: Vec::new(),
     };
     let progress = progress(Some(waiting), "{bar:30} {pos}/{len} messages  {per_sec}");
     let mut moved = 0;
     loop {
         match client.redrive(&args.topic, &request).await {
-            Ok(0) => break,
-            Ok(more) => moved += more,
+            Ok((0, _)) => break,
+            Ok((more, next)) => {
+                moved += more;
+                request.from = next;
+            }
             Err(error) => {
                 progress.finish_and_clear();
                 if moved > 0 {

@@ -128,8 +128,9 @@ function redrive(name) {
   const move = async (request) => {
     let total = 0
     for (;;) {
-      const { moved } = await post([...path, "redrive"], request)
+      const { moved, next } = await post([...path, "redrive"], request)
       if (!moved) break
+      request = { ...request, from: next }
       total += moved
     }
     notify(total === 0 ? "No dead letter could be moved. None matches, or consumers have leased them." : `${counted(total, "dead letter")} moved.`)

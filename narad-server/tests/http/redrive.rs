@@ -146,3 +146,24 @@ async fn a_redrive_moves_only_the_chosen_group_and_reason() {
     assert_eq!(narad.take_next("dead", "").await["deliveries"], 1, "a message that stays was not delivered");
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_series_of_selective_redrives_goes_on_where_the_last_one_ended() {
+    let narad = Narad::start().await;
+    narad.create_single("dead", json!({})).await;
+    narad.create_single("t", json!({"dead_letter": "dead"})).await;
+    for reason in ["other", "chosen", "chosen", "other"] {
+        narad.put("t", "", reason).await.is(202);
+        let message = narad.take_next("t", "").await;
+        narad.settle("t", &message, &format!("reject=true&reason={reason}")).await.is(204);
+    }
+    let step = async |reason: &str, from: Value| {
+        narad.redrive("dead", json!({"reason": reason, "max": 1, "from": from})).await.is(200).json()
+    };
+
+    assert_eq!(step("chosen", json!(null)).await, json!({"moved": 1, "next": [2]}));
+    assert_eq!(step("chosen", json!([2])).await, json!({"moved": 1, "next": [4]}));
+    assert_eq!(step("other", json!([4])).await, json!({"moved": 0, "next": [4]}));
+    assert_eq!(step("other", json!([])).await["moved"], 1);
+    narad.stop().await;
+}

@@ -48,8 +48,9 @@ async def redrive(http: Http, topic: str, to: str | None, group: str | None, rea
     partitions = (await _topics.get(http, topic))["partition_stats"]
     if away := [stats["index"] for stats in partitions if "high_watermark" not in stats]:
         raise Unavailable(f"{topic}/{away[0]} is unavailable")
-    body = json_body({"before": [stats["high_watermark"] for stats in partitions], "to": to, "group": group, "reason": reason})
+    request = {"before": [stats["high_watermark"] for stats in partitions], "to": to, "group": group, "reason": reason}
     total = 0
-    while moved := read_object(await http.request("POST", topic_path(topic, "redrive"), None, body), "moved")["moved"]:
-        total += moved
+    while (step := read_object(await http.request("POST", topic_path(topic, "redrive"), None, json_body(request)), "moved"))["moved"]:
+        total += step["moved"]
+        request["from"] = step.get("next")
     return total

@@ -39,6 +39,6 @@ pub use self::{
     headers::{MAX_HEADER_BYTES, MAX_HEADERS, check_headers},
     publish::Envelope,
     records::{MAX_BATCH_RECORD_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_HEADERS, NewRecord, RecordBatch},
-    redrive_request::Redrive,
+    redrive_request::{Redrive, Redriven},
     staging::{DeliverTime, MAX_BATCH_MESSAGES, MAX_KEY_BYTES, MAX_PAYLOAD_BYTES, Message},
 };

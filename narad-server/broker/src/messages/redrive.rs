@@ -20,7 +20,7 @@ use narad_queue::{
 use narad_security::{Caller, quotas::Exceeded};
 
 use super::{
-    Messages, Payer, Redrive,
+    Messages, Payer, Redrive, Redriven,
     dead_letters::{DEAD_GROUP, DEAD_PARTITION, DEAD_TOPIC, first_death, partition_in, restage},
     encrypted::check_redrive,
     publish::fits_envelope,
@@ -62,6 +62,8 @@ struct Running<'a> {
     to: Option<Arc<TopicEntry>>,
     request: &'a Redrive,
     moved: usize,
+    /// See [`Redriven::next`].
+    next: Vec<Offset>,
     /// The origins that could not be found. A second lookup would read the metastore again.
     missing: BTreeSet<String>,
     /// Why the first message that a schema or the check refused has stayed.
@@ -82,7 +84,7 @@ impl Messages {
         payer: &'a Payer,
         from: &'a str,
         request: &'a Redrive,
-    ) -> BoxFuture<'a, Result<usize, BrokerError>> {
+    ) -> BoxFuture<'a, Result<Redriven, BrokerError>> {
         Box::pin(async move {
             let entry = self.topics.get(from).await?;
             request.check()?;
@@ -103,6 +105,9 @@ impl Messages {
             if let Some(to) = &to {
                 self.topics.note_copies(&entry.topic, &[Arc::clone(&to.topic.name)]).await?;
             }
+            let mut next = request.from.clone();
+            let partitions = if request.is_selective() { entry.hosted.topic.settings.partitions } else { 0 };
+            next.resize(partitions as usize, Offset::ZERO);
             let mut redrive = Running {
                 caller,
                 payer,
@@ -110,6 +115,7 @@ impl Messages {
                 to,
                 request,
                 moved: 0,
+                next,
                 missing: BTreeSet::new(),
                 refusal: None,
             };
@@ -125,9 +131,10 @@ impl Messages {
             };
             let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
             let outcome = self.redrive_up_to(&mut redrive, ends).await;
+            let done = Redriven { moved: redrive.moved, next: redrive.next };
             // Report a failure only if nothing was moved. The caller repeats the call anyway.
-            if redrive.moved > 0 {
-                return Ok(redrive.moved);
+            if done.moved > 0 {
+                return Ok(done);
             }
             outcome?;
             match redrive.refusal {
@@ -135,7 +142,7 @@ impl Messages {
                 Some(
                     refusal @ (BrokerError::RedriveToCompacted(_) | BrokerError::Invalid { name: "to", .. }),
                 ) => Err(refusal),
-                _ => Ok(0),
+                _ => Ok(done),
             }
         })
     }
@@ -147,7 +154,7 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         let request = redrive.request;
         for (partition, end) in ends {
-            let mut next = Offset::ZERO;
+            let mut next = request.from.get(partition.0 as usize).copied().unwrap_or_default();
             // An empty partition is asked too: that tells retention that the default group is in use.
             while redrive.moved < request.max && (next < end || next == Offset::ZERO) {
                 let room = request.max - redrive.moved;
@@ -176,6 +183,12 @@ impl Messages {
                     self.settle_all(&redrive.from.hosted, expired, Settle::Ack).await;
                 }
                 self.redrive_batch(redrive, waiting).await?;
+                // A refused message must be met again, so that the last step reports it.
+                if let Some(passed) =
+                    redrive.next.get_mut(partition.0 as usize).filter(|_| redrive.refusal.is_none())
+                {
+                    *passed = next.min(end);
+                }
             }
         }
         Ok(())

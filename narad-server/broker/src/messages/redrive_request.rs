@@ -15,6 +15,8 @@ pub struct Redrive {
     /// Moves only messages below the offset that this has for their partition. Pass the same ends to each call of a
     /// series. It then ends even if the messages die again.
     pub before: Option<Vec<Offset>>,
+    /// Where to go on in each partition: the `next` of the last [step](crate::Consumer::redrive_step) of the series.
+    pub from: Vec<Offset>,
     /// Moves only messages that died in this group. The empty name stands for the default group.
     pub group: Option<String>,
     /// Moves only messages whose reason contains this text.
@@ -24,10 +26,21 @@ pub struct Redrive {
     pub since_ms: Option<i64>,
 }
 
+/// What one step of a series has done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Redriven {
+    /// How many messages it has moved.
+    pub moved: usize,
+    /// Where the next step can begin in each partition, so that it need not read again what was not chosen. Empty if the
+    /// request chooses all messages.
+    pub next: Vec<Offset>,
+}
+
 impl Redrive {
     /// Moves up to `max` messages back to their origins.
     pub const fn up_to(max: usize) -> Self {
-        Self { to: None, max, before: None, group: None, reason: None, since_ms: None }
+        Self { to: None, max, before: None, from: Vec::new(), group: None, reason: None, since_ms: None }
     }
 
     /// Refuses a choice that no dead letter could match, or that chooses nothing.

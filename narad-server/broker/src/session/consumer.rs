@@ -20,7 +20,7 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     error::check_time,
-    messages::{Redrive, Way},
+    messages::{Redrive, Redriven, Way},
     routing::calls::{ends::changed_ends, reads::FindTime},
     shard::{LeaseChange, ReadRun, Replayed, Run},
     topics::ConsumerGroup,
@@ -142,6 +142,14 @@ impl<'a> Consumer<'a> {
     /// `NoTopic` for either topic; `Forbidden` without a grant to produce to `to`; the errors of a produce to `to`, if no
     /// message was moved.
     pub async fn redrive(&self, request: Redrive) -> Result<usize, BrokerError> {
+        Ok(self.redrive_step(request).await?.moved)
+    }
+
+    /// Like [`redrive`](Self::redrive), and also says where the next step of a series can begin.
+    ///
+    /// # Errors
+    /// Those of [`redrive`](Self::redrive).
+    pub async fn redrive_step(&self, request: Redrive) -> Result<Redriven, BrokerError> {
         self.take_slot()?;
         // A reason can quote a message, so the audit log does not get it.
         let change =

@@ -27,6 +27,8 @@ pub(crate) struct RedriveBody {
     /// An offset for each partition: only messages below it move. Give the high watermarks from before the first
     /// request, so that a message which dies again is not moved again.
     before: Option<Vec<u64>>,
+    /// The `next` of the last answer, so that the search goes on there.
+    from: Option<Vec<u64>>,
     /// Moves only messages that died in this group. The empty name stands for the default group.
     #[schemars(regex(pattern = "^[A-Za-z0-9._-]{0,64}$"), extend("not" = {"enum": [".", ".."]}))]
     group: Option<String>,
@@ -39,6 +41,9 @@ pub(crate) struct RedriveBody {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Moved {
     moved: usize,
+    /// With `group` or `reason`: the `from` for the next request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    next: Vec<u64>,
 }
 
 pub(crate) async fn redrive(
@@ -54,9 +59,10 @@ pub(crate) async fn redrive(
     }
     let offset = |value| Offset::new(value).unwrap_or(Offset::MAX);
     let before = body.before.map(|before| before.into_iter().map(offset).collect());
+    let from = body.from.into_iter().flatten().map(offset).collect();
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     let request =
-        Redrive { to: body.to, before, group: body.group, reason: body.reason, ..Redrive::up_to(max) };
-    let moved = consumer.redrive(request).await?;
-    Ok(Json(Moved { moved }))
+        Redrive { to: body.to, before, from, group: body.group, reason: body.reason, ..Redrive::up_to(max) };
+    let done = consumer.redrive_step(request).await?;
+    Ok(Json(Moved { moved: done.moved, next: done.next.into_iter().map(Offset::get).collect() }))
 }

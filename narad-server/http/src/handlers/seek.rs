@@ -105,7 +105,7 @@ pub(crate) struct PurgeBody {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Purged {
     dry_run: bool,
-    /// Can be too high for a compacted topic of more than 128 MiB.
+    /// Can be too high for a compacted topic, if a partition has more than its share of 128 MiB.
     deleted_messages: u64,
 }
 

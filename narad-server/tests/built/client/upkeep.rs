@@ -31,6 +31,7 @@ async fn a_purge_counts_its_messages_and_is_not_repeated_in_doubt() {
     let proxy = Proxy::start(broker.url("")).await;
     proxy.script("purge", [LoseAnswer]);
 
+    assert_eq!(client.purge_dry_run("t").await.unwrap(), 2);
     assert_eq!(client.purge("t").await.unwrap(), 2);
 
     assert_eq!(stored(&client, "t").await, []);
