@@ -161,9 +161,23 @@ async fn a_series_of_selective_redrives_goes_on_where_the_last_one_ended() {
         narad.redrive("dead", json!({"reason": reason, "max": 1, "from": from})).await.is(200).json()
     };
 
-    assert_eq!(step("chosen", json!(null)).await, json!({"moved": 1, "next": [2]}));
+    // As after a restart, the queue has not seen the messages before `from`.
+    assert_eq!(step("chosen", json!([2])).await, json!({"moved": 1, "next": [2]}));
     assert_eq!(step("chosen", json!([2])).await, json!({"moved": 1, "next": [4]}));
     assert_eq!(step("other", json!([4])).await, json!({"moved": 0, "next": [4]}));
-    assert_eq!(step("other", json!([])).await["moved"], 1);
+    assert_eq!(step("other", json!(null)).await["moved"], 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_reason_counts_as_none() {
+    let narad = Narad::start().await;
+    narad.create_single("dead", json!({})).await;
+    narad.create_single("t", json!({"dead_letter": "dead"})).await;
+    narad.put("t", "", "a").await.is(202);
+
+    narad.settle("t", &narad.take_next("t", "").await, "reject=true&reason=").await.is(204);
+
+    assert_eq!(narad.redrive("dead", json!({"reason": "rejected"})).await.is(200).json()["moved"], 1);
     narad.stop().await;
 }

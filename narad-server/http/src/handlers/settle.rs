@@ -105,7 +105,7 @@ enum Verb<'a> {
 
 fn verb(query: &Query) -> Result<Verb<'_>, ApiError> {
     let refused = |message: String| Err(ApiError::bad_request(message));
-    let (extend, reason) = (query.text("extend")?, query.text("reason")?);
+    let (extend, reason) = (query.text("extend")?, query.text("reason")?.filter(|reason| !reason.is_empty()));
     let pause = query.duration("retry_after", Duration::ZERO, LONGEST_LEASE)?;
     let (rejects, is_untouched) = (query.is_true("reject")?, query.is_true("untouched")?);
     if is_untouched && (extend != Some("0") || pause.is_some()) {

@@ -35,8 +35,9 @@ impl PartitionQueue {
         Some(offset)
     }
 
-    /// Leases the next available message at or after `from`. No limit applies, and the lease does not count as a
-    /// delivery if the message is given back with [`undeliver`](Self::undeliver).
+    /// Leases the next available message. Passes over those below `from` that were given back, but over no new one, as
+    /// after a restart. No limit applies, and the lease does not count as a delivery if the message is given back with
+    /// [`undeliver`](Self::undeliver).
     pub(in crate::leases) fn pick(
         &mut self,
         from: Offset,
@@ -48,7 +49,7 @@ impl PartitionQueue {
         self.expire(now);
         while self.begin_next_turn() {}
         let returned = [&self.returned, &self.recalled].map(|offsets| offsets.range(from..).next().copied());
-        let fresh = Some(self.passed.first_absent(self.next)).filter(|fresh| *fresh < end && *fresh >= from);
+        let fresh = Some(self.passed.first_absent(self.next)).filter(|fresh| *fresh < end);
         let offset = returned.into_iter().chain([fresh, self.first_unread(from)]).flatten().min()?;
         self.start_reading(offset, nonce, length);
         self.begin(offset, nonce, now.saturating_add(length)).ok()?;
