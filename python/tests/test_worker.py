@@ -257,13 +257,13 @@ def test_an_ack_that_hangs_delays_no_other(relay: Relay, relayed: narad.Client, 
 
 def test_an_early_empty_answer_brings_a_pause(relay: Relay, relayed: narad.Client, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("narad._work.POLL", 1.0)
-    relay.answer = lambda _: Answer(204)
+    relay.answer = lambda request: Answer(204) if "/consume" in request.path else relay.forward(request)
     begun = time.monotonic()
 
     with running(relayed.worker(topic, print, lease=3600)):
         until(lambda: len(relay.requests) >= 4)
 
-    assert len(relay.requests) <= 2 + (time.monotonic() - begun) / 0.1
+    assert len(relay.requests) <= 3 + (time.monotonic() - begun) / 0.1
 
 
 def test_a_stop_finishes_what_runs_and_gives_back_the_rest(
