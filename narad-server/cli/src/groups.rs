@@ -17,8 +17,6 @@ use crate::{
 
 /// How many messages to move with one request.
 const STEP: u64 = 100;
-/// The same for a choice of messages. Each request reads again those that stay, so there must be few requests.
-const SELECTIVE_STEP: u64 = 1000;
 
 /// The subcommands for consumer groups and dead letters.
 #[derive(Debug, Subcommand)]
@@ -96,7 +94,7 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
         to: args.to.as_deref(),
         group: args.group.as_deref(),
         reason: args.reason.as_deref(),
-        max: if is_selective { SELECTIVE_STEP } else { STEP },
+        max: STEP,
         before: &ends,
         from: Vec::new(),
     };
