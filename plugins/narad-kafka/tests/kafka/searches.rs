@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_broker::{ChildOf, Message, NewTopic, Offset, PartitionId};
-use narad_core::internal::testkit::{CallKind, Failure, Fault, seed};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 
@@ -74,6 +74,36 @@ async fn ka_33_the_first_search_after_a_stop_or_a_kill_reads_less_than_a_mebibyt
         bed = if offset % 2 == 0 { bed.kill().await } else { bed.restart().await };
 
         assert_finds_cheaply(&bed, "t", unix_ms, offset).await;
+    }
+}
+
+#[tokio::test]
+async fn ka_33_batches_that_wait_together_are_searched_within_a_mebibyte() {
+    for (bytes, has_sequence) in [(1_000_000, true), (1_000_000, false), (200_000, true), (200_000, false)] {
+        let bed = with_topic().await;
+        bed.create_topic("behind", 1).await;
+        let mut client = bed.client().await;
+        client.put("t", record("k", 0)).await.unwrap();
+        let gate = Gate::new();
+        bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("t/p00000/*.log").onwards());
+        for number in 0..8 {
+            let large = Rec {
+                timestamp: (number + 1).into(),
+                value: Some(vec![b'x'; bytes].into()),
+                ..keyed("k", "")
+            };
+            let batch = Batch::of(&[large]);
+            client.send_batch("t", if has_sequence { batch.by(7, 0, number) } else { batch }).await;
+        }
+        client.send_batch("behind", Batch::of_values(&["x"])).await;
+        until(async || bed.session.bounds_here("behind", PartitionId(0)).await.unwrap().end.get() == 1).await;
+        gate.open();
+        for offset in 1..=8 {
+            assert_eq!(client.put_answer().await, Ok(offset));
+        }
+        until(async || indexed_end(&bed, "t") >= 8).await;
+
+        assert_finds_cheaply(&bed.restart().await, "t", 5, 5).await;
     }
 }
 

@@ -3,7 +3,7 @@
 //! One task commits them, in rounds. A round takes what has come during the last one, so these batches share an fsync.
 //! A round always runs to its end: the next one must know what the log has.
 //!
-//! A batch without a sequence skips an empty line if its partition is ready. The log keeps the order of such commits.
+//! A small batch without a sequence skips an empty line if its partition is ready. The log keeps the order of such commits.
 
 use std::{any::Any, collections::VecDeque, ops::Range, panic::AssertUnwindSafe, sync::Arc};
 
@@ -19,12 +19,19 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Hosted, Shard, Staged, reads::failed, topics::hosted::PartitionState},
+    shard::{
+        Hosted, Shard, Staged, create_times::stored_size, reads::failed, topics::hosted::PartitionState,
+    },
     tasks::blocking,
 };
 
-/// A round takes batches up to this size, or one larger batch. They become one frame.
-const ROUND_BYTES: usize = 8 << 20;
+/// A round takes batches up to this stored size, or one larger batch. They become one frame, and a search by time reads
+/// that and a part of its index within 1 MiB.
+const ROUND_BYTES: usize = 896 << 10;
+/// With a bucket, each round waits for an upload. Smaller ones would slow a partition down several times.
+const BUCKET_ROUND_BYTES: usize = 8 << 20;
+/// Larger batches never skip the line: the log would join them into frames of many mebibytes.
+const AT_ONCE_BYTES: usize = 64 << 10;
 /// New batches are refused while so much waits. The callers may have left, so their budgets do not bound it.
 const MAX_WAITING_BYTES: usize = 128 << 20;
 
@@ -71,6 +78,7 @@ struct Waiting {
     scope: Scope,
     hosted: Arc<Hosted>,
     bytes: usize,
+    stored_bytes: usize,
     answer: oneshot::Sender<Result<Appended, BrokerError>>,
     /// Lets a hand-over wait for the answer.
     _running: Box<dyn Any + Send>,
@@ -84,11 +92,11 @@ impl Offered {
 
 impl Line {
     /// Takes the batches of the next round. If there are none, the task must end.
-    fn next_round(&mut self) -> Vec<Waiting> {
+    fn next_round(&mut self, most_bytes: usize) -> Vec<Waiting> {
         let mut bytes = 0;
         let fits = |one: &&Waiting| {
-            bytes += one.bytes;
-            bytes <= ROUND_BYTES
+            bytes += one.stored_bytes;
+            bytes <= most_bytes
         };
         let count = self.waiting.iter().take_while(fits).count().max(1).min(self.waiting.len());
         let round: Vec<_> = self.waiting.drain(..count).collect();
@@ -121,7 +129,9 @@ impl Shard {
         running: impl Any + Send,
     ) -> Result<Placed, BrokerError> {
         let partition = batch.partition;
+        let stored_bytes = batch.records.iter().flatten().map(|one| stored_size(one.parts())).sum();
         if let (None, Ok(staged)) = (batch.sequence, &batch.records)
+            && stored_bytes < AT_ONCE_BYTES
             && hosted.partition(partition).is_some_and(|state| !state.line.lock().has_task)
             && let Some(log) = self.log_at_once(&hosted, partition, staged)
         {
@@ -142,7 +152,15 @@ impl Shard {
             return Err(BrokerError::Overloaded);
         }
         line.bytes += bytes;
-        line.waiting.push_back(Waiting { batch, scope, hosted, bytes, answer, _running: Box::new(running) });
+        line.waiting.push_back(Waiting {
+            batch,
+            scope,
+            hosted,
+            bytes,
+            stored_bytes,
+            answer,
+            _running: Box::new(running),
+        });
         let has_task = std::mem::replace(&mut line.has_task, true);
         drop(line);
         if !has_task {
@@ -152,8 +170,9 @@ impl Shard {
     }
 
     async fn commit_rounds(self: Arc<Self>, state: Arc<PartitionState>, partition: PartitionId) {
+        let most_bytes = if self.has_bucket() { BUCKET_ROUND_BYTES } else { ROUND_BYTES };
         loop {
-            let round = state.line.lock().next_round();
+            let round = state.line.lock().next_round(most_bytes);
             let Some((first, last)) = round.first().zip(round.last()) else { return };
             let scope = first.scope.clone();
             let hosted = Arc::clone(&last.hosted);

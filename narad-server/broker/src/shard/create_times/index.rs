@@ -77,8 +77,14 @@ impl Times {
     pub(in crate::shard) fn add(&mut self, record: RecordParts<'_>) {
         self.created_ms = self.created_ms.max(record.created_at_ms);
         self.has_commit_time |= record.created_at_ms.is_none();
-        self.bytes += record.size() + RECORD_BYTES;
+        self.bytes += stored_size(record);
     }
+}
+
+/// Returns about how many bytes a record takes in a frame.
+#[inline]
+pub(in crate::shard) fn stored_size(record: RecordParts<'_>) -> usize {
+    record.size() + RECORD_BYTES
 }
 
 pub(super) fn time_of(record: &Record) -> i64 {
@@ -233,7 +239,7 @@ impl Joined<'_> {
                     self.extend_to(
                         record.offset.saturating_add(1),
                         time_of(&record),
-                        record.size() + RECORD_BYTES,
+                        stored_size(record.parts()),
                     );
                 }
                 Some(Err(error)) if is_gone(&error) => {}

@@ -13,5 +13,5 @@ mod file;
 mod index;
 mod search;
 
-pub(super) use self::index::{CreateTimes, Times};
+pub(super) use self::index::{CreateTimes, Times, stored_size};
 pub use self::search::{Created, CreatedAt};

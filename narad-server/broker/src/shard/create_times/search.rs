@@ -111,6 +111,8 @@ fn best_of(
     wanted: Created,
     gap: &mut Range<Offset>,
 ) -> Result<Option<CreatedAt>, Error> {
+    // This caches the first frame. The iterator would read 64 KiB more to learn its length, and reports any error again.
+    _ = log.read(span.offsets.start);
     let mut records = log.records(span.offsets.start);
     let mut latest: Option<CreatedAt> = None;
     // The offset before the next record, if that is damaged. A read from there reports the loss.
