@@ -102,6 +102,9 @@ impl Memory {
     /// fields of its stored form.
     pub const RECORD: usize = (2 * size_of::<Record>()).next_power_of_two();
 
+    /// The most that one caller's work may take while it runs, in bytes.
+    pub(crate) const MOST_COMPUTED: usize = THREADS / 2 * THREAD_BYTES;
+
     /// Creates a budget of `bytes`.
     pub fn new(bytes: u64) -> Self {
         let units = usize::try_from(bytes).unwrap_or(usize::MAX) / KIB;

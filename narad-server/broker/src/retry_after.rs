@@ -16,6 +16,7 @@ impl BrokerError {
             Self::Throttled { retry_after, .. } => *retry_after,
             Self::TooManyInFlight { .. } => 1,
             Self::Overloaded
+            | Self::NoMemory
             | Self::ShuttingDown
             | Self::TooManyLogins
             | Self::AuthenticatorFailed

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use narad_broker::Redrive;
+use narad_broker::{NewRecord, RecordBatch, Redrive};
 use narad_core::{internal::testkit::seed, testkit::SimDisk};
 use narad_server::{
     broker::{
@@ -123,6 +123,22 @@ async fn added_headers_count_against_the_limits_and_the_quotas() {
     assert_eq!((too_many.len(), too_large.len()), (3, 4));
     assert!(too_many.iter().chain(&too_large).all(|error| error.to_string().contains("exceed a limit")));
     assert!(matches!(beyond_quota, Err(BrokerError::Quota(_))), "{beyond_quota:?}");
+    narad.stop().await;
+}
+
+#[tokio::test]
+async fn a_large_record_passes_a_check_that_adds_headers_also_in_a_redrive() {
+    let (narad, _) = start().await;
+    narad.create("t", json!({})).await;
+    narad.create("other", json!({})).await;
+    let record = NewRecord::new(None, Some(" ".repeat(2 * MAX_PAYLOAD_BYTES).into()));
+    let batch = RecordBatch::new(PartitionId(0), vec![record]);
+    narad.session.appender().unwrap().begin("t", batch).await.unwrap().stored().await.unwrap();
+
+    let elsewhere = Redrive { to: Some("other".to_owned()), ..Redrive::up_to(1) };
+    let moved = narad.consumer("t", "").redrive(elsewhere).await;
+
+    assert_eq!(moved.unwrap(), 1);
     narad.stop().await;
 }
 

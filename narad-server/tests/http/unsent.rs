@@ -9,7 +9,7 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_server::{
-    broker::Session,
+    broker::{NewRecord, PartitionId, RecordBatch, Session},
     http::{App, Link, Peer, Routes, protocol::Protocol, settings::Http},
     security::Caller,
 };
@@ -130,4 +130,25 @@ async fn an_error_quotes_only_the_ends_of_a_long_input() {
     let error = bed.narad.post("/v1/topics", json!({"é".repeat(400_000): 1}).to_string()).await.error(400);
 
     assert!(error.len() < 9000 && error.starts_with("body: ") && error.contains("column"), "{error:.200}");
+}
+
+#[tokio::test]
+async fn a_large_record_of_another_protocol_gets_503_without_room_and_comes_later() {
+    let bed = Bed::start().await;
+    let payload = "x".repeat(9 << 20);
+    let record = NewRecord::new(None, Some(payload.clone().into()));
+    let batch = RecordBatch::new(PartitionId(0), vec![record]);
+    bed.session.appender().unwrap().begin("t", batch).await.unwrap().stored().await.unwrap();
+    let unsent = bed.use_up_room();
+
+    for query in ["max=10", "offset=0", "offset=0&max=10"] {
+        let refused = bed.get(&format!("/v1/topics/t/consume?partition=0&wait=10s&{query}")).await;
+        assert!(refused.status() == 503 && refused.headers().contains_key("retry-after"), "{query}");
+    }
+
+    drop(unsent);
+    let leased = bed.list("max=10").await;
+    assert!(leased["messages"][0]["payload"] == payload && each(&leased, "deliveries") == [1]);
+    assert!(bed.list("offset=0").await["payload"] == payload);
+    assert_eq!(bed.list("offset=0&max=10").await["next_offset"], 1);
 }

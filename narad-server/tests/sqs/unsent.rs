@@ -1,5 +1,6 @@
 //! Answers that their clients have not read yet make later ones shorter.
 
+use narad_broker::{Headers, NewRecord, PartitionId, RecordBatch};
 use serde_json::{Value, json};
 
 use crate::support::{Bed, bodies, until};
@@ -25,6 +26,27 @@ async fn an_unread_answer_takes_room_and_without_room_a_receive_has_one_message(
     assert!(session.response_room() < all - (9 << 20));
     unread.bytes().await.unwrap();
     until(async || session.response_room() == all).await;
+}
+
+#[tokio::test]
+async fn a_large_record_of_another_protocol_arrives_with_its_headers_once_there_is_room() {
+    let bed = Bed::start().await;
+    let session = bed.session.clone().at(bed.addr.ip());
+    bed.create("q", json!({})).await;
+    let mut record = NewRecord::new(None, Some("x".repeat(3 << 20).into()));
+    record.headers = Headers::new([("kind", Some(&b"large"[..]))]).unwrap();
+    let batch = RecordBatch::new(PartitionId(0), vec![record]);
+    session.appender().unwrap().begin("q", batch).await.unwrap().stored().await.unwrap();
+    let wanted = json!({ "WaitTimeSeconds": 20, "MessageAttributeNames": ["All"] });
+    let unsent = session.count_response(vec![0; session.response_room()]);
+
+    let receive = json!({ "QueueUrl": bed.url("/000000000000/q"), "WaitTimeSeconds": 20 });
+    assert_eq!(bed.request("ReceiveMessage", &receive).send().await.unwrap().status(), 503);
+
+    drop(unsent);
+    let messages = bed.receive_with("q", wanted).await;
+    assert_eq!(bodies(&messages)[0].len(), 3 << 20);
+    assert_eq!(messages[0]["MessageAttributes"]["kind"]["StringValue"], "large");
 }
 
 /// Returns a long poll's part of three large messages of one group. The room runs out while it waits for them.

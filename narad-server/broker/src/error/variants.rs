@@ -293,6 +293,9 @@ pub enum BrokerError {
     /// Too many messages wait for the disk. Retry in a moment.
     #[error("too many messages wait for the disk")]
     Overloaded,
+    /// The caller's unsent responses leave no room for a large record. Retry in a moment.
+    #[error("a large message must wait for the memory that unsent answers hold (http.max_body_memory_bytes)")]
+    NoMemory,
     /// The disk is full. Nothing was kept. Retry when there is space again.
     #[error("the disk is full")]
     DiskFull,

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tracing::{Instrument, Span};
 
 use super::{
-    MAX_PAYLOAD_BYTES, Messages, Payer, compressed,
+    Messages, Payer, compressed,
     headers::check_name,
     produce::reason,
     staging::{check_key_size, check_takes_produce, needs_key},
@@ -41,7 +41,7 @@ pub const MAX_RECORD_HEADERS: usize = 1024;
 pub struct NewRecord {
     /// At most 64 KiB. `None` is null, which a topic with the compaction policy `latest` refuses.
     pub key: Option<Bytes>,
-    /// At most 1 MiB, together with the names and values of the headers. `None` is null, and passes each schema.
+    /// Only the size of its batch limits it. `None` is null, and passes each schema.
     pub payload: Option<Bytes>,
     /// At most 1,024. Names that begin with `narad-` belong to the broker, except for the front end's own: see
     /// [`Envelope::own`](super::Envelope::own).
@@ -201,8 +201,7 @@ impl Messages {
         }
         here.shard.check_room_to_wait(&here.hosted, staged)?;
         self.topics.place_keys(entry, &*staged).await?;
-        self.try_admit(entry, staged, payer, Some(|one| check_limits(&one.key, &one.payload, &one.headers)))
-            .await
+        self.try_admit(entry, staged, payer, Some(fits_record)).await
     }
 }
 
@@ -241,20 +240,17 @@ fn stage(
         let null_key = key.is_none();
         let null_payload = payload.is_none();
         let one = stager(partition, key.unwrap_or_default(), payload.unwrap_or_default(), headers);
-        check_limits(&one.key, &one.payload, &one.headers).map_err(|refusal| refusal.at(index))?;
+        fits_record(&one).map_err(|refusal| refusal.at(index))?;
         bytes += one.size();
         staged.push(Staged { pinned: true, created_at_ms, null_key, null_payload, ..one });
     }
-    if bytes > MAX_BATCH_RECORD_BYTES {
-        return Err(BrokerError::MessageTooLarge { bytes, limit: MAX_BATCH_RECORD_BYTES });
-    }
-    Ok(staged)
+    check_size(bytes).map(|()| staged)
 }
 
-fn check_limits(key: &[u8], payload: &[u8], headers: &Headers) -> Result<(), BrokerError> {
-    check_key_size(key)?;
-    let mut bytes = payload.len();
-    for (index, (name, value)) in headers.iter().enumerate() {
+/// The limits of a [`NewRecord`].
+pub(super) fn fits_record(record: &Staged) -> Result<(), BrokerError> {
+    check_key_size(&record.key)?;
+    for (index, (name, _)) in record.headers.iter().enumerate() {
         if index == MAX_RECORD_HEADERS {
             return Err(BrokerError::invalid(
                 "headers",
@@ -264,10 +260,13 @@ fn check_limits(key: &[u8], payload: &[u8], headers: &Headers) -> Result<(), Bro
         if !name.starts_with(OF_FRONT_END) {
             check_name(name)?;
         }
-        bytes += name.len() + value.map_or(0, <[u8]>::len);
     }
-    if bytes > MAX_PAYLOAD_BYTES {
-        return Err(BrokerError::MessageTooLarge { bytes, limit: MAX_PAYLOAD_BYTES });
+    check_size(record.size())
+}
+
+fn check_size(bytes: usize) -> Result<(), BrokerError> {
+    match bytes {
+        ..=MAX_BATCH_RECORD_BYTES => Ok(()),
+        _ => Err(BrokerError::MessageTooLarge { bytes, limit: MAX_BATCH_RECORD_BYTES }),
     }
-    Ok(())
 }

@@ -24,6 +24,7 @@ use super::{
     dead_letters::{DEAD_GROUP, DEAD_PARTITION, DEAD_TOPIC, first_death, partition_in, restage},
     encrypted::check_redrive,
     publish::fits_envelope,
+    records::fits_record,
     staging::check_takes_produce,
 };
 use crate::{
@@ -261,10 +262,10 @@ impl Messages {
             redrive.refusal.get_or_insert(refusal);
             return None;
         }
+        let fits = if fits_envelope(&staged).is_ok() { fits_envelope } else { fits_record };
         // Otherwise, a redrive would bring any message past the check of its target.
         if redrive.to.is_some()
-            && let Err(refusal) =
-                self.run_check(&topic, slice::from_mut(&mut staged), redrive.caller, fits_envelope)
+            && let Err(refusal) = self.run_check(&topic, slice::from_mut(&mut staged), redrive.caller, fits)
         {
             redrive.refusal.get_or_insert(refusal.without_index());
             return None;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use narad_core::format::Record;
 use narad_meta::{Action, Topic};
 use narad_security::{
     Caller,
@@ -18,6 +19,9 @@ use crate::{
     messages::{MAX_PAYLOAD_BYTES, Payer},
     parts::Parts,
 };
+
+/// A reader gets a record of up to this size even without room. Each message of `/v1` and of SQS is smaller.
+const USUAL_RECORD_BYTES: usize = 2 * MAX_PAYLOAD_BYTES;
 
 /// One caller's handle to the broker. Cheap to clone.
 ///
@@ -71,6 +75,22 @@ impl Session {
     /// It has more than 1 MiB, and the caller's unsent responses have used up their memory.
     pub fn check_response(&self, bytes: usize) -> Result<(), NoMemory> {
         if bytes <= MAX_PAYLOAD_BYTES || self.response_room() > Memory::FREE { Ok(()) } else { Err(NoMemory) }
+    }
+
+    /// Checks that the caller may get `records` now. A read returns its first record however large that is, so many
+    /// connections could hold far more than the budget.
+    pub(super) fn check_room<'a>(
+        &self,
+        records: impl IntoIterator<Item = &'a Record>,
+    ) -> Result<(), BrokerError> {
+        let largest = records.into_iter().map(Record::size).max().unwrap_or(0);
+        // A small budget must not keep a record from its reader for ever.
+        let needed = (largest as u64).min(self.parts.response_memory.bytes() / 4);
+        if largest <= USUAL_RECORD_BYTES || self.response_room() as u64 >= needed {
+            Ok(())
+        } else {
+            Err(BrokerError::NoMemory)
+        }
     }
 
     /// Counts `body` as an unsent response until the result is dropped.

@@ -174,7 +174,7 @@ impl<'a> Consumer<'a> {
     ///
     /// # Errors
     /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
-    /// the topic was deleted during the wait; `Unserved`.
+    /// the topic was deleted during the wait; `Unserved`; `NoMemory`.
     pub async fn consume(&self, request: Consume) -> Result<Vec<Delivery>, BrokerError> {
         self.take_slot()?;
         let consume = self.lease(request, Way::Anywhere(None));
@@ -184,16 +184,23 @@ impl<'a> Consumer<'a> {
 
     /// Leases the next messages. Creates the group first if it does not exist.
     pub(super) async fn lease(&self, request: Consume, way: Way<'_>) -> Result<Vec<Delivery>, BrokerError> {
-        loop {
+        let deliveries = loop {
             let leased =
                 self.session.parts.messages.consume(self.topic, self.group_name(), request, way).await;
             match (leased, self.group) {
                 (Err(BrokerError::NoGroup { .. }), Some((name, start))) => {
                     _ = self.add_group(name, start).await?
                 }
-                (leased, _) => return leased,
+                (leased, _) => break leased?,
             }
+        };
+        if let Err(error) = self.session.check_room(deliveries.iter().map(|one| &one.record)) {
+            let receipts = Vec::from_iter(deliveries.into_iter().map(|one| one.receipt));
+            // If this fails, the leases run out.
+            _ = Box::pin(self.settle_each(&receipts, Settle::Undelivered)).await;
+            return Err(error);
         }
+        Ok(deliveries)
     }
 
     /// Acknowledges, renews or gives back one lease.
@@ -237,9 +244,15 @@ impl<'a> Consumer<'a> {
     ///
     /// # Errors
     /// `Quota`; `Expired` if retention deleted it, `Removed` if compaction did, `Unreadable` if it is damaged or its
-    /// codec is unknown.
+    /// codec is unknown; `NoMemory`.
     pub async fn replay(&self, partition: PartitionId, offset: Offset) -> Result<Replayed, BrokerError> {
-        let replay = self.session.parts.messages.replay(self.topic, partition, offset);
+        let replay = async {
+            let found = self.session.parts.messages.replay(self.topic, partition, offset).await?;
+            if let Replayed::Record(record) = &found {
+                self.session.check_room([record])?;
+            }
+            Ok(found)
+        };
         let amount = |found: &Replayed| match found {
             Replayed::Record(record) => Amount::of([record.size()].into_iter()),
             Replayed::PastTheEnd => Amount::default(),
@@ -252,10 +265,14 @@ impl<'a> Consumer<'a> {
     ///
     /// # Errors
     /// `TooManyInFlight`; `Quota`; `Invalid` for a partition that the topic does not have; `NoTopic`, including when
-    /// the topic was deleted during the wait; `Unserved`.
+    /// the topic was deleted during the wait; `Unserved`; `NoMemory`.
     pub async fn read_run(&self, request: ReadRun) -> Result<Run, BrokerError> {
         self.take_slot()?;
-        let read = self.session.parts.messages.read_run(self.topic, request);
+        let read = async {
+            let run = self.session.parts.messages.read_run(self.topic, request).await?;
+            self.session.check_room(&run.records)?;
+            Ok(run)
+        };
         self.metered(read, |run| Amount::of(run.records.iter().map(Record::size))).await
     }
 

@@ -104,7 +104,7 @@ impl Session {
     /// So it reads less while that is short.
     ///
     /// # Errors
-    /// `TooManyInFlight`; `Quota`. For a partition: `Forbidden`; `NoTopic`; `Invalid` if the topic does not have it;
+    /// `TooManyInFlight`; `Quota`; `NoMemory`. For a partition: `Forbidden`; `NoTopic`; `Invalid` if the topic lacks it;
     /// `NotOwner`, `Away` or `Moved` unless this node serves it; `Unserved`; `Missing`; a failure of the disk; `Unreadable`
     /// if it begins with damaged records, unless it [`skips_damage`](ReadFrom::skips_damage).
     pub fn read_here<'a>(
@@ -116,9 +116,14 @@ impl Session {
             let requests =
                 partitions.iter().map(|one| (*one, self.check(Action::Consume, one.topic))).collect();
             let identity = self.identity();
-            let mut held = Held::default();
-            let reserve = |bytes| self.parts.response_memory.cover(&mut held, bytes, &identity);
-            let read = Box::pin(async { Ok(self.parts.messages.read_here(requests, limits, reserve).await) });
+            let read = Box::pin(async {
+                let mut held = Held::default();
+                let reserve = |bytes| self.parts.response_memory.cover(&mut held, bytes, &identity);
+                let runs = self.parts.messages.read_here(requests, limits, reserve).await;
+                drop(held);
+                self.check_room(runs.iter().flatten().find_map(|run| run.records.first()))?;
+                Ok(runs)
+            });
             let read = request_scope("read").run(read);
             let Some(consumer) = partitions.iter().find_map(|one| self.consumer(one.topic).ok()) else {
                 return read.await;

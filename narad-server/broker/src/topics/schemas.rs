@@ -179,15 +179,26 @@ impl Schemas {
         payloads: Vec<Option<Bytes>>,
         producer: &Identity,
     ) -> Result<Option<(usize, String)>, BrokerError> {
-        let large = payloads.iter().flatten().filter(|payload| payload.len() > SMALL_TREE_BYTES);
-        let large: Vec<Bytes> = large.cloned().collect();
-        let mut tree = None;
+        let large = payloads.iter().enumerate().filter_map(|(index, payload)| {
+            Some((index, payload.as_ref().filter(|payload| payload.len() > SMALL_TREE_BYTES)?.clone()))
+        });
+        let large: Vec<(usize, Bytes)> = large.collect();
+        let mut largest = None;
         if !large.is_empty() {
-            let largest = move || large.iter().map(|payload| tree_bytes(payload)).max();
-            tree = self.memory.compute(producer, largest).await?;
+            let find = move || large.iter().map(|(index, payload)| (tree_bytes(payload), *index)).max();
+            largest = self.memory.compute(producer, find).await?;
+        }
+        let (tree, index) = largest.unwrap_or_default();
+        // No JSON of up to 1 MiB comes to that.
+        if tree > Memory::MOST_COMPUTED {
+            let most = Memory::MOST_COMPUTED >> 20;
+            return Ok(Some((
+                index,
+                format!("it has too many values: they would take more than {most} MiB of memory"),
+            )));
         }
         let check = move || first_refused(&checker, payloads.iter().map(Option::as_ref));
-        self.memory.compute_large(producer, tree.unwrap_or(0), check).await
+        self.memory.compute_large(producer, tree, check).await
     }
 
     async fn checker(&self, entry: &TopicEntry) -> Result<Option<Arc<Checker>>, BrokerError> {

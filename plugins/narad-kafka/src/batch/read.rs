@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use narad_broker::{
-    NewRecord,
+    MAX_BATCH_RECORD_BYTES, NewRecord,
     front_end::{Held, Memory},
 };
 use narad_http::decompress::{Failure, MAX_BLOCKS};
@@ -19,7 +19,7 @@ use super::{
 use crate::context::Context;
 
 /// The most bytes that the records of a batch have when they are decompressed.
-const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
+const MAX_DECOMPRESSED_BYTES: usize = MAX_BATCH_RECORD_BYTES;
 /// Decompressing so many bytes takes about a millisecond at most. More is done on a thread that may block.
 const QUICK_BYTES: usize = 256 << 10;
 /// So do so many blocks, if they are empty. A usual batch of that size has a few.
@@ -47,8 +47,9 @@ pub(crate) struct Batch {
 /// Reads the field `records` of a partition in Produce. It must be exactly one batch, of at `most` bytes.
 pub(crate) async fn read(context: &Context, most: usize, batch: Bytes) -> Result<Batch, Refusal> {
     if batch.len() > most {
-        let reason =
-            format!("the batch has {} bytes, and the topic takes {most} (max.message.bytes)", batch.len());
+        let limit =
+            if most < MAX_BATCH_RECORD_BYTES { "max.message.bytes" } else { "Narad's limit for any topic" };
+        let reason = format!("the batch has {} bytes, and the topic takes {most} ({limit})", batch.len());
         return Err(Refusal::too_large(reason));
     }
     let header = Received::check(&batch)?;

@@ -72,10 +72,6 @@ fn with_headers(count: usize) -> Rec {
 }
 
 /// Returns a record whose value and header have `bytes` together.
-fn with_size(bytes: usize) -> Rec {
-    Rec { value: sized(bytes - 101), headers: vec![("h".into(), sized(100))], ..Rec::of("") }
-}
-
 async fn start() -> (Bed, Client) {
     let bed = Bed::start().await;
     bed.create_topic("t", 1).await;
@@ -124,7 +120,6 @@ async fn ka_12_a_record_is_taken_up_to_each_limit_and_named_beyond_it() {
         (with_headers(1024), with_headers(1025), InvalidRecord),
         (with_header(b" "), with_header(b""), InvalidRecord),
         (with_header("é".as_bytes()), with_header(b"\xe9"), InvalidRecord),
-        (with_size(1 << 20), with_size((1 << 20) + 1), MessageTooLarge),
     ];
 
     for (offset, (good, bad, error)) in (0..).zip(cases) {

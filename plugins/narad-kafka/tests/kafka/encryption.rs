@@ -16,6 +16,7 @@ use narad_kafka::Settings;
 use serde_json::json;
 
 use crate::{
+    batches::COMPRESSIONS,
     fetch::list,
     produce::keyed,
     rig::{Batch, Client, Listening, PATIENCE, Rec, registry, until},
@@ -51,13 +52,18 @@ async fn ka_14_the_codec_of_a_topic_encrypts_its_records_and_a_fetch_gets_them_p
         client.put(topic, Batch::of(&[record(topic)]).by(7, 0, 0)).await.unwrap();
     }
 
+    let large = Batch::of_values(&[&"x".repeat(3 << 20)]);
+    let (_, attributes, zstd) = COMPRESSIONS[4];
+    client.put("secret", Batch { attributes, body: zstd(&large.body), ..large }).await.unwrap();
+
     // A restart empties the cache.
     kafka.stop().await;
     broker.close(PATIENCE).await.unwrap();
     let (_broker, kafka) = start(&disk).await;
     let mut client = Client::connect(kafka.addr).await;
 
-    assert_eq!(client.get("secret", 0).await.records, [record("secret")]);
+    let records = client.get("secret", 0).await.records;
+    assert_eq!((&records[0], records[1].value.as_ref().unwrap().len()), (&record("secret"), 3 << 20));
     assert_eq!(list(&mut client, 7, "secret", 1).await, (0, 0, 5));
     assert_eq!(client.put("secret", Batch::of(&[record("secret")]).by(7, 0, 0)).await, Ok(0), "a repeat");
     let segments = disk.paths().into_iter().filter(|path| path.starts_with("/data/topics"));

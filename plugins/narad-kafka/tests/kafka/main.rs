@@ -15,6 +15,7 @@ mod full_disk;
 mod fuzz;
 mod groups;
 mod keys;
+mod large_records;
 mod memory;
 mod other_protocols;
 mod produce;

@@ -86,7 +86,8 @@ impl Attributes {
         // The trace context may come from the request, not from the sender, so it gets the room that is left.
         let trace_rank = |name: &str| TRACE_CONTEXT.iter().position(|trace| *trace == name);
         found.sort_by_key(|(name, _)| trace_rank(name));
-        let mut size = record.payload.len();
+        // A record of Kafka that is too large for SQS anyway keeps its headers.
+        let mut size = if record.payload.len() > MAX_BYTES { 0 } else { record.payload.len() };
         for (name, value) in found {
             let Some(value) = value.filter(|value| !value.is_empty()) else { continue };
             let stored = headers.iter().find(|(header, _)| header.strip_prefix(TYPE_OF) == Some(name));

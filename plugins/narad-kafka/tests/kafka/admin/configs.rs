@@ -264,20 +264,6 @@ async fn ka_43_a_retention_of_ten_minutes_deletes_within_the_hour() {
 }
 
 #[tokio::test]
-async fn ka_43_a_larger_max_message_bytes_takes_larger_batches_and_names_a_record_that_is_too_large() {
-    let (_bed, mut client) = start(&[("max.message.bytes", "5000000")]).await;
-    let half = "x".repeat(600_000);
-
-    assert_eq!(client.put("t", Batch::of_values(&[&half, &half])).await, Ok(0));
-    client.send_batch("t", Batch::of_values(&["small", &half.repeat(2)])).await;
-
-    let refusal = client.batch_answer().await;
-    assert_eq!((error(refusal.error_code), refusal.record_errors[0].batch_index), (Some(MessageTooLarge), 1));
-    assert!(refusal.error_message.unwrap().contains("1048576"));
-    assert_eq!(client.get("t", 0).await.offsets, [0, 1]);
-}
-
-#[tokio::test]
 async fn ka_43_all_that_describe_shows_can_be_sent_back() {
     let (bed, mut client) = start(&[]).await;
     let shown = describe(&mut client, TOPIC, "t").await.configs;

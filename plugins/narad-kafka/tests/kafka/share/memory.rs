@@ -7,8 +7,9 @@ use uuid::Uuid;
 
 use super::reader::{Reader, append, heartbeat, join, millis, records};
 use crate::{
+    batches::COMPRESSIONS,
     memory::{as_client, with_small_budgets},
-    rig::{PATIENCE, skip},
+    rig::{Batch, PATIENCE, skip},
 };
 
 #[tokio::test]
@@ -51,6 +52,25 @@ async fn ka_05_the_small_records_of_a_share_fetch_count_with_their_memory() {
         reader.fetch_with(|request| request.with_max_records(1000).with_max_wait_ms(millis(PATIENCE))).await;
 
     assert!((1..=256).contains(&records(&answer).len()), "{} records", records(&answer).len());
+}
+
+#[tokio::test]
+async fn ka_05_a_share_fetch_gets_a_large_record_once_it_has_room() {
+    let bed = with_small_budgets().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    reader.poll().await;
+    let value = "x".repeat(5 << 20);
+    let plain = Batch::of_values(&[&value]);
+    let (_, attributes, zstd) = COMPRESSIONS[4];
+    bed.client().await.put("t", Batch { attributes, body: zstd(&plain.body), ..plain }).await.unwrap();
+    let unsent = as_client(&bed).count_response(vec![0; 2 << 20]);
+
+    let refused = reader.fetch_with(|request| request.with_max_wait_ms(millis(PATIENCE))).await;
+
+    assert_eq!(refused.responses[0].partitions[0].error_code, ResponseError::KafkaStorageError.code());
+    drop(unsent);
+    assert!(reader.wait().await == [value + "#1"]);
 }
 
 #[tokio::test]
