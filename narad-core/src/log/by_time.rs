@@ -36,11 +36,30 @@ impl Log {
     /// `Io`; `Closed`; `Lacking` if the codec lacks something that it needs to read a record.
     pub fn offset_at(&self, unix_ms: i64) -> Result<OffsetAt> {
         loop {
-            match self.0.offset_at(unix_ms) {
+            match self.0.offset_at(unix_ms).and_then(|found| self.first_in_sight(found)) {
                 // A segment that the search was about to read was deleted, replaced or cut.
                 Err(Error::Expired { .. } | Error::NotYet { .. }) => {}
                 outcome => return outcome,
             }
+        }
+    }
+
+    /// Moves the result of a search past hidden records, and back to the stable offset.
+    fn first_in_sight(&self, found: OffsetAt) -> Result<OffsetAt> {
+        if self.0.screen.get().is_none() {
+            return Ok(found);
+        }
+        let mut records = self.records(found.offset.min(self.high_watermark()));
+        let end = records.end;
+        match records.next() {
+            Some(Ok(record)) => {
+                Ok(OffsetAt { offset: record.offset, committed_at_ms: Some(record.committed_at_ms) })
+            }
+            Some(Err(error)) if error.is_unreadable_record() || matches!(error, Error::LostEnd { .. }) => {
+                Ok(found)
+            }
+            Some(Err(error)) => Err(error),
+            None => Ok(OffsetAt { offset: end, committed_at_ms: None }),
         }
     }
 

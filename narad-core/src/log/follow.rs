@@ -129,12 +129,14 @@ async fn read(log: Log, from: Offset) -> Read {
         if log.is_closed() {
             return ([Err(Error::Closed)].into(), None);
         }
-        if from < log.high_watermark() {
+        if from < log.stable_offset() {
             break;
         }
         subscription.changed().await;
     }
-    if let Some(Ok(batch)) = log.0.read_batch_cached(from, MOST_RECORDS, MOST_BYTES, AtDamage::Stop) {
+    if let Some(Ok(batch)) =
+        log.0.read_batch_cached(from, MOST_RECORDS, MOST_BYTES, AtDamage::Stop, &log.sight())
+    {
         return (batch.records.into_iter().map(Ok).collect(), Some(batch.next));
     }
     let runtime = log.0.runtime.clone();

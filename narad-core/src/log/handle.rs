@@ -4,7 +4,7 @@ use std::{
     future::Future,
     ops::Range,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -22,6 +22,7 @@ use super::{
     journal::Member,
     parts::{Commit, only},
     read::AtDamage,
+    screen::Screen,
     unreadable::Reported,
     view::{Times, View},
     writer::{WriteContext, Writer},
@@ -54,7 +55,12 @@ use crate::{
 /// Every call has a blocking form, which runs in the caller's thread. The calls that open, commit, read, cut and close
 /// also have an async form, which runs on the runtime's workers.
 #[derive(Debug, Clone)]
-pub struct Log(pub(super) Arc<Inner>, pub(super) Option<Arc<Claim>>);
+pub struct Log(
+    pub(super) Arc<Inner>,
+    pub(super) Option<Arc<Claim>>,
+    /// True if its reads pass the screen.
+    pub(super) bool,
+);
 
 /// Lock order: `shrinking`, `writer`, `unlinking`, then `buffer` or `unlink_queue`, then `view`, then a segment's own.
 /// The first three are held across fsyncs. A reader waits for one only if it meets a truncate.
@@ -111,6 +117,7 @@ pub(super) struct Inner {
     /// See [`exclude_truncate`](Self::exclude_truncate).
     pub(super) shrinking: Mutex<()>,
     pub(super) cuts: Cuts,
+    pub(super) screen: OnceLock<Box<Mutex<Screen>>>,
     pub(super) reported: Mutex<Reported>,
     /// Each [`Records`](super::Records) and [`Follow`](super::Follow) holds a clone.
     pub(super) readers: Arc<()>,
@@ -138,7 +145,7 @@ impl Log {
         let log = Inner::open(runtime, dir, options, member)?;
         let needs_claim = log.options.lock_dir || journal.is_some();
         let claim = needs_claim.then(|| Arc::new(Claim { log: Arc::clone(&log), journal }));
-        Ok(Self(log, claim))
+        Ok(Self(log, claim, false))
     }
 
     /// Like [`open`](Self::open), on the runtime's workers.
@@ -189,12 +196,14 @@ impl Log {
     /// `Corrupt` for a damaged or
     /// missing record, `UnknownCodec`, `Io`, and `Closed` for every offset once the log is closed.
     pub fn read(&self, offset: Offset) -> Result<Record> {
-        self.0.read(offset)
+        self.0.read(offset, &self.sight())
     }
 
     /// Like [`read`](Self::read), answered at once from the cache, otherwise on the runtime's workers.
     pub fn read_async(&self, offset: Offset) -> impl Future<Output = Result<Record>> + Send + use<> {
-        self.on_a_worker_unless(self.0.read_cached(offset), offset, move |log| log.read(offset))
+        self.on_a_worker_unless(self.0.read_cached(offset, &self.sight()), offset, move |log| {
+            log.read(offset)
+        })
     }
 
     /// Reads the records from `from` on: at most `max_records`, and no more than `max_bytes` of keys, payloads and
@@ -206,7 +215,9 @@ impl Log {
     /// [`salvage`](Self::salvage) goes on behind it. `Expired` when `from` lies below the oldest record kept, `NotYet`
     /// above the high watermark, `LostEnd` at the end of a log that was longer, `Io` when nothing could be read, `Closed`.
     pub fn read_batch(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<ReadBatch> {
-        self.0.read_batch(from, max_records, max_bytes, AtDamage::Stop).map(Salvaged::into_whole)
+        self.0
+            .read_batch(from, max_records, max_bytes, AtDamage::Stop, &self.sight())
+            .map(Salvaged::into_whole)
     }
 
     /// Like [`read_batch`](Self::read_batch), on the runtime's workers.
@@ -226,7 +237,7 @@ impl Log {
     /// # Errors
     /// `Expired`, `NotYet`, `Io` and `Closed`, as that call.
     pub fn salvage(&self, from: Offset, max_records: usize, max_bytes: usize) -> Result<Salvaged> {
-        self.0.read_batch(from, max_records, max_bytes, AtDamage::Skip)
+        self.0.read_batch(from, max_records, max_bytes, AtDamage::Skip, &self.sight())
     }
 
     /// Like [`salvage`](Self::salvage), on the runtime's workers.
@@ -246,9 +257,9 @@ impl Log {
         max_bytes: usize,
         at_damage: AtDamage,
     ) -> impl Future<Output = Result<Salvaged>> + Send + use<> {
-        let cached = self.0.read_batch_cached(from, max_records, max_bytes, at_damage);
+        let cached = self.0.read_batch_cached(from, max_records, max_bytes, at_damage, &self.sight());
         self.on_a_worker_unless(cached, from, move |log| {
-            log.0.read_batch(from, max_records, max_bytes, at_damage)
+            log.0.read_batch(from, max_records, max_bytes, at_damage, &log.sight())
         })
     }
 
@@ -304,7 +315,7 @@ impl Log {
 
     /// The oldest offset kept.
     pub fn oldest_offset(&self) -> Offset {
-        Offset::new(self.0.oldest.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
+        self.0.oldest_offset()
     }
 
     /// The offset of the next record that is appended.

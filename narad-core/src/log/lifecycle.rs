@@ -165,6 +165,7 @@ impl Inner {
             compaction,
             shrinking: Mutex::default(),
             cuts: Cuts::default(),
+            screen: Default::default(),
             reported: Mutex::default(),
             readers: Arc::default(),
             dir_lock: Mutex::new(dir_lock),
@@ -388,6 +389,10 @@ impl Inner {
         let outcome = change(&mut view);
         self.oldest.store(view.oldest().get(), Ordering::Release);
         outcome
+    }
+
+    pub(super) fn oldest_offset(&self) -> Offset {
+        Offset::new(self.oldest.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
     }
 
     /// The exclusive upper bound of what readers see.

@@ -54,6 +54,7 @@ mod replace;
 mod results;
 mod retain;
 mod roll;
+mod screen;
 mod stored_codecs;
 mod stored_frames;
 mod tail;
@@ -97,5 +98,6 @@ pub(crate) mod internal {
         peek::{PartitionStats, peek, peek_segments},
         results::Appended,
         retain::Swept,
+        screen::{MARKER_HEADER, is_marker},
     };
 }

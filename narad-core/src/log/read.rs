@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Inner, Salvaged, codecs::Codecs};
+use super::{Inner, Salvaged, codecs::Codecs, screen::Sight};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
@@ -46,22 +46,38 @@ pub(super) enum At {
 }
 
 impl Inner {
-    pub(super) fn read(&self, offset: Offset) -> Result<Record> {
-        self.check_visible(offset)?;
+    pub(super) fn read(&self, offset: Offset, sight: &Sight) -> Result<Record> {
+        self.check_in_sight(offset, sight)?;
         match self.frame_at(offset..offset.saturating_add(1), &mut self.window(offset, 1, READ_CHUNK))? {
-            At::Frame(frame) => self.record(&frame, offset),
+            At::Frame(frame) => self.record_in_sight(&frame, offset, sight),
             At::Lost(_, error) => Err(error),
         }
     }
 
     /// Returns the record if it can be served without file I/O.
-    pub(super) fn read_cached(&self, offset: Offset) -> Option<Result<Record>> {
-        if let Err(error) = self.check_visible(offset) {
+    pub(super) fn read_cached(&self, offset: Offset, sight: &Sight) -> Option<Result<Record>> {
+        if let Err(error) = self.check_in_sight(offset, sight) {
             return Some(Err(error));
         }
         let frame = self.frame_in_memory(self.cache_id.get(), offset)?;
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
-        Some(self.record(&frame, offset))
+        Some(self.record_in_sight(&frame, offset, sight))
+    }
+
+    fn check_in_sight(&self, offset: Offset, sight: &Sight) -> Result<()> {
+        self.check_visible(offset)?;
+        if offset >= sight.end {
+            return Err(Error::NotYet { offset, high_watermark: sight.end });
+        }
+        sight.behind_hidden(offset).map_or(Ok(()), |next| Err(Error::Removed { offset, next }))
+    }
+
+    fn record_in_sight(&self, frame: &DecodedFrame, offset: Offset, sight: &Sight) -> Result<Record> {
+        let record = self.record(frame, offset)?;
+        if sight.hides_marker(&record) {
+            return Err(Error::Removed { offset, next: offset.saturating_add(1) });
+        }
+        Ok(record)
     }
 
     fn frame_in_memory(&self, id: CacheId, offset: Offset) -> Option<Arc<DecodedFrame>> {
@@ -74,10 +90,11 @@ impl Inner {
         max_records: usize,
         max_bytes: usize,
         at_damage: AtDamage,
+        sight: &Sight,
     ) -> Result<Salvaged> {
         let mut window = self.window(from, max_records, 4 * READ_CHUNK);
         let until = from.saturating_add(max_records as u64);
-        self.gather(from, max_records, max_bytes, at_damage, |offset| {
+        self.gather(from, max_records, max_bytes, at_damage, sight, |offset| {
             self.frame_at(offset..until, &mut window).map(Some)
         })
     }
@@ -100,13 +117,14 @@ impl Inner {
         max_records: usize,
         max_bytes: usize,
         at_damage: AtDamage,
+        sight: &Sight,
     ) -> Option<Result<Salvaged>> {
-        if self.high_watermark().since(from).min(max_records as u64) > MAX_INLINE {
+        if sight.end.since(from).min(max_records as u64) > MAX_INLINE {
             return None;
         }
         self.writes_to_cache.store(CACHED_WRITES, Ordering::Relaxed);
         let mut is_whole = true;
-        let gathered = self.gather(from, max_records, max_bytes, at_damage, |offset| {
+        let gathered = self.gather(from, max_records, max_bytes, at_damage, sight, |offset| {
             let frame = self.frame_in_memory(self.cache_id.get(), offset);
             is_whole = frame.is_some();
             Ok(frame.map(At::Frame))
@@ -121,15 +139,17 @@ impl Inner {
         max_records: usize,
         max_bytes: usize,
         at_damage: AtDamage,
+        sight: &Sight,
         mut frame_at: impl FnMut(Offset) -> Result<Option<At>>,
     ) -> Result<Salvaged> {
         let (mut batch, mut bytes) = (Salvaged { next: from, ..Salvaged::default() }, 0usize);
-        let end = self.high_watermark();
+        let end = sight.end;
         if from >= end {
             self.check_open_for_reads()?;
+            let high_watermark = self.high_watermark();
             return match self.lost_end_from(from).filter(|_| at_damage == AtDamage::Stop) {
                 Some(lost) => Err(self.lost_end_error(lost)),
-                None if from > end => Err(Error::NotYet { offset: from, high_watermark: end }),
+                None if from > high_watermark => Err(Error::NotYet { offset: from, high_watermark }),
                 None => Ok(batch),
             };
         }
@@ -138,6 +158,10 @@ impl Inner {
             && batch.records.len() < max_records
             && batch.unreadable.len() < MOST_UNREADABLE
         {
+            if let Some(behind) = sight.behind_hidden(batch.next) {
+                batch.next = behind;
+                continue;
+            }
             let frame = match frame_at(batch.next) {
                 Ok(Some(At::Frame(frame))) => frame,
                 // A truncate has lowered the high watermark.
@@ -160,8 +184,13 @@ impl Inner {
                 && batch.records.len() < max_records
                 && batch.unreadable.len() < MOST_UNREADABLE
             {
+                if let Some(behind) = sight.behind_hidden(batch.next) {
+                    batch.next = behind;
+                    continue;
+                }
                 let mut after = batch.next.saturating_add(1);
                 match frame.record(batch.next) {
+                    Ok(record) if sight.hides_marker(&record) => {}
                     Ok(record) => {
                         let size = record.size();
                         if !batch.records.is_empty() && bytes + size > max_bytes {

@@ -2,7 +2,7 @@
 
 use std::{iter::FusedIterator, sync::Arc};
 
-use super::{Inner, Log, cuts::CutWatch, read::At};
+use super::{Inner, Log, cuts::CutWatch, read::At, screen::Sight};
 use crate::{
     error::{Error, Result},
     format::{Offset, Record},
@@ -19,7 +19,8 @@ const LEAST_CACHED: usize = 16 * READ_CHUNK;
 pub struct Records {
     log: Log,
     next: Offset,
-    end: Offset,
+    pub(super) end: Offset,
+    sight: Sight,
     /// The frame of the last record, and the identity that the log's frames had before it was read.
     frame: Option<(CacheId, Arc<DecodedFrame>)>,
     window: ReadWindow,
@@ -57,19 +58,20 @@ impl Log {
     /// ```
     pub fn records(&self, from: Offset) -> Records {
         let cuts = self.0.watch_cuts();
-        let end = self.high_watermark();
+        let sight = self.sight();
         let lost_end = self.0.lost_end_from(from);
         let next = lost_end.map_or(from, |lost| lost.min(from));
         let window = self.0.window(next, usize::MAX, 4 * READ_CHUNK);
         Records {
             log: self.clone(),
             next,
-            end,
+            end: sight.end,
+            sight,
             frame: None,
             window,
             cuts,
             lost_end,
-            is_beyond: next > end,
+            is_beyond: next > self.high_watermark(),
             _reader: Arc::clone(&self.0.readers),
         }
     }
@@ -139,6 +141,10 @@ impl Iterator for Records {
                 let is_beyond = std::mem::take(&mut self.is_beyond);
                 return is_beyond.then_some(Err(Error::NotYet { offset, high_watermark: self.end }));
             }
+            if let Some(behind) = self.sight.behind_hidden(offset) {
+                self.next = behind;
+                continue;
+            }
             let found = self.read();
             if let Some(from) = self.cuts.take() {
                 (self.next, self.end) = (offset.min(from), self.end.min(from));
@@ -148,6 +154,7 @@ impl Iterator for Records {
                 continue;
             }
             match found {
+                Ok(record) if self.sight.hides_marker(&record) => {}
                 Err(Error::Removed { next, .. }) => self.next = next,
                 // A truncate is removing the rest.
                 Err(Error::NotYet { .. }) => self.end = offset,

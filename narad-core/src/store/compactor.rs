@@ -33,7 +33,7 @@ impl Store {
     /// # Errors
     /// As [`log`](Self::log) and `compact_all`.
     pub fn compact(&self, spec: &TopicSpec, partition: PartitionId) -> Result<Compacted> {
-        let end = self.log(spec, partition)?.high_watermark();
+        let end = self.log(spec, partition)?.stable_offset();
         let topic = self.inner.topics.get_or_create(&spec.name)?;
         let policy = topic.compaction().ok_or_else(no_policy)?;
         compact(&self.inner, &topic, (spec, partition), &policy, Reach::Below(end))

@@ -47,6 +47,14 @@ pub trait Followers: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Called when a log was opened, before any caller gets it. May do I/O, but must not call the store.
+    ///
+    /// # Errors
+    /// The log is closed again, and the open fails.
+    fn opened(&self, _log: &Log) -> Result<()> {
+        Ok(())
+    }
+
     /// Called before retention or compaction deletes records of `log` below `end`. May do I/O.
     ///
     /// # Errors

@@ -195,7 +195,7 @@ impl Store {
     /// the record cannot be read. Does not count as use. Blocking.
     pub fn committed_at_ms(&self, spec: &TopicSpec, partition: PartitionId, offset: Offset) -> Option<i64> {
         let log = self.inner.unused(spec, partition)?;
-        log.read(offset).ok().map(|record| record.committed_at_ms)
+        log.unscreened().read(offset).ok().map(|record| record.committed_at_ms)
     }
 
     /// Changes the settings of a topic. Never blocks on file I/O.

@@ -40,6 +40,7 @@ mod tables;
 mod token;
 mod topic;
 mod topic_settings;
+mod transactions;
 mod up_to;
 mod user;
 mod user_limits;

@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{MetaError, Topic, failure::Failure, reads};
 
-/// The layout that this program writes, and the newest one it reads. Earlier layouts only lack fields. Raise it with a
+/// The newest layout that this program reads. Earlier layouts only lack fields. Raise it with a
 /// field that an earlier release must not overlook. Topics also travel between nodes, so raise the
 /// cluster's `PROTOCOL` too.
-const LAYOUT: u32 = 7;
+const LAYOUT: u32 = 8;
+/// The layout of a topic that has had no transaction. A program that knows no later one would deliver aborted records.
+const WITHOUT_TRANSACTIONS: u32 = 7;
 
 /// Returns true for zero, and for what is empty. Takes a reference because serde passes one.
 pub(crate) fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
@@ -49,7 +51,8 @@ pub(super) fn write(record: impl Serialize, layout: u32) -> Result<Vec<u8>, Stri
 
 /// Encodes `topic`. Its name is the key and is not included.
 pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
-    write(Topic { name: Arc::default(), ..topic.clone() }, LAYOUT)
+    let layout = if topic.transactions_since_ms().is_some() { LAYOUT } else { WITHOUT_TRANSACTIONS };
+    write(Topic { name: Arc::default(), ..topic.clone() }, layout)
         .map_err(|reason| unreadable(&topic.name, reason))
 }
 
@@ -176,6 +179,19 @@ mod tests {
     }
 
     #[test]
+    fn tx_40_a_release_without_transactions_refuses_only_the_topics_that_have_had_one() {
+        let mut topic =
+            Topic::new(TopicName::new("t").unwrap(), Incarnation::new(7), TopicSettings::default(), 0);
+        let before = encode(&topic).unwrap();
+        topic.table = crate::TableChange::default().begin_transactions(5).applied_to(&topic.table).unwrap();
+
+        let after = encode(&topic).unwrap();
+
+        assert_eq!(decode("t", &after).unwrap().transactions_since_ms(), Some(5));
+        assert!(read::<Layout>(&before, 7).is_ok() && read::<Layout>(&after, 7).is_err());
+    }
+
+    #[test]
     fn a_record_reads_back_and_a_later_layout_is_refused() {
         let mut topic =
             Topic::new(TopicName::new("t").unwrap(), Incarnation::new(7), TopicSettings::default(), 5);
@@ -205,7 +221,7 @@ mod tests {
         let spread = Topic { places: [2, 0].into(), has_default_group: true, ..topic };
         let stored = encode(&spread).unwrap();
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":7", "\"layout\":8");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":7", "\"layout\":9");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

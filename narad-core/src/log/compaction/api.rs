@@ -89,7 +89,7 @@ impl Log {
     /// `InvalidArgument` without a policy, if it was replaced meanwhile, or while appended records are written
     /// and not committed. Otherwise as [`compact`](Self::compact).
     pub fn compact_all(&self) -> Result<Compacted> {
-        self.compact_by_own_policy(Reach::Below(self.high_watermark())).unwrap_or_else(|| Err(no_policy()))
+        self.compact_by_own_policy(Reach::Below(self.0.sight().end)).unwrap_or_else(|| Err(no_policy()))
     }
 
     /// Replaces the compaction policy, and ends a pass that runs with another one. What was removed stays removed.
@@ -173,7 +173,12 @@ impl Inner {
                 Reach::Below(below) => Some(below),
             };
             let Some(below) = below else { return Ok(()) };
-            let outcome = Pass::new(self, order).run(marks, below, done);
+            let pass = Pass::new(self, order);
+            let is_held = pass.sight.end < below.min(self.high_watermark());
+            if is_held && pass.sight.end <= marks.clean_below() {
+                return Ok(());
+            }
+            let outcome = pass.run(marks, below, done);
             if let Ok(marks) = &outcome {
                 view_of(&self.runtime, &self.metrics, &self.segment_infos(), marks);
             }

@@ -11,7 +11,7 @@ use super::{Compacted, Order, Reach, keys::Keys, marks::Marks, plan::Group, vers
 use crate::{
     error::{Error, Result},
     format::{Offset, RecordRef},
-    log::{Inner, codecs::Codecs},
+    log::{Inner, codecs::Codecs, screen::Sight},
     metrics::FrequentCalls,
     plugin::{CompactionPolicy, Role},
     segment::{Segment, Stored},
@@ -48,12 +48,15 @@ pub(super) struct Pass<'a> {
     pub(super) log: &'a Inner,
     pub(super) order: &'a Order<'a>,
     pub(super) codecs: Arc<Codecs>,
+    /// The pass stays below its end, and removes what it hides.
+    pub(super) sight: Sight,
 }
 
 /// Says which records stay.
 pub(super) struct Judge<'a> {
     policy: &'a dyn CompactionPolicy,
     roles: FrequentCalls,
+    sight: Sight,
     pub(super) keys: Keys,
     /// `None` if the policy keeps one version.
     versions: Option<Versions>,
@@ -62,6 +65,8 @@ pub(super) struct Judge<'a> {
     pub(super) dirty: Range<Offset>,
     /// The records below this offset are trimmed.
     pub(super) start: Offset,
+    /// The last record of the log. It always stays, so that a reader reaches the end.
+    newest: Offset,
     /// Tombstones from this offset on do not expire.
     held_from: Offset,
     now_ms: i64,
@@ -77,7 +82,7 @@ pub(super) enum Verdict {
 
 impl<'a> Pass<'a> {
     pub(super) fn new(log: &'a Inner, order: &'a Order<'a>) -> Self {
-        Self { log, order, codecs: log.codecs() }
+        Self { log, order, codecs: log.codecs(), sight: log.sight() }
     }
 
     pub(super) fn check_goes_on(&self) -> Result<(), Halt> {
@@ -86,7 +91,7 @@ impl<'a> Pass<'a> {
 
     /// Compacts below `below`, or less far if there are too many keys. Returns the new marks.
     pub(super) fn run(&self, marks: Marks, below: Offset, done: &mut Compacted) -> Result<Marks, Halt> {
-        let below = below.max(marks.clean_below()).min(self.log.stored_end());
+        let below = below.max(marks.clean_below()).min(self.log.stored_end()).min(self.sight.end);
         let below = self.seal_below(below)?;
         (self.order.before_removing)(below)?;
         let sources: Vec<_> = {
@@ -138,6 +143,7 @@ impl<'a> Pass<'a> {
         let marks =
             judge.marks.after_pass(lives, judge.dirty.end, (judge.now_ms, log.runtime.clock().unix_ms()));
         log.with_paths(|| marks.write(&**log.runtime.disk(), &log.dir, self.order.policy))?;
+        log.forget_hidden_below(judge.dirty.end);
         Ok(marks)
     }
 
@@ -178,6 +184,7 @@ impl<'a> Pass<'a> {
             self.read(source, dirty.start, |offset, stored| {
                 if let Stored::Record(record) = stored
                     && dirty.contains(&offset)
+                    && !self.sight.hides_stored(offset, record)
                     && let Role::State(key) | Role::Tombstone(key, _) = role(policy, &roles, record)
                     && !keys.insert(&key, offset)
                 {
@@ -186,12 +193,13 @@ impl<'a> Pass<'a> {
                 Ok(if offset < dirty.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })?;
         }
-        // The newest record always stays, so that a reader reaches the end.
         let newest = Offset::new(self.log.high_watermark().get().saturating_sub(1)).unwrap_or_default();
         let held_from = newest.min((self.order.unread_from)());
         Ok(Judge {
             policy,
             roles,
+            sight: self.sight.clone(),
+            newest,
             keys,
             versions: None,
             marks,
@@ -223,6 +231,9 @@ impl Judge<'_> {
         }
         if offset >= self.dirty.end {
             return Ok(Verdict::Stays);
+        }
+        if self.sight.hides_stored(offset, record) {
+            return Ok(if offset < self.newest { Verdict::Goes } else { Verdict::Stays });
         }
         let (key, replaces, life) = match self.role(record) {
             Role::Keep => return Ok(Verdict::Stays),

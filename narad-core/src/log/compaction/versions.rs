@@ -68,6 +68,7 @@ impl Pass<'_> {
             self.read(source, offsets.start, |offset, stored| {
                 if let Stored::Record(record) = stored
                     && offsets.contains(&offset)
+                    && !self.sight.hides_stored(offset, record)
                     && let role @ (Role::State(key) | Role::Tombstone(key, _)) = &judge.role(record)
                     && let Some(history) = versions.get_mut(&judge.keys.hash(key))
                 {

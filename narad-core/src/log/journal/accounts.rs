@@ -63,7 +63,7 @@ pub(super) fn visit(
     let mut next = journal.view.read().oldest();
     while next < end {
         let count = end.since(next).min(READ_RECORDS as u64) as usize;
-        let read = journal.read_batch(next, count, READ_BYTES, AtDamage::Skip)?;
+        let read = journal.read_batch(next, count, READ_BYTES, AtDamage::Skip, &journal.sight())?;
         for lost in &read.unreadable {
             tracing::error!(journal = %journal.dir.display(), from = %lost.start, to = %lost.end,
                 "commits in the journal are damaged; their records are lost unless their logs have them");

@@ -145,7 +145,7 @@ impl Copy<'_> {
         self.save(&parent, progress).await?;
         Ok(match due {
             Some(due) => Pass::Due(due),
-            _ if reached < log.high_watermark() => Pass::More,
+            _ if reached < log.stable_offset() => Pass::More,
             _ => Pass::Idle,
         })
     }

@@ -51,7 +51,7 @@ impl Cell {
     fn log_has_changed(&self) -> bool {
         let (Some(searched), Some(log)) = (&self.searched, &self.log) else { return false };
         log.is_closed()
-            || log.high_watermark() != searched.end
+            || log.stable_offset() != searched.end
             || !searched.is_empty() && log.oldest_offset() > searched.start
     }
 }

@@ -60,7 +60,7 @@ impl Queues {
     ) -> Result<Amended, QueueError> {
         let (queue, log) = self.opened(topic, receipt.partition).await?;
         for _ in 0..COPY_CHECKS {
-            if let Some(amended) = self.try_amend(&queue, log.high_watermark(), (receipt, how), proof)? {
+            if let Some(amended) = self.try_amend(&queue, log.stable_offset(), (receipt, how), proof)? {
                 return Ok(amended);
             }
             Box::pin(tokio::time::sleep(COPY_TICK)).await;

@@ -123,7 +123,7 @@ impl State {
             return None;
         }
         let log = self.cell(partition).filter(|cell| !cell.is_shut())?.log.as_ref()?;
-        let (oldest, end) = (log.oldest_offset(), log.high_watermark());
+        let (oldest, end) = (log.oldest_offset(), log.stable_offset());
         self.jump(partition, oldest);
         let nonce = rand::random();
         let taken = self.change(partition, |queue| {

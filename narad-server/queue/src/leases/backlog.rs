@@ -122,7 +122,7 @@ impl Queues {
             self.opened(topic, partition).await?.0
         };
         let counted = queue.with(|state| {
-            let (oldest, end) = (log.oldest_offset(), log.high_watermark());
+            let (oldest, end) = (log.oldest_offset(), log.stable_offset());
             state.jump(partition, oldest);
             state.end_waits(shared, shared.now());
             let delays = Arc::clone(&state.cell(partition)?.delays);

@@ -157,7 +157,8 @@ impl Shared {
     /// Reads one batch of the records from `from` to `end`, up to the first one that has to be kept.
     fn search(&self, log: &Log, from: Offset, end: Offset) -> Result<Searched, Error> {
         let most = usize::try_from(end.since(from)).unwrap_or(usize::MAX).min(READ_RECORDS);
-        let batch = log.salvage(from, most, READ_BYTES)?;
+        // A message behind an open transaction may have to be kept too.
+        let batch = log.unscreened().salvage(from, most, READ_BYTES)?;
         log.uncache(from..batch.next);
         let delayed = batch.records.iter().find_map(|record| {
             let due = self.due(&record.headers).filter(|&due| self.keeps(due))?;

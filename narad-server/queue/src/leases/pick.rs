@@ -88,7 +88,7 @@ impl Queues {
         let leased = queue.with(|state| {
             let log = state.cell(partition)?.log.clone()?;
             state.jump(partition, log.oldest_offset());
-            let end = log.high_watermark();
+            let end = log.stable_offset();
             state.change(partition, |queue| {
                 queue.recall(self.shared.clocks());
                 let mut leases = Vec::new();

@@ -41,7 +41,7 @@ pub async fn seek(
     if is_dry_run && topic.group.is_default() && !has_default_group(queues, &topic.spec).await {
         let log = shared.store.log_async(&topic.spec, partition).await?;
         let from = log.oldest_offset();
-        let to = to.min(log.high_watermark()).max(from);
+        let to = to.min(log.stable_offset()).max(from);
         return Ok(Sought { partition, from, to, skipped: to.since(from), repeated: 0, leases: 0 });
     }
     let (queue, _) = queues.opened(topic, partition).await?;
@@ -50,7 +50,7 @@ pub async fn seek(
         let log = state.cell(partition)?.log.as_ref()?;
         let oldest = log.oldest_offset();
         let end = log.high_watermark();
-        let to = to.min(end).max(oldest);
+        let to = to.min(log.stable_offset()).min(end).max(oldest);
         let before = state.queue(partition)?;
         let kept = before.unsettled_from(to, end);
         let sought = Sought {
