@@ -37,6 +37,11 @@ class Target:
     mechanism: str = "PLAIN"
 
 
+def listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 class Broker(brokers.Broker):
     """With `security`, it needs a login, and speaks Kafka's protocol over TLS."""
 
@@ -54,11 +59,7 @@ class Broker(brokers.Broker):
         """Starts the broker, and waits until it is ready."""
         self.start()
         self.wait_until_ready()
-        wait_until("the broker listens for Kafka's clients", self.listens)
-
-    def listens(self) -> bool:
-        socket.create_connection(("127.0.0.1", self.kafka_port)).close()
-        return True
+        wait_until("the broker listens for Kafka's clients", lambda: listens(self.kafka_port))
 
     def v1(self, method: str, path: str, body: object = None) -> Any:
         return brokers.request(self.port, method, f"/v1/{path}", body)
@@ -70,10 +71,11 @@ class Broker(brokers.Broker):
 
 
 @contextlib.contextmanager
-def running(narad: str, *, security: bool = False) -> Iterator[Broker]:
+def running(narad: str, *, security: bool = False, env: dict[str, str] | None = None) -> Iterator[Broker]:
     """Gives a broker that is ready. In the end it kills the broker and removes its files. A panic in its log is a failure."""
     with tempfile.TemporaryDirectory(prefix="narad-kafka-") as root:
         broker = Broker(pathlib.Path(root), narad, security=security)
+        broker.env |= env or {}
         try:
             broker.begin()
             yield broker

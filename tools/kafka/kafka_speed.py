@@ -1,31 +1,59 @@
-"""Measures the Kafka front end against the mock cluster of librdkafka, and against `/v1`. `bash tools/figures kafka` runs it."""
+"""Measures the Kafka front end in turns with other brokers, and prints rows of Markdown. `bash tools/figures kafka apache` runs it.
+
+The job `own` compares with the mock cluster of librdkafka, and with `/v1`. All others compare with Apache Kafka's defaults, which sync
+nothing. For those, both brokers start once, and the first turn of each row only warms them up.
+"""
 
 import argparse
 import collections
 import contextlib
 import os
 import pathlib
+import signal
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
 
-from kafka_broker import Broker, require, running
+import kafka_speed_peer as peer
+import tool_installs
+from kafka_apache import apache_kafka
+from kafka_broker import Broker, free_port, require, running
 from kafka_delay import kafka_delay, v1_delay
-from kafka_speed_jobs import PARTITIONS, RECORDS, V1, VALUE, Kafka
+from kafka_speed_jobs import (
+    PARTITIONS,
+    RECORDS,
+    V1,
+    VALUE,
+    Figures,
+    Kafka,
+    processor_seconds,
+)
+from kafka_wire import descriptions
 
 KCAT_RECORDS = 1_000_000
-# What a row says, the form of its results, its measurement, and the one that it is compared with.
-ROWS = [
-    ("`kcat -P`, records a second, against the mock cluster", "{:,.0f}", "kcat", "mock"),
-    ("the same with keys and 60 partitions, against 6 without", "{:,.0f}", "keys", "kcat"),
-    ("produce in batches of 1,000, µs of CPU, against `/v1`", "{:.2f}", "Kafka produce", "V1 produce"),
-    ("fetch from the start", "{:.2f}", "Kafka fetch", "V1 fetch"),
-    ("share fetch and accept, 100 at a time", "{:.2f}", "Kafka lease", "V1 lease"),
-    ("from a produce to a waiting consumer, median in ms", "{:.2f}", "kafka_delay", "v1_delay"),
-]
+AGAINST_APACHE = ["kcat", "spread", "slow-disk", "perf", "latency", "rebalance", "transactions"]
+# The heap and the collector that Kafka's own scripts choose.
+KAFKA_JVM = ["-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-XX:MaxInlineLevel=15"]
+
+
+def compare(rounds: int, ours: Callable[[], Figures], other: Callable[[], Figures], *, warm_ups: int = 0) -> None:
+    """Prints a row for each figure: both medians, and the ratios of the rounds."""
+    results = collections.defaultdict[str, tuple[list[float], list[float]]](lambda: ([], []))
+    for number in range(-warm_ups, rounds):
+        for side in (1, 0) if number % 2 else (0, 1):
+            # No turn pays for the writes of the one before.
+            os.sync()
+            for what, result in (ours, other)[side]().items():
+                results[what][side].extend([result] if number >= 0 else [])
+    for what, both in results.items():
+        ratios = [one / base for one, base in zip(*both, strict=True)]
+        medians = " | ".join(f"{median:,.{0 if median >= 100 else 2}f}" for median in map(statistics.median, both))
+        print(f"| {what} | {medians} | {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f}) |", flush=True)
 
 
 @contextlib.contextmanager
@@ -45,61 +73,125 @@ def kcat_rate(address: str, topic: str, lines: pathlib.Path, *more: str) -> floa
     return KCAT_RECORDS / (time.perf_counter() - begun)
 
 
-def cpu_for_a_record(broker: Broker, job: Callable[[], None]) -> float:
-    """Returns the broker's processor time in µs."""
-    # What `clock_getcpuclockid` returns on Linux.
-    clock = (~broker.child.pid << 3 | 2) if broker.child else -1
-    before = time.clock_gettime(clock)
-    job()
-    return (time.clock_gettime(clock) - before) * 1e6 / RECORDS
+def kcat_to_mock(what: str, lines: pathlib.Path) -> Figures:
+    with mock_cluster("mock") as address:
+        return {what: kcat_rate(address, "mock", lines)}
 
 
-def with_kcat(narad: str, inputs: pathlib.Path, name: str) -> dict[str, float]:
-    if name == "mock":
-        with mock_cluster(name) as address:
-            return {name: kcat_rate(address, name, inputs / "kcat")}
-    partitions, more = (10 * PARTITIONS, ["-K", ":"]) if name == "keys" else (PARTITIONS, [])
+def kcat_to_narad(what: str, lines: pathlib.Path, narad: str, partitions: int, *more: str) -> Figures:
     with running(narad) as broker:
-        return {name: kcat_rate(broker.target.address, broker.create(name, partitions=partitions), inputs / name, *more)}
+        return {what: kcat_rate(broker.target.address, broker.create("kcat", partitions=partitions), lines, *more)}
 
 
-def with_client(narad: str, client: type[Kafka] | type[V1]) -> dict[str, float]:
+def with_client(narad: str, client: type[Kafka] | type[V1]) -> Figures:
+    figures = {}
     with running(narad) as broker:
         bulk = client(broker, broker.create("bulk", partitions=PARTITIONS))
-        results = {job.__name__: cpu_for_a_record(broker, job) for job in (bulk.produce, bulk.fetch, bulk.lease)}
-    return {f"{client.__name__} {job}": result for job, result in results.items()}
+        for what, job in [
+            ("produce in batches of 1,000, µs of CPU, against `/v1`", bulk.produce),
+            ("fetch from the start", bulk.fetch),
+            ("share fetch and accept, 100 at a time", bulk.lease),
+        ]:
+            before = processor_seconds(broker)
+            job()
+            figures[what] = (processor_seconds(broker) - before) * 1e6 / RECORDS
+    return figures
 
 
-def waiting(narad: str, delay: Callable[[Broker, str], float]) -> dict[str, float]:
+def waiting(narad: str, delay: Callable[[Broker, str], float]) -> Figures:
     with running(narad) as broker:
-        return {delay.__name__: delay(broker, broker.create("single", partitions=PARTITIONS)) * 1000}
+        return {"from a produce to a waiting consumer, median in ms": delay(broker, broker.create("single", partitions=PARTITIONS)) * 1000}
+
+
+def own(narad: str, rounds: int, inputs: pathlib.Path) -> None:
+    plain, keys = inputs / "plain", inputs / "keys"
+    plain.write_bytes((VALUE + b"\n") * KCAT_RECORDS)
+    keys.write_bytes(b"".join(b"%d:%s\n" % (number, VALUE) for number in range(KCAT_RECORDS)))
+    what = "`kcat -P`, records a second, against the mock cluster"
+    compare(rounds, partial(kcat_to_narad, what, plain, narad, PARTITIONS), partial(kcat_to_mock, what, plain))
+    what = "the same with keys and 60 partitions, against 6 without"
+    compare(rounds, partial(kcat_to_narad, what, keys, narad, 10 * PARTITIONS, "-K", ":"), partial(kcat_to_narad, what, plain, narad, PARTITIONS))
+    compare(rounds, partial(with_client, narad, Kafka), partial(with_client, narad, V1))
+    compare(rounds, partial(waiting, narad, kafka_delay), partial(waiting, narad, v1_delay))
+
+
+def against_apache(options: argparse.Namespace, jobs: set[str], inputs: pathlib.Path) -> None:
+    installed = tool_installs.mirror(options.home)
+    messages = descriptions(tool_installs.jars(options.home))
+    # In place of the flags for short runs.
+    jvm = ["java", "-XX:-UsePerfData", *installed.command[len(tool_installs.JVM) :]]
+    port = free_port()
+    seconds = 2 * options.scale
+    # Java's compiler needs several seconds for the path of a request, also for a short run.
+    warm_up = min(8, 10 * seconds)
+
+    def scaled(count: int) -> int:
+        return max(1, round(count * options.scale))
+
+    with (
+        running(options.narad) as broker,
+        apache_kafka(broker, tool_installs.Installed(installed.version, [*jvm, *KAFKA_JVM]), port, {}) as process,
+        subprocess.Popen([*jvm, "-Xmx1G", "Speed"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as java,
+    ):
+        narad = peer.Side(broker, broker.kafka_port, messages)
+        kafka = peer.Side(process, port, messages)
+
+        def rows(job: Callable[..., Figures], *arguments: Any, ours: peer.Side = narad) -> None:
+            compare(options.rounds, partial(job, ours, *arguments), partial(job, kafka, *arguments), warm_ups=1)
+
+        if "kcat" in jobs:
+            peer.write_lines(inputs / "lines", scaled(2_000_000), options.lines)
+            for codec in ("none", "zstd"):
+                rows(peer.kcat, inputs / "lines", scaled(2_000_000), codec)
+            rows(peer.memory, "after kcat")
+        if "spread" in jobs:
+            peer.spread(kafka, 12, warm_up, "local")
+            for partitions in (1, 12, 120):
+                rows(peer.spread, partitions, seconds, "local")
+            rows(peer.memory, "after spread")
+        if "slow-disk" in jobs:
+            # The library only delays syncs, so it would change nothing for Kafka.
+            with running(options.narad, env={"LD_PRELOAD": options.slow_disk}) as slow:
+                rows(peer.spread, 120, seconds, "slow", ours=peer.Side(slow, slow.kafka_port, messages))
+        for size, records, singles in [(256, 1_000_000, 2000), (100 * 1024, 3000, 500)]:
+            if "perf" in jobs:
+                rows(peer.perf_tests, java, size, scaled(records))
+            if "latency" in jobs:
+                rows(peer.latency, java, size, scaled(singles))
+        if "rebalance" in jobs:
+            rows(peer.rebalance, 200)
+        if "transactions" in jobs:
+            peer.transactions(kafka, java, 8, warm_up, "")
+            for producers in (1, 8):
+                rows(peer.transactions, java, producers, seconds, "does not sync")
+            peer.begin_to_sync(kafka)
+            for producers in (1, 8):
+                rows(peer.transactions, java, producers, seconds, "syncs")
+        rows(peer.memory, "in the end")
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("narad", type=os.path.abspath, help="the program")
+    parser.add_argument("jobs", nargs="+", choices=["own", "apache", *AGAINST_APACHE], help="`apache` stands for all after it")
     parser.add_argument("--rounds", type=int, default=9)
-    options = parser.parse_args()
+    parser.add_argument("--scale", type=float, default=1, help="multiplies the records and seconds of the jobs against Apache Kafka")
+    parser.add_argument("--lines", type=pathlib.Path, help="a file of lines that the job `kcat` sends, in place of made-up orders")
+    parser.add_argument("--slow-disk", type=os.path.abspath, help="the library built from tools/slow_disk.c, for the job of this name")
+    parser.add_argument("--home", type=lambda path: pathlib.Path(path).resolve(), default="target/kafka-tools", help="where Kafka is installed")
+    options = parser.parse_intermixed_args()
+    jobs = set(options.jobs) | set(AGAINST_APACHE if "apache" in options.jobs else [])
+    if "slow-disk" in jobs and not os.path.isfile(options.slow_disk or ""):
+        parser.error("the job slow-disk needs the file --slow-disk")
 
-    results = collections.defaultdict[str, list[float]](list)
-    with tempfile.TemporaryDirectory(prefix="narad-kafka-") as directory:
-        inputs = pathlib.Path(directory)
-        (inputs / "kcat").write_bytes((VALUE + b"\n") * KCAT_RECORDS)
-        (inputs / "keys").write_bytes(b"".join(b"%d:%s\n" % (number, VALUE) for number in range(KCAT_RECORDS)))
-        os.sync()
-        for number in range(options.rounds):
-            order = -1 if number % 2 else 1
-            turns = [with_kcat(options.narad, inputs, name) for name in ["mock", "kcat", "keys"][::order]]
-            turns += [with_client(options.narad, client) for client in (Kafka, V1)[::order]]
-            turns += [waiting(options.narad, delay) for delay in (kafka_delay, v1_delay)[::order]]
-            for name, result in (pair for turn in turns for pair in turn.items()):
-                results[name].append(result)
-
+    # The brokers are then still ended.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     print("| what | result | compared with | ratio (lowest to highest) |\n| --- | --- | --- | --- |")
-    for what, form, ours, other in ROWS:
-        ratios = [one / base for one, base in zip(results[ours], results[other], strict=True)]
-        medians = " | ".join(form.format(statistics.median(results[name])) for name in (ours, other))
-        print(f"| {what} | {medians} | {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f}) |")
+    with tempfile.TemporaryDirectory(prefix="narad-kafka-") as directory:
+        if "own" in jobs:
+            own(options.narad, options.rounds, pathlib.Path(directory))
+        if jobs != {"own"}:
+            against_apache(options, jobs, pathlib.Path(directory))
 
 
 if __name__ == "__main__":

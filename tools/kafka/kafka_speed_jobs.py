@@ -4,9 +4,10 @@ import contextlib
 import http.client
 import json
 import struct
+import time
 
 import confluent_kafka  # type: ignore[import-not-found]
-from kafka_broker import PATIENCE, Broker, require
+from kafka_broker import PATIENCE, Broker, Process, require
 from kafka_clients import librdkafka, messages_of
 from kafka_shares import commit, configure, share_consumer
 
@@ -18,6 +19,13 @@ LEASES = 100
 BINARY = "application/vnd.narad.batch"
 # The start of a binary list, and of each of its messages.
 LIST_HEAD, PLACE = struct.Struct(">4sIqB"), struct.Struct(">IQqII")
+# The results of one turn, by what they say.
+Figures = dict[str, float]
+
+
+def processor_seconds(process: Process) -> float:
+    # What `clock_getcpuclockid` returns on Linux.
+    return time.clock_gettime((~process.child.pid << 3 | 2) if process.child else -1)
 
 
 class Kafka:

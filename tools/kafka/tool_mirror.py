@@ -2,9 +2,10 @@
 
 import pathlib
 
+from kafka_apache import SMALL, apache_kafka
 from kafka_broker import Broker, free_port
 from tool_installs import Installed
-from tool_steps import output_of, properties, started
+from tool_steps import properties, started
 
 GUIDE = pathlib.Path(__file__).resolve().parent.parent.parent / "docs/use/kafka.md"
 # The old Kafka has one node, and the check must not wait ten minutes for a change of a setting.
@@ -15,21 +16,6 @@ FOR_THE_CHECK = {
 }
 
 
-def settings_of_kafka(address: str) -> dict[str, str]:
-    controller = f"127.0.0.1:{free_port()}"
-    return {
-        "process.roles": "broker,controller",
-        "node.id": "1",
-        "listeners": f"PLAINTEXT://{address},CONTROLLER://{controller}",
-        "controller.listener.names": "CONTROLLER",
-        "controller.quorum.voters": f"1@{controller}",
-        "log.dirs": "../kafka-data",
-        "log.cleaner.dedupe.buffer.size": "2097152",
-        "offsets.topic.num.partitions": "1",
-        "offsets.topic.replication.factor": "1",
-    }
-
-
 def settings_of_guide() -> dict[str, str]:
     lines = GUIDE.read_text().partition("```properties\n")[2].partition("```")[0].splitlines()
     return {key: value for key, _, value in (line.partition(" = ") for line in lines)}
@@ -37,13 +23,12 @@ def settings_of_guide() -> dict[str, str]:
 
 def mirror(broker: Broker, installed: Installed) -> None:
     """MirrorMaker 2 brings records, partitions, settings, a later change of them, and a group's offsets from a real Kafka."""
-    old, new = f"127.0.0.1:{free_port()}", broker.target.address
-    of_kafka = properties(broker, "kafka", settings_of_kafka(old))
+    port = free_port()
+    old, new = f"127.0.0.1:{port}", broker.target.address
     addresses = {"old.bootstrap.servers": old, "new.bootstrap.servers": new}
     of_mirror = properties(broker, "mirror", settings_of_guide() | addresses | FOR_THE_CHECK)
-    output_of(broker, "format", installed, "kafka.tools.StorageTool", "format", "--cluster-id", "b2xkLWthZmthLWNsdXN0ZQ", "--config", of_kafka)
 
-    with started(broker, "kafka", installed, "kafka.Kafka", of_kafka), started(broker, "move", installed, "Move", old, new) as move:
+    with apache_kafka(broker, installed, port, SMALL), started(broker, "move", installed, "Move", old, new) as move:
         move.wait_until("the old Kafka has its topics", (move.dir / "ready").exists)
         with started(broker, "mirror", installed, "org.apache.kafka.connect.mirror.MirrorMaker", of_mirror):
             move.wait_until("all has arrived", lambda: move.status() == 0)
