@@ -59,7 +59,11 @@ async fn topics_of(
     };
     let mut topics = Vec::new();
     for (name, partitions) in wanted {
-        let found = positions(context, &group, &name).await;
+        let found = match positions(context, &group, &name).await {
+            // No partition could carry the error, and the group would seem to have no lag.
+            Err(fault) if partitions.is_none() => return Err(reasons.limit(&fault)),
+            found => found,
+        };
         let description = found.as_ref().ok().and_then(Option::as_ref);
         let reports = description.map_or(&[][..], |description| &description.partitions);
         let indexes =

@@ -14,6 +14,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{Action, Offset, PartitionId};
+use narad_core::internal::testkit::{CallKind, Failure, Fault};
 
 use super::reader::{ACCEPT, Reader, append, consume_in_v1, heartbeat, join};
 use crate::rig::{Bed, Client, name, text, until};
@@ -134,6 +135,25 @@ async fn ka_66_the_offsets_show_the_first_unsettled_record_and_the_lag() {
 
     assert_eq!(offsets(1, None).await, [(0, 2, 3), (0, 0, 0)]);
     assert_eq!(offsets(0, Some(&["t", "unread", "missing"])).await, [(0, 2, -1), (0, -1, -1), (0, -1, -1)]);
+}
+
+#[tokio::test]
+async fn ka_66_offsets_that_cannot_be_read_are_an_error_also_if_no_topic_is_named() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    append(&bed, "t", 0, &["v"]).await;
+    reader.wait().await;
+    let disk = bed.disk.clone();
+    let unreadable = Fault::fail(CallKind::Read, Failure::Io).named("consumer.details*").onwards();
+    let bed = bed.restart_after(|| _ = disk.inject(unreadable)).await;
+    let group =
+        DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text("g"))).with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+
+    let answer = bed.client().await.call(1, request).await;
+
+    assert_ne!(answer.groups[0].error_code, 0, "{answer:?}");
 }
 
 #[tokio::test]
