@@ -7,13 +7,12 @@ use kafka_protocol::messages::FetchResponse;
 use narad_broker::{Compressed, Offset};
 
 use crate::{
+    admin::RecordRules,
     batch::{Compression, batches},
     context::Context,
     partitions::short_name,
 };
 
-/// Where a topic's table has its `compression.type`.
-const TYPE: &str = "kafka.compression.type";
 /// The first version whose clients may get zstd.
 const KNOWS_ZSTD: i16 = 10;
 /// How the names of the libraries begin that bring all codecs along. For others, these are separate packages.
@@ -49,8 +48,7 @@ pub(super) async fn compress(context: &Context, response: &mut FetchResponse, ma
         };
         for (partition, marks) in answered.partitions.iter_mut().zip(marks.by_ref()) {
             let Some((topic, plain)) = topic.as_ref().zip(partition.records.as_mut()) else { continue };
-            let of_topic =
-                topic.table.get(TYPE).filter(|name| *name != "producer").map(|name| Compression::named(name));
+            let of_topic = RecordRules::of(topic).compression;
             let wanted = |last| of_topic.unwrap_or_else(|| of_producer(&marks, last));
             if wanted(Offset::MAX).is_none() {
                 continue;

@@ -10,6 +10,7 @@ pub(super) const TOMBSTONE_LIFE: &str = "delete.retention.ms";
 pub(super) const MIN_LAG: &str = "min.compaction.lag.ms";
 pub(super) const MAX_LAG: &str = "max.compaction.lag.ms";
 pub(super) const MAX_BYTES: &str = "max.message.bytes";
+pub(super) const COMPRESSION: &str = "compression.type";
 pub(super) const TIME_TYPE: &str = "message.timestamp.type";
 pub(super) const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
 pub(super) const MAX_BEHIND: &str = "message.timestamp.before.max.ms";
@@ -61,7 +62,7 @@ pub(super) static KEYS: &[Key] = &[
     key("compression.gzip.level", "-1", Kind::Int, Takes::Between(-1, 9)),
     key("compression.lz4.level", "9", Kind::Int, Takes::Between(1, 17)),
     key(
-        "compression.type",
+        COMPRESSION,
         "producer",
         Kind::String,
         Takes::Words(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
