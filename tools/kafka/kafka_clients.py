@@ -129,7 +129,9 @@ class KafkaPython(Client):
         consumer = KafkaConsumer(topic, **pure_python(self.target), group_id=group, auto_offset_reset="earliest")
         with contextlib.closing(consumer):
             for _ in while_waiting(f"{self.name} has read {count} records"):
-                records += [decoded(one.key, one.value, one.headers) for batch in consumer.poll(500).values() for one in batch]
+                # If a poll ends during a join that new metadata has caused, kafka-python drops that assignment and never joins again.
+                polled = consumer.poll(PATIENCE * 1000)
+                records += [decoded(one.key, one.value, one.headers) for batch in polled.values() for one in batch]
                 if len(records) >= count:
                     break
             consumer.commit()
