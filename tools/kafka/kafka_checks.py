@@ -16,10 +16,11 @@ from kafka_kills import kills
 from kafka_members import restarts, upgrades
 from kafka_python_suite import suite
 from kafka_shares import acknowledgements, shares
-from kafka_streams import exchange, logins, protocols, rebalances, transactions
+from kafka_streams import exchange, logins, protocols, rebalances
+from once_checks import transactions
 
 # The slowest come first.
-ALL: list[Callable[..., Any]] = [kills, upgrades, exchange, suite, rebalances, restarts, logins, shares, acknowledgements, protocols, transactions]
+ALL: list[Callable[..., Any]] = [kills, upgrades, exchange, suite, transactions, rebalances, restarts, logins, shares, acknowledgements, protocols]
 CHECKS = {check.__name__: check for check in ALL}
 
 

@@ -127,17 +127,6 @@ def protocols(broker: Broker) -> None:
     require((first["payload"], first["key"], first["headers"]) == ("by kafka", "k", {HEADER: "confluent"}), f"/v1 shows it whole: {first}")
 
 
-def transactions(broker: Broker) -> None:
-    """A transactional producer fails at once, and says why."""
-    producer = confluent_kafka.Producer({**librdkafka(broker.target), "transactional.id": "payments", "log.queue": True})
-    try:
-        producer.init_transactions(PATIENCE)
-    except confluent_kafka.KafkaException as refusal:
-        require("Narad has no transactions" in str(refusal), f"the error names the cause: {refusal}")
-    else:
-        raise Failure("a transactional producer has started")
-
-
 def logins(broker: Broker) -> None:
     """Each client writes and reads with a password over TLS, by PLAIN and SCRAM. A wrong password and a missing grant are refused."""
     broker.admin("user", "add", "reader", "--grant=consume:*")

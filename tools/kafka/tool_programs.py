@@ -17,7 +17,7 @@ def succeeds(broker: Broker, installed: Installed) -> None:
 
 
 def java(broker: Broker, installed: Installed) -> None:
-    """Java's producer, admin client and three kinds of group go through a restart, and read a compacted topic. Transactions are refused."""
+    """Java's producer, admin client and three kinds of group go through a restart, and read a compacted topic."""
     succeeds(broker, installed)
 
 

@@ -4,7 +4,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.Callable;
 
-/** What the steps of {@link Clients} share. */
+/** What the programs of this folder share. */
 final class Checks {
     private static final Duration TIMEOUT = Duration.ofSeconds(120);
 
@@ -15,6 +15,14 @@ final class Checks {
         var all = new HashMap<>(more);
         all.put("bootstrap.servers", address);
         return all;
+    }
+
+    /** Ends the program when any thread fails. The threads of the clients would keep it running. */
+    static void haltAtFailure() {
+        Thread.setDefaultUncaughtExceptionHandler((thread, failure) -> {
+            failure.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        });
     }
 
     static void same(Object expected, Object seen, String what) {

@@ -11,7 +11,6 @@ import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.GroupType;
-import org.apache.kafka.common.errors.TransactionalIdAuthorizationException;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /** Uses a broker through Java's client, and fails at a wrong answer. The argument is the broker's address. `tool_programs.py` runs it. */
@@ -20,10 +19,7 @@ final class Clients {
 
     public static void main(String[] arguments) throws Exception {
         Checks.address = arguments[0];
-        Thread.setDefaultUncaughtExceptionHandler((thread, failure) -> {
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        });
+        Checks.haltAtFailure();
         try (var admin = Admin.create(Checks.settings(Map.of())); var producer = producer(Map.of())) {
             var topic = new NewTopic(TOPIC, Optional.of(3), Optional.empty()).configs(Map.of("cleanup.policy", "compact"));
             admin.createTopics(List.of(topic)).all().get();
@@ -67,7 +63,6 @@ final class Clients {
             Administration.changesGroups(admin, early);
             Administration.changesTopics(admin, producer);
         }
-        transactionsAreRefused();
     }
 
     private static KafkaProducer<String, String> producer(Map<String, Object> more) {
@@ -91,17 +86,6 @@ final class Clients {
         }
         for (var answer : answers) {
             answer.get();
-        }
-    }
-
-    private static void transactionsAreRefused() {
-        try (var producer = producer(Map.of("transactional.id", "payments"))) {
-            var refusal = Checks.refusal(() -> {
-                producer.initTransactions();
-                return null;
-            }, "a transaction");
-            System.out.println("a transaction gets " + refusal);
-            Checks.same(TransactionalIdAuthorizationException.class, refusal.getClass(), "the refusal of a transaction");
         }
     }
 }

@@ -1,0 +1,67 @@
+"""The transactional programs, and how each is installed. `target` is the folder that has `kafka` and `kafka-tools`."""
+
+import dataclasses
+import os
+import pathlib
+import subprocess
+from collections.abc import Callable
+
+import tool_installs
+from tool_installs import PROGRAMS, Missing, need
+
+
+@dataclasses.dataclass(frozen=True)
+class Program:
+    name: str
+    command: list[str]
+    env: dict[str, str] = dataclasses.field(default_factory=dict)
+    # It counts words, instead of copying lines.
+    counts: bool = False
+    # Its client does not repeat each request of a transaction. So it may end when a broker fails, and is then started again.
+    gives_up: bool = False
+
+
+def python(target: pathlib.Path, program: str) -> list[str]:
+    interpreter = target / "kafka/python/bin/python"
+    need(str(interpreter))
+    return [str(interpreter), "-u", str(PROGRAMS / program)]
+
+
+def confluent(target: pathlib.Path) -> Program:
+    return Program("confluent", python(target, "loop_confluent.py"))
+
+
+def aiokafka(target: pathlib.Path) -> Program:
+    return Program("aiokafka", python(target, "loop_aiokafka.py"))
+
+
+def kafkajs(target: pathlib.Path) -> Program:
+    modules = target / "kafka/node_modules"
+    need("node")
+    if not (modules / "kafkajs").exists():
+        raise Missing("npm has not installed kafkajs")
+    return Program("kafkajs", ["node", str(PROGRAMS / "loop_kafkajs.cjs")], {"NODE_PATH": str(modules)}, gives_up=True)
+
+
+def franz(target: pathlib.Path) -> Program:
+    need("go")
+    home = target / "kafka-tools/franz"
+    env = {**os.environ, "GOMODCACHE": str(home / "modules"), "GOCACHE": str(home / "cache"), "GOFLAGS": "-modcacherw -buildvcs=false"}
+    if subprocess.run(["go", "mod", "download"], cwd=PROGRAMS / "franz", env=env, check=False).returncode:
+        raise Missing("Go cannot download franz-go")
+    # An error here is ours, and no reason to skip.
+    subprocess.run(["go", "build", "-o", home / "loop"], cwd=PROGRAMS / "franz", env=env, check=True)
+    return Program("franz", [str(home / "loop")])
+
+
+def java(target: pathlib.Path) -> Program:
+    return Program("java", [*tool_installs.mirror(target / "kafka-tools").command, "Loop"])
+
+
+def streams(target: pathlib.Path) -> Program:
+    # RocksDB unpacks its library into the temporary folder, and a killed program leaves it there.
+    jvm, *options = tool_installs.mirror(target / "kafka-tools").command
+    return Program("streams", [jvm, "-Djava.io.tmpdir=.", *options, "WordCount"], counts=True)
+
+
+ALL: dict[str, Callable[[pathlib.Path], Program]] = {one.__name__: one for one in (java, streams, confluent, franz, aiokafka, kafkajs)}
