@@ -23,7 +23,7 @@ pub use self::{
     linked::{damaged_in_backup, damaged_segments},
     manifest::{FileRecord, Manifest},
     report::{BackupReport, BackupState},
-    restore::{Restored, UNFINISHED, restore, restore_until},
+    restore::{Restored, UNFINISHED, restore, restore_until, restores},
     side_by_side::copy_side_by_side,
     target::{BackupDir, is_full_path, is_inside},
     topic_record::TopicRecord,

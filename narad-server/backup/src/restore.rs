@@ -20,6 +20,22 @@ const SYNC_AFTER: u64 = 8 << 20;
 /// The file that a data directory in a bucket has while it is restored.
 pub const UNFINISHED: &str = "RESTORE-UNFINISHED";
 
+/// The folder of the metadata. A backup adds an empty file to it, whose name begins with [`GENERATION`].
+pub(crate) const META: &str = "meta";
+pub(crate) const GENERATION: &str = "from-backup-";
+
+/// Returns through how many backups the data directory `root` has come.
+///
+/// # Errors
+/// Its folder `meta` cannot be listed.
+pub fn restores(disk: &dyn Disk, root: &Path) -> io::Result<u64> {
+    Ok(newest_generation(disk.list(&root.join(META))?.iter().map(|entry| Path::new(&entry.name))))
+}
+
+pub(crate) fn newest_generation<'a>(names: impl Iterator<Item = &'a Path>) -> u64 {
+    names.filter_map(|name| name.to_str()?.strip_prefix(GENERATION)?.parse().ok()).max().unwrap_or(0)
+}
+
 /// What was copied out of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Restored {

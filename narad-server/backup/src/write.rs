@@ -15,7 +15,10 @@ use narad_core::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::{BackupDir, DATA, FileRecord, MANIFEST, Manifest, copy_side_by_side};
+use crate::{
+    BackupDir, DATA, FileRecord, MANIFEST, Manifest, copy_side_by_side,
+    restore::{GENERATION, META, newest_generation},
+};
 
 /// The file with the tables of a shard's coordinators.
 pub const TABLES: &str = "coordinators/tables";
@@ -113,6 +116,12 @@ pub fn write_part(
     let has = |path: &str| changing.iter().any(|file| file.path() == Path::new(path));
     if has(TABLES) && !has(FROM_BACKUP) {
         part.files.push(writer.empty_file(Path::new(FROM_BACKUP)).map_err(named(Path::new(FROM_BACKUP)))?);
+    }
+    let names = snapshot.files().iter().filter_map(|file| file.path().strip_prefix(META).ok());
+    if names.clone().next().is_some() {
+        let path =
+            Path::new(META).join(format!("{GENERATION}{}", newest_generation(names).saturating_add(1)));
+        part.files.push(writer.empty_file(&path).map_err(named(&path))?);
     }
     drop(snapshot);
     if *can_link {

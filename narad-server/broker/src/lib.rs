@@ -71,8 +71,9 @@ pub use self::{
     },
     shard::{
         Appended, Attendance, Compressed, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey,
-        MessageCount, Once, PartitionReport, PartitionRun, PartitionStatus, Place, Position,
-        RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run, Seek, SeekTo, Sequence, check_plugins,
+        MessageCount, Once, OpenTransaction, Outcome, PartitionReport, PartitionRun, PartitionStatus, Place,
+        Position, ProducerState, RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run, Seek, SeekTo,
+        Sequence, Transaction, check_plugins,
     },
     topics::{Child, ChildOf, ConsumerGroup, Description, MAX_SCHEMA_VERSIONS, NewTopic, Page, TopicEdit},
     users::{NewToken, NewUser},

@@ -119,7 +119,10 @@ async fn cp_48_a_replay_says_that_compaction_has_removed_an_offset() {
     assert_eq!(narad.post("/v1/topics/t/compact", "").await.is(200).json()["removed_messages"], 2);
 
     let read = async |query: &str| narad.get(&format!("/v1/topics/t/consume?partition=0&{query}")).await;
-    assert_eq!(read("offset=0").await.error(410), "offset 0 was removed by compaction; go on at 2");
+    assert_eq!(
+        read("offset=0").await.error(410),
+        "offset 0 was removed by compaction, or by a transaction; go on at 2"
+    );
     let run = read("offset=0&max=5").await.json();
     assert_eq!(
         json!([run["messages"][0]["offset"], run["next_offset"], run["compacted"]]),

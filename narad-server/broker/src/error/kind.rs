@@ -75,6 +75,8 @@ impl BrokerError {
             | Self::WrongOffset { .. }
             | Self::OutOfSequence { .. }
             | Self::OldEpoch { .. }
+            | Self::TransactionEnded
+            | Self::TooManyRanges
             | Self::ClusterRefuses(_)
             | Self::InBucket(_) => ErrorKind::Conflict,
             Self::KeyReused(_) => ErrorKind::Mismatch,

@@ -255,6 +255,14 @@ pub enum BrokerError {
         /// The highest epoch of the producer.
         current: u16,
     },
+    /// The batch's transaction has ended in this partition, or its producer has another one open. Nothing was kept.
+    #[error("the batch does not belong to an open transaction of its producer")]
+    TransactionEnded,
+    /// Other records lie between 10,000 batches of the transaction in this partition. Nothing was kept. End it.
+    #[error(
+        "the transaction has 10000 separate ranges of offsets in the partition: commit more often, or send larger batches"
+    )]
+    TooManyRanges,
     /// Retention or a trim has deleted the record.
     #[error("offset {offset} is no longer kept; the oldest is {oldest}")]
     Expired {
@@ -263,8 +271,8 @@ pub enum BrokerError {
         /// The oldest offset that is kept.
         oldest: Offset,
     },
-    /// Compaction has removed the record, because a later one has replaced it.
-    #[error("offset {offset} was removed by compaction; go on at {next}")]
+    /// Compaction has removed the record, or the offset is that of an aborted record or of the end of a transaction.
+    #[error("offset {offset} was removed by compaction, or by a transaction; go on at {next}")]
     Removed {
         /// The requested offset.
         offset: Offset,

@@ -2,7 +2,7 @@
 //!
 //! Such a reader has only an offset, so it cannot come back to a message. A read therefore ends before one that is not due.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     StreamExt,
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Compressed, Created, CreatedAt, News, PartitionRun, Shard},
+    shard::{Bounds, Compressed, Created, CreatedAt, News, PartitionRun, Passes, Shard},
     topics::TopicEntry,
 };
 
@@ -47,12 +47,19 @@ pub struct ReadFrom<'a> {
     pub max_bytes: usize,
     /// True to pass over damaged records before the first readable one. Otherwise they are the error `Unreadable`.
     pub skips_damage: bool,
+    /// True to get the records of open and aborted transactions too, up to the high watermark.
+    pub uncommitted: bool,
 }
 
 impl<'a> ReadFrom<'a> {
     /// Reads as much from `from` on as the [`ReadLimits`] allow.
     pub fn new(topic: &'a str, partition: PartitionId, from: Offset) -> Self {
-        Self { topic, partition, from, max_bytes: usize::MAX, skips_damage: false }
+        Self { topic, partition, from, max_bytes: usize::MAX, skips_damage: false, uncommitted: false }
+    }
+
+    /// Returns the offset up to which this reader gets records.
+    fn end_of(&self, run: &PartitionRun) -> Offset {
+        if self.uncommitted { run.high_watermark } else { run.stable }
     }
 }
 
@@ -178,12 +185,12 @@ impl Messages {
         match self.watch(entry, one.rest.partition).await {
             Ok((kept, start, news)) => {
                 // A reader passes the gap of an accepted loss, as it passes what compaction has removed.
-                if run.records.is_empty() && kept.start == start {
+                if run.records.is_empty() && kept.oldest == start {
                     run.next = run.next.max(start);
                 }
-                run.oldest = kept.start;
-                run.high_watermark = kept.end;
-                run.is_out_of_range = run.records.is_empty() && !(kept.start..=kept.end).contains(&run.next);
+                run.set_bounds(kept);
+                run.is_out_of_range =
+                    run.records.is_empty() && !(kept.oldest..=kept.high_watermark).contains(&run.next);
                 Some(news)
             }
             Err(error) => {
@@ -198,7 +205,7 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         partition: PartitionId,
-    ) -> Result<(Range<Offset>, Offset, BoxFuture<'static, News>), BrokerError> {
+    ) -> Result<(Bounds, Offset, BoxFuture<'static, News>), BrokerError> {
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
         let (kept, news) = here.shard.watch(&here.hosted, partition).await?;
         Ok((kept, here.hosted.log_start(partition), news))
@@ -211,12 +218,12 @@ impl Messages {
             return true;
         }
         let is_first = run.next == one.rest.from;
-        let skips_damage = is_first && one.rest.skips_damage;
+        let passes = Passes { damage: is_first && one.rest.skips_damage, screen: one.rest.uncommitted };
         let read = async {
             let here = self.shards.partition_here(&entry.hosted, one.rest.partition).await?;
             let mut more = here
                 .shard
-                .read_now(&here.hosted, one.rest.partition, run.next, room.records, room.bytes, skips_damage)
+                .read_now(&here.hosted, one.rest.partition, run.next, room.records, room.bytes, passes)
                 .await?;
             let pause = keep_due(&here.shard, &mut more);
             Ok::<_, BrokerError>((more, pause))
@@ -237,7 +244,7 @@ impl Messages {
             return true;
         }
         let Some(size) = taken.add(&mut more, room) else { return true };
-        let is_full = size > 0 && more.next < run.high_watermark && one.due_at.is_none();
+        let is_full = size > 0 && more.next < one.rest.end_of(run) && one.due_at.is_none();
         one.rest.max_bytes = one.rest.max_bytes.saturating_sub(size);
         if !run.records.is_empty() {
             run.records.append(&mut more.records);
@@ -252,7 +259,7 @@ impl Messages {
         &self,
         entry: &TopicEntry,
         partition: PartitionId,
-    ) -> Result<Range<Offset>, BrokerError> {
+    ) -> Result<Bounds, BrokerError> {
         let begun = Instant::now();
         let kept = self.watch(entry, partition).await?.0;
         self.shards.confirm_end_here(&entry.hosted, partition, begun).await.map(|()| kept)
@@ -290,7 +297,10 @@ impl Followed<'_> {
     /// Returns true if the last look has shown offsets that are not read yet, and may be due.
     fn has_more(&self) -> bool {
         self.due_at.is_none()
-            && self.found.as_ref().is_ok_and(|(_, run)| !run.is_out_of_range && run.next < run.high_watermark)
+            && self
+                .found
+                .as_ref()
+                .is_ok_and(|(_, run)| !run.is_out_of_range && run.next < self.rest.end_of(run))
     }
 
     fn is_beyond_end(&self) -> bool {
@@ -299,7 +309,7 @@ impl Followed<'_> {
 
     /// Returns how many offsets that are.
     fn unread(&self) -> u64 {
-        self.found.as_ref().map_or(0, |(_, run)| run.high_watermark.since(run.next))
+        self.found.as_ref().map_or(0, |(_, run)| self.rest.end_of(run).since(run.next))
     }
 
     /// Counts and traces the records, and prepares them for a client.

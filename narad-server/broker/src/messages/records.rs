@@ -24,7 +24,7 @@ use crate::{
     BrokerError,
     keys::{Key, Keyed},
     routing::Here,
-    shard::{Appended, Offered, Placed, Sequence, Staged},
+    shard::{Appended, Offered, Placed, Sequence, Staged, Transaction},
     topics::TopicEntry,
 };
 
@@ -67,6 +67,9 @@ pub struct RecordBatch {
     pub records: Vec<NewRecord>,
     /// With a sequence, a repeat of the batch stores nothing, and a batch that is out of order is refused.
     pub sequence: Option<Sequence>,
+    /// Readers get the records once this is [committed](crate::Session::end_transaction). It needs a `sequence` with the
+    /// same producer and epoch.
+    pub transaction: Option<Transaction>,
     /// How long to wait for a rate limit before the batch is refused.
     pub max_throttle: Duration,
     /// The front end's number for the compression in which the batch has come. It changes nothing of the records, and
@@ -77,7 +80,14 @@ pub struct RecordBatch {
 impl RecordBatch {
     /// Creates a batch without a sequence, which does not wait for a rate limit.
     pub fn new(partition: PartitionId, records: Vec<NewRecord>) -> Self {
-        Self { partition, records, sequence: None, max_throttle: Duration::ZERO, compression: None }
+        Self {
+            partition,
+            records,
+            sequence: None,
+            transaction: None,
+            max_throttle: Duration::ZERO,
+            compression: None,
+        }
     }
 }
 
@@ -136,7 +146,15 @@ impl Messages {
         payer: &Payer,
         span: &Span,
     ) -> Result<(Placed, Flow, Duration), BrokerError> {
-        let RecordBatch { partition, records, sequence, max_throttle, compression } = batch;
+        let RecordBatch { partition, records, sequence, transaction, max_throttle, compression } = batch;
+        if let Some(Transaction { producer, epoch, .. }) = transaction
+            && sequence.is_none_or(|sequence| sequence.producer != producer || sequence.epoch != epoch)
+        {
+            return Err(BrokerError::invalid(
+                "transaction",
+                "the batch needs a sequence with its producer and epoch",
+            ));
+        }
         let count = u32::try_from(records.len())
             .ok()
             .filter(|&count| (1..=MAX_BATCH_RECORDS).contains(&(count as usize)));
@@ -182,7 +200,11 @@ impl Messages {
             // The quotas have told only the home shard that these records use its room.
             hosted.use_room(records.as_deref().unwrap_or_default());
         }
-        let placed = shard.offer(hosted, Offered { partition, records, count, sequence }, running)?;
+        let placed = shard.offer(
+            hosted,
+            Offered { partition, records, count, sequence, transaction, outcome: None },
+            running,
+        )?;
         Ok((placed, Flow { partition, count: count.into(), bytes }, throttled))
     }
 

@@ -63,6 +63,7 @@ pub(crate) struct Shards {
     pub(super) asked: Asked,
     /// The id of the metadata, once this process has looked it up.
     pub(super) id: OnceLock<u64>,
+    pub(super) restores: tokio::sync::OnceCell<u64>,
     dead_letters: OnceLock<Arc<dyn DeadLetters>>,
 }
 
@@ -108,6 +109,7 @@ impl Shards {
             endings: DashMap::new(),
             holds: DashSet::new(),
             id: OnceLock::new(),
+            restores: tokio::sync::OnceCell::new(),
             dead_letters: OnceLock::new(),
         });
         shards.common.others.set(Arc::<Self>::downgrade(&shards));

@@ -277,7 +277,7 @@ impl<'a> Consumer<'a> {
     }
 
     /// Waits for up to `wait` until a partition does not end at the offset that `known` has for it. Returns the topic,
-    /// and such partitions with their high watermarks. `None` leaves a partition out, and those beyond the list count as 0.
+    /// and such partitions with their stable offsets. `None` leaves a partition out, and those beyond the list count as 0.
     ///
     /// # Errors
     /// `TooManyInFlight`; `NoTopic`, including when the topic was deleted during the wait; `Unserved`; a partition is away.

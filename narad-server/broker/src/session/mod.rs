@@ -27,6 +27,7 @@ mod seek;
 mod table;
 mod tokens;
 mod topics;
+mod transactions;
 mod users;
 
 pub use self::{

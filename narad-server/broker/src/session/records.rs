@@ -78,7 +78,7 @@ impl Appending {
     /// a power loss, a takeover and a move, and so does its sequence. This waits for as long as the disk hangs.
     ///
     /// # Errors
-    /// `OutOfSequence`; `OldEpoch`; the refusals of [`Appender::begin`]; a failure of the disk or the bucket. After
+    /// `OutOfSequence`; `OldEpoch`; `TransactionEnded`; `TooManyRanges`; the refusals of [`Appender::begin`]; a failure of the disk or the bucket. After
     /// `Unconfirmed` and `InDoubt` the batch may be stored. With a sequence, a repeat is always safe.
     pub async fn stored(mut self) -> Result<Appended, BrokerError> {
         self.answer.stored().await
@@ -97,7 +97,8 @@ impl Session {
 
     /// Reads partitions of any topics by offset, without leases. Returns an outcome for each, in their order. It counts
     /// as one consume in flight, and also shows messages that are acked. It ends before a message that is not due, and
-    /// leaves out those that a redrive has brought back for one group.
+    /// leaves out those that a redrive has brought back for one group. It ends at the stable offset and passes over aborted
+    /// records, unless it reads [`uncommitted`](ReadFrom::uncommitted) ones.
     ///
     /// It waits until it has `min_bytes`, a partition has more than fits, a partition fails or is out of range, the time
     /// is over, or consumes are stopped. Until it returns, its records count against the caller's memory for responses.
@@ -153,9 +154,10 @@ impl Session {
         topic: &'a str,
         partition: PartitionId,
     ) -> BoxFuture<'a, Result<Range<Offset>, BrokerError>> {
-        Box::pin(
-            async move { self.parts.messages.bounds_here(&*self.visible(topic).await?, partition).await },
-        )
+        Box::pin(async move {
+            let bounds = self.parts.messages.bounds_here(&*self.visible(topic).await?, partition).await?;
+            Ok(bounds.oldest..bounds.high_watermark)
+        })
     }
 
     /// Finds a record by its create time. `None` if the partition has no such record.

@@ -68,15 +68,17 @@ impl Shard {
         })
     }
 
-    /// Compacts all messages of a partition that were accepted before. No crash and no takeover undoes that.
+    /// Compacts all messages of a partition that were accepted before. No crash and no takeover undoes that. It waits
+    /// for the transactions that are open.
     pub(crate) async fn compact(
-        &self,
+        self: &Arc<Self>,
         hosted: &Hosted,
         partition: PartitionId,
     ) -> Result<Compacted, BrokerError> {
         hosted.check_here(partition)?;
         hosted.compaction()?;
         self.deliver_old(hosted).await?;
+        self.until_stable(hosted, partition).await?;
         let turn = Arc::clone(&hosted.state.compacting).lock_owned().await;
         let store = self.store.clone();
         let spec = Arc::clone(hosted.spec()?);

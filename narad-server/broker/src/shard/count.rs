@@ -40,7 +40,8 @@ impl Shard {
         partition: PartitionId,
     ) -> Result<MessageCount, BrokerError> {
         hosted.check_here(partition)?;
-        self.count_in(hosted, partition, self.offsets(hosted, partition).await?).await
+        let bounds = self.bounds(hosted, partition).await?;
+        self.count_in(hosted, partition, bounds.oldest..bounds.stable).await
     }
 
     /// Like [`count`](Self::count), for the offsets that the partition has `kept` just now.
@@ -63,10 +64,10 @@ impl Shard {
             let from = counted.offsets.end;
             let read =
                 with_log(self, spec, partition, |log| log.salvage_async(from, STEP_RECORDS, STEP_BYTES));
-            // A partition that cannot be read must still be purged.
-            let Ok(batch) = read.await else { break };
+            // A partition that cannot be read, or has a transaction open, must still be purged.
+            let Some(batch) = read.await.ok().filter(|batch| batch.next > from) else { break };
             counted.messages += batch.records.partition_point(|record| record.offset < kept.end) as u64;
-            counted.offsets.end = batch.next.clamp(from.saturating_add(1), kept.end);
+            counted.offsets.end = batch.next.min(kept.end);
             budget = budget.saturating_sub(batch.records.iter().map(counted_bytes).sum());
         }
         let unread = kept.end.since(counted.offsets.end);

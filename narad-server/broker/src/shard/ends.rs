@@ -6,11 +6,11 @@ use futures_util::future::select_all;
 use narad_core::{format::Offset, identity::PartitionId};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Hosted, News, Shard};
+use super::{Bounds, Hosted, News, Shard};
 use crate::{BrokerError, tasks::for_partitions};
 
 impl Shard {
-    /// Returns the partitions that do not end where `known` says, with their high watermarks. Waits for the first one for
+    /// Returns the partitions that do not end where `known` says, with their stable offsets. Waits for the first one for
     /// up to `wait`, but not once consumes are stopped.
     pub(crate) async fn changed_ends(
         self: &Arc<Self>,
@@ -24,7 +24,14 @@ impl Shard {
         let wanted: Vec<_> = hosted.partitions_here().filter(|&one| known(one).is_some()).collect();
         loop {
             let watched = for_partitions(wanted.clone(), |one| self.watch(hosted, one)).await?;
-            let ends = wanted.iter().zip(&watched).map(|(&partition, (kept, _))| (partition, kept.end));
+            let end = |partition, Bounds { stable, high_watermark, .. }| {
+                // A reader inside an open transaction has lost nothing, and has nothing to read.
+                known(partition)
+                    .filter(|&known| known > stable)
+                    .map_or(stable, |known| known.min(high_watermark))
+            };
+            let ends =
+                wanted.iter().zip(&watched).map(|(&partition, (kept, _))| (partition, end(partition, *kept)));
             let changed: Vec<_> = ends.filter(|&(partition, end)| Some(end) != known(partition)).collect();
             if changed.iter().any(|&(partition, end)| Some(end) < known(partition)) {
                 // The reader takes this for a loss, so it must not come from a former owner.

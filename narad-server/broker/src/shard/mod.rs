@@ -45,7 +45,7 @@ mod trim;
 mod writes;
 
 pub use self::{
-    appends::{Appended, Sequence},
+    appends::{Appended, OpenTransaction, Outcome, ProducerState, Sequence, Transaction},
     count::MessageCount,
     create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
@@ -87,7 +87,7 @@ pub(crate) use self::{
     staged::Staged,
     state::Shard,
     tables::{Scope, Tables},
-    tails::{News, counted_bytes},
+    tails::{Bounds, News, Passes, counted_bytes},
     thread_lender::ThreadLender,
     topics::{
         group_expiry::sweep_pause,

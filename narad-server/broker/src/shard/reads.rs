@@ -14,7 +14,7 @@ use narad_meta::{GroupStart, Topic};
 use narad_queue::{leases::QueueError, partitions::with_open_log};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Hosted, Shard};
+use super::{Bounds, Hosted, Shard};
 use crate::{BrokerError, tasks::for_partitions};
 
 /// How long a caller that needs the ends of a topic waits for the writes that began before it.
@@ -51,12 +51,13 @@ pub struct Run {
     pub records: Vec<Record>,
     /// Where the next read begins.
     pub next: Offset,
-    /// True if compaction has removed each offset that is missing.
+    /// True if each offset that is missing was removed by compaction, or is hidden.
     pub(crate) has_no_loss: bool,
 }
 
 impl Run {
-    /// Returns true if a read that began at `from` lacks offsets, and compaction has removed all of them.
+    /// Returns true if a read that began at `from` lacks offsets, and none of them is a loss. Compaction has removed
+    /// them, or they are those of aborted records and of the ends of transactions.
     pub fn is_compacted(&self, from: Offset) -> bool {
         self.has_no_loss && self.next.since(from) > self.records.len() as u64
     }
@@ -120,8 +121,11 @@ impl Shard {
                 return Ok(run);
             }
             from = run.next;
+            // A reader that follows many partitions must not wait here for what it has taken for a message.
+            let has_passed_hidden = run.is_compacted(request.from);
             let goes_on = !is_at_end
                 || Instant::now() < until
+                    && !has_passed_hidden
                     && tokio::select! {
                         () = news.changed() => true,
                         () = sleep_until(until) => false,
@@ -151,8 +155,16 @@ impl Shard {
         hosted: &Hosted,
         partition: PartitionId,
     ) -> Result<Range<Offset>, BrokerError> {
+        self.bounds(hosted, partition).await.map(|bounds| bounds.oldest..bounds.high_watermark)
+    }
+
+    pub(crate) async fn bounds(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<Bounds, BrokerError> {
         let log = self.explained(hosted, self.store.log_async(hosted.spec()?, partition).await).await?;
-        Ok(log.oldest_offset()..log.high_watermark())
+        Ok(Bounds::of(&log))
     }
 
     /// Returns `outcome`, with its error as [`failed`] gives it.
@@ -167,12 +179,13 @@ impl Shard {
         }
     }
 
-    /// Returns the end of each partition. Every message that is acknowledged after this returns lies at or after it.
+    /// Returns the stable offset of each partition. Every message that is acknowledged after this returns lies at or after
+    /// it, and so does each transaction that is committed then.
     pub(crate) async fn ends(&self, hosted: &Hosted) -> Result<Arc<[Offset]>, BrokerError> {
-        let offsets = for_partitions(hosted.partitions_here(), |one| self.offsets(hosted, one)).await?;
+        let bounds = for_partitions(hosted.partitions_here(), |one| self.bounds(hosted, one)).await?;
         // A message can be in its partition before it is acknowledged.
         timeout(WRITES_WAIT, hosted.state.writes.settled()).await.map_err(|_| BrokerError::Overloaded)?;
-        Ok(offsets.iter().map(|kept| kept.end).collect())
+        Ok(bounds.iter().map(|bounds| bounds.stable).collect())
     }
 
     /// Returns where a new group begins in each partition.

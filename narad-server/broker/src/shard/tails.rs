@@ -1,12 +1,13 @@
 //! The steps of a read that follows many partitions: look at an end, wait for it to move, and read without waiting.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use narad_core::{
     Error,
     format::{Offset, Record},
     identity::PartitionId,
+    internal::is_marker,
     log::Log,
 };
 
@@ -23,14 +24,16 @@ pub const RECORD_OVERHEAD_BYTES: usize = 32;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionRun {
-    /// The records by offset, without those that are compacted. They end before damaged ones.
+    /// The records by offset, without those that are compacted or hidden. They end before damaged ones.
     pub records: Vec<Record>,
-    /// Where the next read begins.
+    /// Where the next read begins. It can have advanced without a record, over hidden offsets.
     pub next: Offset,
     /// The oldest offset that the partition keeps.
     pub oldest: Offset,
     /// The offset after its newest record.
     pub high_watermark: Offset,
+    /// The first offset of its oldest open transaction, or else `high_watermark`.
+    pub stable: Offset,
     /// True if the read was to begin below `oldest` or above `high_watermark`. It has no records then.
     pub is_out_of_range: bool,
     /// The marks among the records, by offset. A compressed batch has one in its last record, and one each 8 KiB.
@@ -60,8 +63,37 @@ pub(crate) enum News {
     Stopped,
 }
 
-fn bounds(log: &Log) -> Range<Offset> {
-    log.oldest_offset()..log.high_watermark()
+/// The offsets of a partition, in ascending order.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bounds {
+    pub(crate) oldest: Offset,
+    /// Readers get the records below this.
+    pub(crate) stable: Offset,
+    pub(crate) high_watermark: Offset,
+}
+
+impl Bounds {
+    pub(super) fn of(log: &Log) -> Self {
+        Self {
+            oldest: log.oldest_offset(),
+            stable: log.stable_offset(),
+            high_watermark: log.high_watermark(),
+        }
+    }
+}
+
+impl PartitionRun {
+    pub(crate) fn set_bounds(&mut self, bounds: Bounds) {
+        Bounds { oldest: self.oldest, stable: self.stable, high_watermark: self.high_watermark } = bounds;
+    }
+}
+
+/// What a read passes over.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Passes {
+    pub(crate) damage: bool,
+    /// True to read open and aborted records too.
+    pub(crate) screen: bool,
 }
 
 pub(crate) fn counted_bytes(record: &Record) -> usize {
@@ -74,11 +106,11 @@ impl Shard {
         self: &Arc<Self>,
         hosted: &Hosted,
         partition: PartitionId,
-    ) -> Result<(Range<Offset>, BoxFuture<'static, News>), BrokerError> {
+    ) -> Result<(Bounds, BoxFuture<'static, News>), BrokerError> {
         let spec = hosted.spec()?;
         let look = |log: &Log| {
             // Subscribe before looking at the end, so that no commit is missed in between.
-            let seen = (log.subscribe(), bounds(log));
+            let seen = (log.subscribe(), Bounds::of(log));
             std::future::ready(if log.is_closed() { Err(Error::Closed) } else { Ok(seen) })
         };
         let (subscription, kept) =
@@ -95,7 +127,7 @@ impl Shard {
     }
 
     /// Reads the records from `from` on that fit into both limits, but at least one if there is any. Does not wait.
-    /// Fails with `Unreadable` if they begin with damaged ones, unless it `skips_damage`.
+    /// Fails with `Unreadable` if they begin with damaged ones, unless it `passes` damage.
     pub(crate) async fn read_now(
         &self,
         hosted: &Hosted,
@@ -103,9 +135,9 @@ impl Shard {
         from: Offset,
         max_records: usize,
         max_bytes: usize,
-        skips_damage: bool,
+        passes: Passes,
     ) -> Result<PartitionRun, BrokerError> {
-        let read = |log: &Log| read_past_gaps(log.clone(), from, max_records, max_bytes, skips_damage);
+        let read = |log: &Log| read_past_gaps(log.clone(), from, max_records, max_bytes, passes);
         let run = with_log(self, hosted.spec()?, partition, read).await;
         self.common.note_busy();
         match run {
@@ -123,19 +155,24 @@ async fn read_past_gaps(
     from: Offset,
     max_records: usize,
     max_bytes: usize,
-    skips_damage: bool,
+    passes: Passes,
 ) -> Result<PartitionRun, Error> {
     let mut run = PartitionRun { next: from, ..PartitionRun::default() };
-    while run.records.is_empty() && run.next < log.high_watermark() {
-        let read = match log.read_batch_async(run.next, max_records, max_bytes).await {
-            Err(error) if skips_damage && error.is_unreadable_record() => log
+    let unscreened = passes.screen.then(|| log.unscreened());
+    let view = unscreened.as_ref().unwrap_or(&log);
+    while run.records.is_empty() && run.next < view.stable_offset() {
+        let read = match view.read_batch_async(run.next, max_records, max_bytes).await {
+            Err(error) if passes.damage && error.is_unreadable_record() => view
                 .salvage_async(run.next, 1, max_bytes)
                 .await
                 .map(|batch| (batch.records, batch.next, batch.frame_bytes)),
             read => read.map(|batch| (batch.records, batch.next, batch.frame_bytes)),
         };
         match read {
-            Ok((records, next, frame_bytes)) if next > run.next => {
+            Ok((mut records, next, frame_bytes)) if next > run.next => {
+                if passes.screen {
+                    records.retain(|record| !is_marker(record));
+                }
                 run = PartitionRun { records, next, frame_bytes, ..run }
             }
             Ok(_) => break,
@@ -155,6 +192,6 @@ async fn read_past_gaps(
     let count = run.records.iter().take_while(fits).count().max(1);
     run.next = run.records.get(count).map_or(run.next, |first_left| first_left.offset);
     run.records.truncate(count);
-    Range { start: run.oldest, end: run.high_watermark } = bounds(&log);
+    run.set_bounds(Bounds::of(&log));
     Ok(run)
 }

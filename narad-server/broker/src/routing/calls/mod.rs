@@ -24,6 +24,7 @@ pub(crate) mod seek;
 pub(crate) mod settle;
 pub(crate) mod snapshots;
 pub(crate) mod totals;
+pub(crate) mod transactions;
 pub(crate) mod writes;
 
 /// The lists of all files.
@@ -49,4 +50,5 @@ pub(super) const ANSWERERS: &[super::Answerer] = &[
     seek::ANSWER,
     snapshots::ANSWER,
     totals::ANSWER,
+    transactions::ANSWER,
 ];

@@ -155,7 +155,7 @@ impl PartitionCall for FindCreated {
     ) -> Result<Self::Answer, BrokerError> {
         let begun = Instant::now();
         // Before the search, so that it has seen each record below.
-        let end = at.shard().offsets(topic, partition).await?.end;
+        let end = at.shard().bounds(topic, partition).await?.stable;
         match at.shard().find_created(topic, partition, Created::Since(self.unix_ms)).await? {
             Some(found) => Ok(found.offset),
             None => at.shard().confirm_end(topic, begun).await.map(|()| end),
@@ -176,7 +176,7 @@ impl PartitionCall for EndOf {
         topic: &Arc<Hosted>,
         partition: PartitionId,
     ) -> Result<Self::Answer, BrokerError> {
-        Ok(at.shard().offsets(topic, partition).await?.end)
+        Ok(at.shard().bounds(topic, partition).await?.stable)
     }
 }
 

@@ -13,7 +13,9 @@ use narad_queue::partitions::with_open_log;
 use tokio::sync::oneshot;
 
 use super::{
+    Outcome, Transaction,
     mark::{Mark, Sequence},
+    note::{Marker, Note},
     producers::{Request, Verdict},
     upkeep::place,
 };
@@ -47,7 +49,7 @@ pub struct Appended {
     pub is_repeat: bool,
 }
 
-/// A batch that is offered to a partition.
+/// A batch or a marker that is offered to a partition.
 pub(crate) struct Offered {
     pub(crate) partition: PartitionId,
     /// Its records; or why they are refused, unless they are a repeat.
@@ -55,6 +57,10 @@ pub(crate) struct Offered {
     /// How many records it has, at least 1.
     pub(crate) count: u32,
     pub(crate) sequence: Option<Sequence>,
+    /// It has the producer and the epoch of `sequence`.
+    pub(crate) transaction: Option<Transaction>,
+    /// Set for the marker of `transaction`, which has one empty record and no sequence.
+    pub(crate) outcome: Option<Outcome>,
 }
 
 /// The answer that a batch will get. The batch is committed even if this is dropped.
@@ -75,6 +81,7 @@ impl std::fmt::Debug for Line {
 
 struct Waiting {
     batch: Offered,
+    note: Option<Note>,
     scope: Scope,
     hosted: Arc<Hosted>,
     bytes: usize,
@@ -85,8 +92,14 @@ struct Waiting {
 }
 
 impl Offered {
-    fn mark(&self) -> Option<Mark> {
-        self.sequence.map(|sequence| Mark { sequence, count: self.count })
+    fn note(&self) -> Option<Note> {
+        match self.transaction.as_ref().zip(self.outcome) {
+            Some((transaction, outcome)) => Some(Note::Marker(Marker::new(transaction, outcome))),
+            None => Some(Note::Batch(
+                Mark { sequence: self.sequence?, count: self.count },
+                self.transaction.clone(),
+            )),
+        }
     }
 }
 
@@ -130,7 +143,8 @@ impl Shard {
     ) -> Result<Placed, BrokerError> {
         let partition = batch.partition;
         let stored_bytes = batch.records.iter().flatten().map(|one| stored_size(one.parts())).sum();
-        if let (None, Ok(staged)) = (batch.sequence, &batch.records)
+        let note = batch.note();
+        if let (None, Ok(staged)) = (&note, &batch.records)
             && stored_bytes < AT_ONCE_BYTES
             && hosted.partition(partition).is_some_and(|state| !state.line.lock().has_task)
             && let Some(log) = self.log_at_once(&hosted, partition, staged)
@@ -138,10 +152,9 @@ impl Shard {
             return Ok(self.append_at_once(hosted, partition, log, staged, running));
         }
         let state = hosted.state_of(partition)?;
-        let mark = batch.mark();
         let records = batch.records.as_deref_mut().unwrap_or_default();
-        if let Some((mark, last)) = mark.zip(records.last_mut()) {
-            last.headers = mark.added_to(&last.headers);
+        if let Some((Note::Batch(mark, transaction), last)) = note.as_ref().zip(records.last_mut()) {
+            last.headers = mark.added_to(&last.headers, transaction.as_ref());
         }
         let bytes =
             size_of::<Waiting>() + size_of_val(records) + records.iter().map(Staged::size).sum::<usize>();
@@ -154,6 +167,7 @@ impl Shard {
         line.bytes += bytes;
         line.waiting.push_back(Waiting {
             batch,
+            note,
             scope,
             hosted,
             bytes,
@@ -176,7 +190,7 @@ impl Shard {
             let Some((first, last)) = round.first().zip(round.last()) else { return };
             let scope = first.scope.clone();
             let hosted = Arc::clone(&last.hosted);
-            let has_sequences = round.iter().any(|one| one.batch.sequence.is_some());
+            let has_sequences = round.iter().any(|one| one.note.is_some());
             let work = Box::pin(self.commit_round(&hosted, &state, round));
             if AssertUnwindSafe(scope.run(work)).catch_unwind().await.is_err() {
                 // The log may have the batches or not.
@@ -191,9 +205,9 @@ impl Shard {
     async fn commit_round(&self, hosted: &Arc<Hosted>, state: &Arc<PartitionState>, mut round: Vec<Waiting>) {
         let Some(partition) = round.first().map(|first| first.batch.partition) else { return };
         let request =
-            |one: &Waiting| Request { mark: one.batch.mark(), is_admitted: one.batch.records.is_ok() };
+            |one: &Waiting| Request { note: one.note.clone(), is_admitted: one.batch.records.is_ok() };
         let requests: Arc<[Request]> = round.iter().map(request).collect();
-        let has_sequences = requests.iter().any(|request| request.mark.is_some());
+        let has_sequences = requests.iter().any(|request| request.note.is_some());
         let verdicts = match has_sequences {
             true => self.plan(hosted, state, partition, requests).await,
             false => Ok(vec![Verdict::New; round.len()]),
@@ -221,6 +235,16 @@ impl Shard {
                 (Verdict::OldEpoch(current), _) => {
                     _ = one.answer.send(Err(BrokerError::OldEpoch { current }))
                 }
+                (Verdict::TransactionEnded, _) => _ = one.answer.send(Err(BrokerError::TransactionEnded)),
+                (Verdict::TooManyRanges, _) => _ = one.answer.send(Err(BrokerError::TooManyRanges)),
+                (Verdict::Ends(hides), Ok(mut records)) => {
+                    if let Some((Note::Marker(marker), record)) = one.note.as_mut().zip(records.last_mut()) {
+                        marker.hides = hides;
+                        record.headers = marker.headers();
+                    }
+                    new.push((one, staged.len() as u64));
+                    staged.append(&mut records);
+                }
                 (Verdict::New, Ok(mut records)) => {
                     new.push((one, staged.len() as u64));
                     if staged.is_empty() { staged = records } else { staged.append(&mut records) }
@@ -237,7 +261,7 @@ impl Shard {
         let outcome = outcome.map(drop);
         let start_of = |before: u64| first.map(|first| first.saturating_add(before));
         if has_sequences {
-            let stored = new.iter().filter_map(|(one, before)| one.batch.mark().zip(start_of(*before)));
+            let stored = new.iter_mut().filter_map(|(one, before)| one.note.take().zip(start_of(*before)));
             self.note_commit(state, stored.collect()).await;
         }
         let oldest = self.oldest(hosted, partition);
@@ -256,14 +280,17 @@ impl Shard {
         requests: Arc<[Request]>,
     ) -> Result<Vec<Verdict>, BrokerError> {
         let now_ms = self.runtime.clock().unix_ms();
+        if requests.iter().any(Request::is_transactional) && !hosted.has_transactions() {
+            Box::pin(self.note_transactions(hosted, now_ms)).await?;
+        }
         let known = state.sequences.try_lock().and_then(|mut sequences| sequences.begin(&requests, now_ms));
         let load = |log: Log| {
-            let place = place(&self.runtime, hosted, partition, log);
+            let place = place(&self.runtime, hosted, &log);
             let state = Arc::clone(state);
             let requests = Arc::clone(&requests);
             let loaded = blocking(move || {
                 let mut sequences = state.sequences.lock();
-                sequences.load(&place)?;
+                sequences.prepare(&place, &requests)?;
                 sequences.begin(&requests, now_ms).unwrap_or(Err(Error::Closed))
             });
             async { loaded.await.unwrap_or(Err(Error::Internal { what: "the producers were not loaded" })) }
@@ -282,7 +309,7 @@ impl Shard {
     }
 
     /// Ends the commit that [`plan`](Self::plan) has begun.
-    async fn note_commit(&self, state: &Arc<PartitionState>, stored: Vec<(Mark, Offset)>) {
+    async fn note_commit(&self, state: &Arc<PartitionState>, stored: Vec<(Note, Offset)>) {
         let now_ms = self.runtime.clock().unix_ms();
         if let Some(mut sequences) = state.sequences.try_lock() {
             return sequences.end(&stored, now_ms);

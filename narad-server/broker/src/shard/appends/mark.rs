@@ -3,6 +3,8 @@
 use narad_core::format::Headers;
 use narad_queue::headers::PRODUCER;
 
+use super::Transaction;
+
 /// Sequence numbers wrap here.
 const WRAP: u32 = 1 << 31;
 
@@ -51,21 +53,27 @@ impl Mark {
     }
 
     /// Returns `headers` with the mark: id, epoch, first number and count, as decimal numbers with spaces between them.
-    pub(super) fn added_to(&self, headers: &Headers) -> Headers {
+    /// The number of a transaction and the name of its coordinator follow.
+    pub(super) fn added_to(&self, headers: &Headers, transaction: Option<&Transaction>) -> Headers {
         let Sequence { producer, epoch, first, .. } = self.sequence;
-        let value = format!("{producer} {epoch} {first} {}", self.count);
+        let mut value = format!("{producer} {epoch} {first} {}", self.count);
+        value.extend(transaction.map(|one| format!(" {} {}", one.number, one.coordinator)));
         // This fails only for empty names, and these headers have none.
         Headers::new(headers.iter().chain([(PRODUCER, Some(value.as_bytes()))])).unwrap_or_default()
     }
 
-    /// Returns the mark among `headers`, if there is one.
-    pub(super) fn find(headers: &Headers) -> Option<Self> {
-        let mut numbers = str::from_utf8(headers.get(PRODUCER)?).ok()?.split(' ');
+    /// Returns the mark among `headers`, if there is one, and the transaction of its batch.
+    pub(super) fn find(headers: &Headers) -> Option<(Self, Option<Transaction>)> {
+        let mut numbers = str::from_utf8(headers.get(PRODUCER)?).ok()?.splitn(6, ' ');
         let producer = numbers.next()?.parse().ok()?;
         let epoch = numbers.next()?.parse().ok()?;
         let first = numbers.next()?.parse().ok()?;
         let count = numbers.next()?.parse().ok().filter(|&count| count > 0)?;
-        Some(Self { sequence: Sequence::new(producer, epoch, first), count })
+        let transaction = match numbers.next().zip(numbers.next()) {
+            Some((number, name)) => Some(Transaction::new(name, producer, epoch, number.parse().ok()?)),
+            None => None,
+        };
+        Some((Self { sequence: Sequence::new(producer, epoch, first), count }, transaction))
     }
 }
 

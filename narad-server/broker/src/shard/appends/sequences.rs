@@ -1,35 +1,24 @@
-//! Keeps the [`Producers`] of a partition equal to what its log says.
+//! Keeps the [`Producers`] of a partition equal to what its log says, and the log's screen equal to them.
 //!
-//! Four rules make that hold:
+//! Five rules make that hold:
 //!
 //! 1. The producers belong to one opening of the log. After another opening they are loaded again, from the summary and
-//!    the marks behind it. So a commit with an unknown outcome counts exactly if the log has it.
-//! 2. Only the partition's line commits marks. Outside its commits, the log can grow without being read.
-//! 3. The summary exists before the first mark does. So other partitions need no upkeep.
-//! 4. The summary names its topic. In a copy of the partition under another name or id, the marks so far do not count.
+//!    the notes behind it. So a commit with an unknown outcome counts exactly if the log has it.
+//! 2. Only the partition's line commits notes. Outside its commits, the log can grow without being read.
+//! 3. The summary exists before the first mark does, and `aborted` before the first transaction. So other partitions
+//!    need no upkeep.
+//! 4. The summary names its topic. In a copy of the partition under another name or id, the sequences so far do not count.
+//! 5. A partition with transactions is loaded before anybody gets its log. Readers get no record of a commit with
+//!    transactions until that has ended here.
 
-use std::ops::Range;
-
-use narad_core::{Error, format::Offset, log::Log, runtime::Runtime};
+use narad_core::{Error, format::Offset, log::Log};
 
 use super::{
-    mark::Mark,
-    producers::{KEPT_MS, Producers, Request, Verdict},
-    summary::{self, Found, Summary},
+    loaded::{Loaded, Place},
+    note::Note,
+    producers::{Producers, Request, Verdict},
+    summary::{self, Summary},
 };
-use crate::shard::anchor::{Anchor, is_gone};
-
-/// A partition without a summary has no marks, unless the file was lost. So many of its newest segments are checked.
-const CHECKED_SEGMENTS: usize = 2;
-
-/// An open log, and what its files do not say.
-#[derive(Clone)]
-pub(super) struct Place {
-    pub(super) runtime: Runtime,
-    pub(super) log: Log,
-    /// The records before this offset were lost, and their loss was accepted.
-    pub(super) start: Offset,
-}
 
 /// The number of a log's segments, and its oldest offset. It changes with each roll.
 pub(super) type Shape = (usize, Offset);
@@ -41,20 +30,10 @@ pub(in crate::shard) struct Sequences {
     is_unused: bool,
     /// True from [`begin`](Self::begin) to [`end`](Self::end).
     is_committing: bool,
+    /// True while that commit has transactions.
+    holds_readers: bool,
     /// The shape of the log when its sealed segments were last summed up.
     pub(super) summed_up_at: Shape,
-}
-
-#[derive(Debug)]
-struct Loaded {
-    log: Log,
-    producers: Producers,
-    /// `producers` has all marks below this offset.
-    through: Offset,
-    /// The summary has all marks below this offset.
-    saved: Offset,
-    /// See [`Summary::inherited`].
-    inherited: Offset,
 }
 
 /// The calls that do no I/O.
@@ -62,6 +41,15 @@ impl Sequences {
     /// Returns the log that the producers belong to, while it is open.
     pub(super) fn log(&self) -> Option<&Log> {
         self.loaded.as_ref().map(|loaded| &loaded.log).filter(|log| !log.is_closed())
+    }
+
+    /// Returns the producers, if they are in memory. Those with an open transaction are, once the log was opened.
+    pub(super) fn producers(&self) -> Option<&Producers> {
+        self.loaded.as_ref().map(|loaded| &loaded.producers)
+    }
+
+    pub(super) fn has_transactions(&self) -> bool {
+        self.loaded.as_ref().is_some_and(|loaded| loaded.has_transactions)
     }
 
     pub(super) fn is_unused(&self) -> bool {
@@ -73,37 +61,49 @@ impl Sequences {
         self.loaded.as_ref().is_some_and(|loaded| loaded.saved < loaded.log.oldest_offset())
     }
 
-    /// Frees the memory of producers whose log is closed.
+    /// Frees the memory of producers whose log is closed, unless one has a transaction open.
     pub(super) fn release(&mut self) {
-        self.loaded.take_if(|loaded| loaded.log.is_closed());
+        self.loaded.take_if(|loaded| loaded.log.is_closed() && loaded.producers.open.first().is_none());
     }
 
-    /// Plans a commit: see [`Producers::plan`]. `None` if the producers must be [loaded](Self::load) first.
+    /// Plans a commit: see [`Producers::plan`]. `None` if it must be [prepared](Self::prepare) first.
     ///
     /// # Errors
     /// `Poisoned`: the log may have the batches of a failed commit, and only its next opening shows that.
     pub(super) fn begin(&mut self, requests: &[Request], now_ms: i64) -> Option<Result<Vec<Verdict>, Error>> {
+        let is_transactional = requests.iter().any(Request::is_transactional);
         let loaded = self.loaded.as_mut().filter(|loaded| !loaded.log.is_closed())?;
+        if is_transactional && !loaded.takes_transactions() {
+            return None;
+        }
         if loaded.log.is_poisoned()
             && let Some(error) = loaded.log.stats().poisoned
         {
             return Some(Err(error));
         }
+        if is_transactional {
+            loaded.log.hold_new_records();
+        }
         loaded.through = loaded.log.high_watermark();
         loaded.producers.expire(now_ms);
         self.is_committing = true;
+        self.holds_readers = is_transactional;
         Some(Ok(loaded.producers.plan(requests)))
     }
 
-    /// Ends the commit. `stored` has its batches and their first offsets, and is empty if it has failed.
-    pub(super) fn end(&mut self, stored: &[(Mark, Offset)], now_ms: i64) {
+    /// Ends the commit. `stored` has its notes and their first offsets, and is empty if it has failed.
+    pub(super) fn end(&mut self, stored: &[(Note, Offset)], now_ms: i64) {
         self.is_committing = false;
+        let has_held = std::mem::take(&mut self.holds_readers);
         let Some(loaded) = &mut self.loaded else { return };
-        // A summary that was written meanwhile has read the marks from the log.
-        let is_new =
-            |(mark, offset): &&(Mark, Offset)| offset.saturating_add(mark.count.into()) > loaded.through;
-        for &(mark, offset) in stored.iter().filter(is_new) {
-            loaded.producers.note(mark, offset, now_ms);
+        for (note, offset) in stored {
+            // A summary that was written meanwhile has read the notes from the log.
+            if offset.saturating_add(note.count()) > loaded.through {
+                loaded.take(note, *offset, now_ms);
+            }
+        }
+        if has_held {
+            loaded.log.hold_from(loaded.producers.open.first());
         }
     }
 }
@@ -112,20 +112,44 @@ impl Sequences {
 impl Sequences {
     /// Loads the producers, unless they are. Creates the summary if there is none.
     pub(super) fn load(&mut self, place: &Place) -> Result<(), Error> {
-        if self.log().is_none() {
-            self.is_unused = false;
-            self.loaded = Some(Box::new(Loaded::read(place)?));
+        if self.log().is_some() {
+            return Ok(());
+        }
+        self.is_unused = false;
+        let loaded = self.loaded.insert(Box::new(Loaded::read(place)?));
+        if loaded.has_transactions {
+            loaded.log.hold_from(loaded.producers.open.first());
+        }
+        // The log was closed under a commit, which goes on in this one.
+        if self.holds_readers {
+            loaded.log.hold_new_records();
         }
         Ok(())
     }
 
-    /// Makes the summary cover the marks below `end`. Removes it once all producers are forgotten.
+    /// Does the I/O that [`begin`](Self::begin) needs for `requests`.
+    pub(super) fn prepare(&mut self, place: &Place, requests: &[Request]) -> Result<(), Error> {
+        self.load(place)?;
+        match &mut self.loaded {
+            Some(loaded)
+                if !loaded.takes_transactions() && requests.iter().any(Request::is_transactional) =>
+            {
+                loaded.has_transactions = true;
+                loaded.through = loaded.log.high_watermark();
+                loaded.save(&place.runtime)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the summary cover the notes below `end`. Removes it once all producers are forgotten.
     pub(super) fn sum_up(&mut self, place: &Place, end: Offset) -> Result<(), Error> {
         let disk = &**place.runtime.disk();
+        let must_exist = place.transactions_since_ms.is_some();
         if self.loaded.is_none() && !self.is_unused {
-            self.is_unused = !summary::exists(disk, &place.log)?;
+            self.is_unused = !summary::exists::<Summary>(disk, &place.log)?;
         }
-        if self.is_unused {
+        if self.is_unused && !must_exist {
             return Ok(());
         }
         self.load(place)?;
@@ -136,8 +160,9 @@ impl Sequences {
             loaded.through = loaded.log.high_watermark();
         }
         loaded.producers.expire(place.runtime.clock().unix_ms());
-        let has_inherited = loaded.inherited > loaded.log.oldest_offset();
-        if self.is_committing || has_inherited || !loaded.producers.is_empty() {
+        let is_needed =
+            must_exist || loaded.has_transactions || loaded.inherited > loaded.log.oldest_offset();
+        if self.is_committing || is_needed || !loaded.producers.is_empty() {
             return loaded.save(&place.runtime);
         }
         let removed = summary::remove(disk, &loaded.log);
@@ -145,90 +170,4 @@ impl Sequences {
         self.is_unused = removed.is_ok();
         removed
     }
-}
-
-impl Loaded {
-    fn read(Place { runtime, log, start }: &Place) -> Result<Self, Error> {
-        let found = summary::read(&**runtime.disk(), log)?;
-        let is_copy = matches!(&found, Found::Summary(Summary { topic: Some(topic), .. }) if *topic != summary::topic_of(log));
-        let inherited = match &found {
-            _ if is_copy => log.high_watermark(),
-            Found::Summary(summary) => summary.inherited.min(log.high_watermark()),
-            Found::Missing | Found::Unusable => Offset::ZERO,
-        };
-        let from = |through: Offset| {
-            let through = through.max(inherited);
-            Self { log: log.clone(), producers: Producers::default(), through, saved: through, inherited }
-        };
-        let needs_whole_day = match found {
-            _ if is_copy => false,
-            Found::Summary(Summary { anchor, producers, topic, .. }) if is_true(anchor, log, *start)? => {
-                let mut loaded = Self { producers: Producers::from_list(producers), ..from(anchor.end) };
-                loaded.scan()?;
-                return if topic.is_some() { Ok(loaded) } else { loaded.save(runtime).map(|()| loaded) };
-            }
-            Found::Summary(_) | Found::Unusable => true,
-            Found::Missing => false,
-        };
-        let day = log.offset_at(runtime.clock().unix_ms().saturating_sub(KEPT_MS))?.offset;
-        let newest = log.segments().iter().rev().take(CHECKED_SEGMENTS).map(|segment| segment.start).min();
-        let newest = newest.filter(|_| !needs_whole_day).map_or(day, |newest| newest.max(day));
-        let mut loaded = from(newest);
-        loaded.scan()?;
-        if needs_whole_day || !loaded.producers.is_empty() {
-            tracing::warn!(log = %log.identity(), "the summary of the producers is missing or does not fit the log; it is built again");
-            if newest > day {
-                loaded = from(day);
-                loaded.scan()?;
-            }
-        }
-        loaded.save(runtime).map(|()| loaded)
-    }
-
-    /// Notes the marks from `through` to the high watermark.
-    fn scan(&mut self) -> Result<(), Error> {
-        let mut hole = false;
-        let mut records = self.log.records(self.through);
-        let outcome = records.by_ref().try_for_each(|record| {
-            let record = match record {
-                Err(error) if is_gone(&error) => return Ok(()),
-                record => record?,
-            };
-            hole |= record.offset > self.through;
-            self.through = record.offset.saturating_add(1);
-            if let Some(mark) = Mark::find(&record.headers)
-                && let Some(offsets) = offsets_of(mark, self.through)
-            {
-                if std::mem::take(&mut hole) {
-                    self.producers.note_hole();
-                }
-                self.producers.note(mark, offsets.start, record.committed_at_ms);
-            }
-            Ok(())
-        });
-        if hole || records.offset() > self.through {
-            self.producers.note_hole();
-        }
-        outcome.map(|()| self.through = self.through.max(records.offset()))
-    }
-
-    fn save(&mut self, runtime: &Runtime) -> Result<(), Error> {
-        let anchor = Anchor::at(&self.log, self.through)?;
-        let topic = Some(summary::topic_of(&self.log));
-        let summary = Summary { anchor, producers: self.producers.list(), topic, inherited: self.inherited };
-        summary::write(&**runtime.disk(), &self.log, &summary)?;
-        self.saved = self.through;
-        Ok(())
-    }
-}
-
-/// Returns false if the log has lost batches that a summary with this anchor may name.
-fn is_true(anchor: Anchor, log: &Log, start: Offset) -> Result<bool, Error> {
-    // A summary at `start` itself may be from after the loss, but then it is empty and cheap to build again.
-    Ok((start == Offset::ZERO || anchor.end > start) && anchor.holds(log)?)
-}
-
-/// Returns the offsets of a batch that ends at `end`.
-fn offsets_of(mark: Mark, end: Offset) -> Option<Range<Offset>> {
-    Some(Offset::new(end.get().checked_sub(mark.count.into())?)?..end)
 }

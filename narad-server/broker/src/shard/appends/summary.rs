@@ -1,8 +1,9 @@
-//! The file `producers` beside the segments of a partition. It sums up the marks below an offset. All calls block.
+//! The files `producers` and `aborted` beside the segments of a partition. They sum up the notes below an offset. All
+//! calls block.
 //!
-//! It has a first line, a checksum of 16 bytes, and the [`Summary`] as MessagePack. Older releases ignore it.
+//! Each has a first line, a checksum of 16 bytes, and its content as MessagePack.
 
-use std::{io, path::Path};
+use std::{io, ops::Range, path::Path, sync::Arc};
 
 use narad_core::{
     Error,
@@ -11,16 +12,30 @@ use narad_core::{
     internal::{FileExt, if_there},
     log::Log,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::producers::Producer;
+use super::{open::Opens, producers::Producer};
 use crate::shard::{anchor::Anchor, repeats::key::digest};
 
-const NAME: &str = "producers";
-const UNFINISHED: &str = "producers.tmp";
-const FIRST_LINE: &[u8] = b"narad producers 1\n";
-/// Several times the size of the largest summary.
-const MAX_BYTES: u64 = 16 << 20;
+/// Many times the size of a large file. A larger one counts as damaged.
+const MAX_BYTES: u64 = 1 << 30;
+
+/// The content of a file.
+pub(super) trait Content: Serialize + DeserializeOwned {
+    const NAME: &'static str;
+
+    fn first_line() -> String {
+        format!("narad {} 1\n", Self::NAME)
+    }
+}
+
+impl Content for Summary {
+    const NAME: &'static str = "producers";
+}
+
+impl Content for Aborted {
+    const NAME: &'static str = "aborted";
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Summary {
@@ -33,6 +48,24 @@ pub(super) struct Summary {
     /// The marks below this offset were written to another topic, of which this one is a copy.
     #[serde(default)]
     pub(super) inherited: Offset,
+    /// `None` if the partition has had none.
+    #[serde(default)]
+    pub(super) transactions: Option<Transactions>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Transactions {
+    pub(super) open: Opens,
+    /// The end of the anchor of [`Aborted`], when that was last written. An earlier file lacks ranges.
+    pub(super) aborted_at: Offset,
+}
+
+/// The aborted records from `oldest` on, whose markers lie before `anchor`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Aborted {
+    pub(super) anchor: Anchor,
+    pub(super) oldest: Offset,
+    pub(super) ranges: Arc<Vec<Range<Offset>>>,
 }
 
 /// Returns the name and the id of a log's topic. If either changes, producers take it for a new topic and count from 0.
@@ -41,31 +74,37 @@ pub(super) fn topic_of(log: &Log) -> String {
     format!("{} {}", identity.name, identity.incarnation.map(|id| id.to_string()).unwrap_or_default())
 }
 
-pub(super) enum Found {
+pub(super) enum Found<T> {
     Missing,
     /// It is damaged, or of a later release.
     Unusable,
-    Summary(Summary),
+    Usable(T),
 }
 
-pub(super) fn exists(disk: &dyn Disk, log: &Log) -> Result<bool, Error> {
-    let path = log.dir().join(NAME);
+impl<T> Found<T> {
+    pub(super) fn usable(&self) -> Option<&T> {
+        if let Self::Usable(content) = self { Some(content) } else { None }
+    }
+}
+
+pub(super) fn exists<T: Content>(disk: &dyn Disk, log: &Log) -> Result<bool, Error> {
+    let path = log.dir().join(T::NAME);
     Ok(if_there(disk.metadata(&path)).map_err(|error| Error::io("stat", &path, error))?.is_some())
 }
 
-pub(super) fn read(disk: &dyn Disk, log: &Log) -> Result<Found, Error> {
-    let path = log.dir().join(NAME);
+pub(super) fn read<T: Content>(disk: &dyn Disk, log: &Log) -> Result<Found<T>, Error> {
+    let path = log.dir().join(T::NAME);
     let bytes = if_there(read_whole(disk, &path)).map_err(|error| Error::io("read", &path, error))?;
-    Ok(bytes.map_or(Found::Missing, |bytes| decode(&bytes).map_or(Found::Unusable, Found::Summary)))
+    Ok(bytes.map_or(Found::Missing, |bytes| decode(&bytes).map_or(Found::Unusable, Found::Usable)))
 }
 
 /// Replaces the file durably. A power loss leaves the old one or the new one.
-pub(super) fn write(disk: &dyn Disk, log: &Log, summary: &Summary) -> Result<(), Error> {
-    let path = log.dir().join(NAME);
-    let unfinished = log.dir().join(UNFINISHED);
+pub(super) fn write<T: Content>(disk: &dyn Disk, log: &Log, content: &T) -> Result<(), Error> {
+    let path = log.dir().join(T::NAME);
+    let unfinished = path.with_extension("tmp");
     let prepare = || {
-        let body = rmp_serde::to_vec(summary).map_err(io::Error::other)?;
-        let bytes = [FIRST_LINE, &digest([&*body]).to_be_bytes(), &body].concat();
+        let body = rmp_serde::to_vec(content).map_err(io::Error::other)?;
+        let bytes = [T::first_line().as_bytes(), &digest([&*body]).to_be_bytes(), &body].concat();
         if_there(disk.remove_file(&unfinished))?;
         let file = disk.open(&unfinished, OpenMode::CreateNew)?;
         file.write_all_at(&bytes, 0).map_err(|(_, error)| error)?;
@@ -78,9 +117,9 @@ pub(super) fn write(disk: &dyn Disk, log: &Log, summary: &Summary) -> Result<(),
     disk.sync_dir(log.dir()).map_err(|error| Error::io("fsync", log.dir(), error))
 }
 
-/// Removes the file. If a power loss brings it back, it is still true.
+/// Removes the summary. If a power loss brings it back, it is still true.
 pub(super) fn remove(disk: &dyn Disk, log: &Log) -> Result<(), Error> {
-    let path = log.dir().join(NAME);
+    let path = log.dir().join(Summary::NAME);
     check_open(log)?;
     if_there(disk.remove_file(&path)).map(drop).map_err(|error| Error::io("remove", &path, error))
 }
@@ -97,7 +136,7 @@ fn read_whole(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn decode(bytes: &[u8]) -> Option<Summary> {
-    let (checksum, body) = bytes.strip_prefix(FIRST_LINE)?.split_first_chunk()?;
+fn decode<T: Content>(bytes: &[u8]) -> Option<T> {
+    let (checksum, body) = bytes.strip_prefix(T::first_line().as_bytes())?.split_first_chunk()?;
     (u128::from_be_bytes(*checksum) == digest([body])).then(|| rmp_serde::from_slice(body).ok())?
 }

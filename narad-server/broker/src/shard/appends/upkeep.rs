@@ -6,10 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, runtime::Runtime};
 
-use super::{
-    producers::KEPT_MS,
-    sequences::{Place, Shape},
-};
+use super::{loaded::Place, producers::KEPT_MS, sequences::Shape};
 use crate::{
     shard::{Hosted, Shard, topics::catalog::Catalog},
     tasks::{blocking, periodically},
@@ -18,15 +15,20 @@ use crate::{
 /// How often the logs are checked for rolls that other writers have caused.
 const PAUSE: Duration = Duration::from_secs(60);
 
-pub(super) fn place(runtime: &Runtime, hosted: &Hosted, partition: PartitionId, log: Log) -> Place {
-    Place { runtime: runtime.clone(), log, start: hosted.history.of(partition).start }
+pub(super) fn place(runtime: &Runtime, hosted: &Hosted, log: &Log) -> Place {
+    Place {
+        runtime: runtime.clone(),
+        log: log.unscreened(),
+        start: hosted.history.of(log.identity().partition).start,
+        transactions_since_ms: hosted.topic.transactions_since_ms(),
+    }
 }
 
 /// Sums up the marks below `end`, and logs a failure. Blocks.
 fn sum_up(runtime: &Runtime, hosted: &Hosted, log: &Log, end: Offset) -> Result<(), Error> {
     let partition = log.identity().partition;
     let Some(state) = hosted.partition(partition) else { return Ok(()) };
-    let outcome = state.sequences.lock().sum_up(&place(runtime, hosted, partition, log.clone()), end);
+    let outcome = state.sequences.lock().sum_up(&place(runtime, hosted, log), end);
     if let Err(error) = &outcome
         && !matches!(error, Error::Closed)
     {
@@ -69,7 +71,7 @@ impl Shard {
         let Ok(spec) = hosted.spec() else { return Ok(()) };
         for partition in hosted.partitions_here() {
             if let Some((state, log)) = hosted.partition(partition).zip(self.store.opened(spec, partition)) {
-                let place = place(&self.runtime, hosted, partition, log);
+                let place = place(&self.runtime, hosted, &log);
                 let mut sequences = state.sequences.lock();
                 sequences.load(&place)?;
                 sequences.sum_up(&place, Offset::MAX)?;
@@ -97,7 +99,7 @@ impl Shard {
         // The holder of the lock is loading the producers or summing them up.
         let mut sequences = hosted.partition(partition)?.sequences.try_lock()?;
         sequences.release();
-        if sequences.is_unused() {
+        if sequences.is_unused() && !hosted.has_transactions() {
             return None;
         }
         if sequences.lacks_deleted() {

@@ -167,7 +167,7 @@ impl CreateTimes {
     /// Learns the commit time of the newest record, which can be ahead of the clock. Blocks.
     pub(in crate::shard) fn learn_commit_time(&self, log: &Log) {
         let newest = log.high_watermark().get().checked_sub(1).and_then(Offset::new);
-        if let Some(record) = newest.and_then(|newest| log.read(newest).ok()) {
+        if let Some(record) = newest.and_then(|newest| log.unscreened().read(newest).ok()) {
             let mut notes = self.notes.lock();
             notes.committed_ms = notes.committed_ms.max(record.committed_at_ms);
         }
@@ -232,7 +232,7 @@ impl Joined<'_> {
     }
 
     fn read_to(&mut self, end: Offset) -> Result<(), Error> {
-        let mut records = self.log.records(self.end);
+        let mut records = self.log.unscreened().records(self.end);
         while records.offset() < end {
             match records.next() {
                 Some(Ok(record)) => {

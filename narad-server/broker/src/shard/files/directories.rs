@@ -177,10 +177,15 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
         let mut next = Offset::ZERO;
         while let Some(shard) = shard.upgrade() {
             let Ok(log) = shard.store.log_async(spec, partition).await else { break };
+            if next == Offset::ZERO
+                && let Err(error) = shard.note_adopted_transactions(&hosted, partition).await
+            {
+                tracing::warn!(topic = %spec.name, %error, "its transactions are not noted");
+            }
             if is_marked {
                 break;
             }
-            match log.salvage_async(next, READ_RECORDS, READ_BYTES).await {
+            match log.unscreened().salvage_async(next, READ_RECORDS, READ_BYTES).await {
                 Ok(batch) if batch.records.iter().any(|record| record.parts().is_full()) => {
                     if let Err(error) = writes::note_record_version(&shard, &hosted).await {
                         tracing::warn!(topic = %spec.name, %error, "the version of its records is not noted");

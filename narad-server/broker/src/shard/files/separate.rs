@@ -209,7 +209,7 @@ async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerEr
     Ok(created.map(drop)?)
 }
 
-/// Moves the messages in a shard's journals to their partitions, and adds their `ends`. Also returns true if no
+/// Moves the messages in a shard's journals to their partitions, aborts its transactions, and adds their `ends`. Also returns true if no
 /// frame there is encrypted.
 async fn drain(
     runtime: &Runtime,
@@ -227,6 +227,7 @@ async fn drain(
         // The files state a partition's high watermark only after it was opened and closed.
         blocking(move || store.open_all(opened.as_slice(), None)).await?;
         shard.open_waiting(&hosted, shard.waiting_messages()).await?;
+        shard.abort_all(&hosted).await?;
         let end =
             |partition| Some((partition, shard.store.open_stats(spec.as_ref()?, partition)?.high_watermark?));
         ends.extend(hosted.partitions_here().filter_map(end));

@@ -108,6 +108,10 @@ impl Followers for Needs {
         [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min()
     }
 
+    fn opened(&self, log: &Log) -> Result<(), Error> {
+        appends::screen(&*self.catalog.upgrade().ok_or(Error::Closed)?, log)
+    }
+
     fn before_deleting(&self, log: &Log, end: Offset) -> Result<(), Error> {
         appends::before_deleting(&*self.catalog.upgrade().ok_or(Error::Closed)?, log, end)
     }

@@ -24,7 +24,7 @@ fn gap(expected: u32) -> Verdict {
 }
 
 fn admitted(mark: Mark) -> Request {
-    Request { mark: Some(mark), is_admitted: true }
+    Request { note: Some(Note::Batch(mark, None)), is_admitted: true }
 }
 
 /// Returns the producers after `marks` were committed at the offsets 0, 100, 200 and so on.
@@ -81,7 +81,7 @@ fn ka_23_a_round_ends_before_a_batch_whose_verdict_depends_on_its_commit() {
     let first = mark(7, 0, 0, 10);
     let second = mark(7, 0, 10, 10);
 
-    assert_eq!(plan(&[first, mark(8, 0, 0, 1), second]), [Verdict::New; 3]);
+    assert_eq!(plan(&[first, mark(8, 0, 0, 1), second]), vec![Verdict::New; 3]);
     assert_eq!(plan(&[first, first, second]), [Verdict::New]);
     assert_eq!(plan(&[first, mark(7, 1, 0, 1)]), [Verdict::New]);
     assert_eq!(
@@ -126,7 +126,9 @@ fn ka_24_a_mark_reads_back_from_its_header() {
     let mark = mark(u64::MAX, u16::MAX, LAST, 200_000);
     let own = Headers::new([("a", None)]).unwrap();
 
-    assert_eq!(Mark::find(&mark.added_to(&own)), Some(mark));
+    let transaction = Transaction::new("with some spaces", u64::MAX, u16::MAX, 9);
+    assert_eq!(Mark::find(&mark.added_to(&own, None)), Some((mark, None)));
+    assert_eq!(Mark::find(&mark.added_to(&own, Some(&transaction))), Some((mark, Some(transaction))));
     assert_eq!(Mark::find(&own), None);
 }
 
@@ -189,13 +191,13 @@ impl Partition {
 
     /// Runs one round, and returns the answers that reach their clients.
     fn round(&mut self, random: &mut StdRng, has_faults: bool) -> Vec<(Mark, Offset)> {
-        let requests: Vec<_> = self.line.iter().copied().take(random.random_range(1..12)).collect();
+        let requests: Vec<_> = self.line.iter().take(random.random_range(1..12)).cloned().collect();
         let verdicts = self.producers.plan(&requests);
         self.line.drain(..verdicts.len());
         let fault = if has_faults { random.random_range(0..8) } else { 7 };
         let mut answers = Vec::new();
         for (request, verdict) in requests.into_iter().zip(verdicts) {
-            let mark = request.mark.unwrap();
+            let Some(Note::Batch(mark, _)) = request.note else { unreachable!() };
             match verdict {
                 Verdict::Repeat(offset) => answers.push((mark, offset)),
                 // With fault 0 the commit leaves nothing.

@@ -1,0 +1,87 @@
+//! Takes the marker of a transaction to its partition, and asks shard 0 how often the data were restored.
+
+use std::sync::Arc;
+
+use narad_core::identity::PartitionId;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    BrokerError,
+    routing::{
+        At, Call, HAND_OVER, Shards, TopicRef, answered,
+        kinds::{ForPartition, PartitionCall},
+    },
+    shard::{Hosted, OpenTransaction, OtherShards, Outcome, Transaction},
+};
+
+/// See [`crate::Session::end_transaction`].
+pub(crate) async fn end(
+    shards: &Arc<Shards>,
+    topic: TopicRef,
+    partition: PartitionId,
+    marker: EndTransaction,
+) -> Result<(), BrokerError> {
+    let find = async || {
+        let found = shards.topic(&topic.name).await?;
+        let is_it =
+            |hosted: &Arc<Hosted>| hosted.topic.id == topic.id && hosted.check_partition(partition).is_ok();
+        Ok::<_, BrokerError>(found.filter(is_it))
+    };
+    if let Some(hosted) = find().await? {
+        match shards.at_partition(&hosted.topic, partition, marker).await {
+            Err(BrokerError::NoTopic(_)) => {}
+            outcome => return outcome,
+        }
+    }
+    // The caller gives the marker up for good, so an old copy of the metadata must not decide.
+    Arc::clone(shards).confirm_metadata().await?;
+    match find().await? {
+        Some(_) => Err(BrokerError::Away(format!("the metadata of topic {} are changing", topic.name))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the open transactions in the shards of this process.
+pub(crate) async fn open_here(shards: &Shards) -> Result<Vec<OpenTransaction>, BrokerError> {
+    let here: Vec<_> = shards.served.borrow().values().map(|served| Arc::clone(&served.shard)).collect();
+    let mut open = Vec::new();
+    for shard in here {
+        open.extend(shard.open_transactions().await?);
+    }
+    Ok(open)
+}
+
+/// See [`crate::Session::restores`]. A restore starts all processes anew, so each asks once.
+pub(crate) async fn restores(shards: &Arc<Shards>) -> Result<u64, BrokerError> {
+    shards.restores.get_or_try_init(|| shards.call(0, CountRestores {}, HAND_OVER)).await.copied()
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EndTransaction {
+    pub(crate) transaction: Transaction,
+    pub(crate) outcome: Outcome,
+}
+
+impl PartitionCall for EndTransaction {
+    const NAME: &'static str = "end_transaction";
+    type Answer = ();
+
+    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<(), BrokerError> {
+        at.shard().end_transaction(topic, partition, self.transaction, self.outcome)?.await.map(drop)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct CountRestores {}
+
+impl Call for CountRestores {
+    const NAME: &'static str = "count_restores";
+    const NEEDS_PARTITIONS: bool = false;
+    type Answer = u64;
+
+    async fn run(self, at: &At) -> Result<u64, BrokerError> {
+        at.shard().files().run("list", |files| narad_backup::restores(&*files.disk, &files.root)).await
+    }
+}
+
+answered!(ForPartition<EndTransaction>, CountRestores);

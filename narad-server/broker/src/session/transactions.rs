@@ -1,0 +1,115 @@
+//! The calls with which a front end coordinates transactions. Their batches go through an [`Appender`](super::Appender).
+
+use futures_util::future::BoxFuture;
+use narad_core::{
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+};
+use narad_meta::Action;
+
+use super::Session;
+use crate::{
+    BrokerError,
+    routing::{
+        TopicRef,
+        calls::transactions::{self, EndTransaction},
+    },
+    shard::{OpenTransaction, Outcome, ProducerState, Transaction},
+};
+
+impl Session {
+    /// Returns the transaction that a producer has open in a partition of this node. It does not wait for the disk, so
+    /// `None` can also mean that this is not known now: ask the coordinator then.
+    ///
+    /// # Errors
+    /// As [`Appender::begin`](super::Appender::begin), for the rights and the partition.
+    pub fn open_transaction_here<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+        producer: u64,
+    ) -> BoxFuture<'a, Result<Option<Transaction>, BrokerError>> {
+        Box::pin(async move {
+            self.check(Action::Produce, topic)?;
+            let entry = self.parts.topics.get(topic).await?;
+            let here = self.parts.shards.partition_here(&entry.hosted, partition).await?;
+            Ok(here.hosted.open_transaction(partition, producer))
+        })
+    }
+
+    /// Ends a transaction in a partition, at whichever node has that. When this returns, the marker is as durable as a
+    /// stored batch. It also succeeds if the transaction has ended before, and if the topic with this id is gone.
+    ///
+    /// The partition refuses the transaction's batches from then on, even if it has got none. If `transaction` has a
+    /// higher epoch than they have, it refuses all batches of the lower one.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin. After any other error, repeat the call with the same outcome.
+    pub fn end_transaction<'a>(
+        &'a self,
+        topic: &'a str,
+        topic_id: Incarnation,
+        partition: PartitionId,
+        transaction: &'a Transaction,
+        outcome: Outcome,
+    ) -> BoxFuture<'a, Result<(), BrokerError>> {
+        Box::pin(async move {
+            self.check_admin()?;
+            let topic = TopicRef { name: topic.into(), id: topic_id };
+            let marker = EndTransaction { transaction: transaction.clone(), outcome };
+            transactions::end(&self.parts.shards, topic, partition, marker).await
+        })
+    }
+
+    /// Returns the open transactions in the partitions that this node has opened.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin.
+    pub fn open_transactions_here(&self) -> BoxFuture<'_, Result<Vec<OpenTransaction>, BrokerError>> {
+        Box::pin(async move {
+            self.check_admin()?;
+            transactions::open_here(&self.parts.shards).await
+        })
+    }
+
+    /// Returns the producers that a partition remembers, by id.
+    ///
+    /// # Errors
+    /// As a partition in [`read_here`](Self::read_here).
+    pub fn producers_here<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+    ) -> BoxFuture<'a, Result<Vec<ProducerState>, BrokerError>> {
+        Box::pin(async move {
+            self.check(Action::Consume, topic)?;
+            let entry = self.parts.topics.get(topic).await?;
+            let here = self.parts.shards.partition_here(&entry.hosted, partition).await?;
+            here.shard.producers(&here.hosted, partition).await
+        })
+    }
+
+    /// Returns the first offset of a partition's oldest open transaction, or else its high watermark. It never lies
+    /// below the oldest offset.
+    ///
+    /// # Errors
+    /// As [`bounds_here`](Self::bounds_here).
+    pub fn stable_offset_here<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+    ) -> BoxFuture<'a, Result<Offset, BrokerError>> {
+        Box::pin(async move {
+            Ok(self.parts.messages.bounds_here(&*self.visible(topic).await?, partition).await?.stable)
+        })
+    }
+
+    /// Returns how often the broker's data have been restored from a whole backup. What was stored with a lower number
+    /// is from before a restore, and clients may have gone on since. Every caller may ask.
+    ///
+    /// # Errors
+    /// `Away`: the first call of a node needs the leader.
+    pub fn restores(&self) -> BoxFuture<'_, Result<u64, BrokerError>> {
+        Box::pin(transactions::restores(&self.parts.shards))
+    }
+}

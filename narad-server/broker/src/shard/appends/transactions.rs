@@ -1,0 +1,208 @@
+//! What a shard does for transactions, apart from storing their batches.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
+use narad_meta::{TableChange, TableRefusal, TopicChange};
+use narad_queue::partitions::with_open_log;
+use tokio::time::timeout;
+
+use super::{
+    Offered, OpenTransaction, Outcome, Placed, ProducerState, Sequences, Transaction,
+    loaded::Place,
+    open::Open,
+    summary::{self, Aborted},
+    upkeep::place,
+};
+use crate::{
+    BrokerError,
+    shard::{Hosted, News, Shard, Staged, topics::catalog::Catalog},
+    tasks::{blocking, within},
+};
+
+/// How long a caller waits for the transactions that began before it.
+const END_WAIT: Duration = Duration::from_secs(10);
+
+/// Gives a log that has just been opened its screen, if it may have had a transaction. Blocks.
+pub(in crate::shard) fn screen(catalog: &Catalog, log: &Log) -> Result<(), Error> {
+    let identity = log.identity();
+    let hosted = identity.incarnation.and_then(|id| catalog.cached(&identity.name, id));
+    // The metadata of this node can be older than the files of a shard that it has taken over.
+    if !hosted.as_deref().is_some_and(Hosted::has_transactions)
+        && !summary::exists::<Aborted>(&**catalog.runtime.disk(), log)?
+    {
+        return Ok(());
+    }
+    let runtime = &catalog.runtime;
+    match hosted.as_deref().and_then(|hosted| Some((hosted, hosted.partition(identity.partition)?))) {
+        Some((hosted, state)) => state.sequences.lock().load(&place(runtime, hosted, log)),
+        None => Sequences::default().load(&Place {
+            runtime: runtime.clone(),
+            log: log.unscreened(),
+            start: Offset::ZERO,
+            transactions_since_ms: None,
+        }),
+    }
+}
+
+impl Hosted {
+    pub(in crate::shard) fn has_transactions(&self) -> bool {
+        self.topic.transactions_since_ms().is_some()
+    }
+
+    /// Returns the open transaction of a producer, if that takes no wait.
+    pub(crate) fn open_transaction(&self, partition: PartitionId, producer: u64) -> Option<Transaction> {
+        let sequences = self.partition(partition)?.sequences.try_lock()?;
+        Some(sequences.producers()?.open.of(producer)?.transaction.clone())
+    }
+
+    /// Returns the open transactions of a partition, oldest first. Blocks while its summary is read or written.
+    pub(in crate::shard) fn open_transactions(&self, partition: PartitionId) -> Vec<OpenTransaction> {
+        let Some(state) = self.partition(partition).filter(|_| self.has_transactions()) else {
+            return Vec::new();
+        };
+        let describe = |open: &Open| OpenTransaction {
+            topic: self.topic.name.to_string(),
+            partition,
+            transaction: open.transaction.clone(),
+            first: open.first(),
+            began_at_ms: open.began_at_ms,
+        };
+        let sequences = state.sequences.lock();
+        let mut all: Vec<_> =
+            sequences.producers().iter().flat_map(|all| all.open.all()).map(describe).collect();
+        all.sort_by_key(|open| open.first);
+        all
+    }
+}
+
+impl Shard {
+    /// Gives the marker of a transaction its place in the line of a partition.
+    pub(crate) fn end_transaction(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        partition: PartitionId,
+        transaction: Transaction,
+        outcome: Outcome,
+    ) -> Result<Placed, BrokerError> {
+        let empty = hosted.staged(partition, Default::default(), Default::default(), Default::default())?;
+        let marker = Offered {
+            partition,
+            records: Ok(vec![Staged { pinned: true, null_key: true, null_payload: true, ..empty }]),
+            count: 1,
+            sequence: None,
+            transaction: Some(transaction),
+            outcome: Some(outcome),
+        };
+        Arc::clone(self).offer(Arc::clone(hosted), marker, ())
+    }
+
+    /// Returns the open transactions in all partitions of this shard.
+    pub(crate) async fn open_transactions(&self) -> Result<Vec<OpenTransaction>, BrokerError> {
+        let topics = self.catalog.entries();
+        blocking(move || {
+            let with_transactions = topics.iter().filter(|hosted| hosted.has_transactions());
+            with_transactions
+                .flat_map(|hosted| hosted.partitions_here().flat_map(|one| hosted.open_transactions(one)))
+                .collect()
+        })
+        .await
+    }
+
+    /// Aborts the open transactions of a shard that was taken out of a backup. Their coordinators are not with it.
+    pub(in crate::shard) async fn abort_all(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+    ) -> Result<(), BrokerError> {
+        for OpenTransaction { partition, transaction, .. } in self.open_transactions().await? {
+            self.end_transaction(hosted, partition, transaction, Outcome::Abort)?.await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the producers that a partition remembers.
+    pub(crate) async fn producers(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<Vec<ProducerState>, BrokerError> {
+        let state = hosted.state_of(partition)?;
+        let spec = hosted.spec()?;
+        let describe = |log: Log| {
+            let place = place(&self.runtime, hosted, &log);
+            let state = Arc::clone(&state);
+            let described = blocking(move || {
+                let mut sequences = state.sequences.lock();
+                sequences.load(&place)?;
+                let now_ms = place.runtime.clock().unix_ms();
+                Ok(sequences.producers().map(|producers| producers.describe(now_ms)).unwrap_or_default())
+            });
+            async { described.await.unwrap_or(Err(Error::Closed)) }
+        };
+        let described = with_open_log(|_| self.store.log_async(spec, partition), describe).await.flatten();
+        self.explained(hosted, described).await
+    }
+
+    /// Waits until readers get all that a partition has now.
+    ///
+    /// # Errors
+    /// `Waiting` if a transaction stays open for 10 s.
+    pub(in crate::shard) async fn until_stable(
+        self: &Arc<Self>,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<(), BrokerError> {
+        let (mut bounds, mut news) = self.watch(hosted, partition).await?;
+        let end = bounds.high_watermark;
+        let wait = async {
+            while bounds.stable < end {
+                if news.await == News::Stopped {
+                    return Err(BrokerError::ShuttingDown);
+                }
+                (bounds, news) = self.watch(hosted, partition).await?;
+            }
+            Ok(())
+        };
+        timeout(END_WAIT, wait).await.unwrap_or_else(|_| {
+            let topic = &hosted.topic.name;
+            Err(BrokerError::Waiting(format!(
+                "a transaction is still open in partition {partition} of topic {topic}"
+            )))
+        })
+    }
+
+    /// Marks a topic as having transactions from `since_ms` on, unless it is marked. Older programs refuse it then.
+    pub(super) async fn note_transactions(&self, hosted: &Hosted, since_ms: i64) -> Result<(), BrokerError> {
+        let topic = &hosted.topic;
+        let note = async {
+            if self.catalog.same(topic).await?.has_transactions() {
+                return Ok(());
+            }
+            let mut table = TableChange::default();
+            table.begin_transactions(since_ms);
+            match self.meta.update_table(&topic.name, topic.id, table, TopicChange::default()).await? {
+                Ok(changed) => {
+                    let version = changed.version;
+                    self.catalog.adopt(changed, version).await.map(drop)
+                }
+                // Another partition was first.
+                Err(TableRefusal::Changed(_)) => Ok(()),
+                Err(refusal) => Err(refusal.into()),
+            }
+        };
+        within(self.bucket.patience(), note).await?
+    }
+
+    /// Marks an adopted topic if an open partition of it has had transactions.
+    pub(in crate::shard) async fn note_adopted_transactions(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+    ) -> Result<(), BrokerError> {
+        let state = hosted.state_of(partition)?;
+        if blocking(move || state.sequences.lock().has_transactions()).await? {
+            self.note_transactions(hosted, 0).await?;
+        }
+        Ok(())
+    }
+}
