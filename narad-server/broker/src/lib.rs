@@ -70,7 +70,7 @@ pub use self::{
         Received, RosterWatch, Session,
     },
     shard::{
-        Appended, Attendance, Compressed, Created, CreatedAt, Gauges, GroupMember, IdempotencyKey,
+        Appended, Attendance, Compressed, Created, CreatedAt, Fence, Gauges, GroupMember, IdempotencyKey,
         MessageCount, Once, OpenTransaction, Outcome, PartitionReport, PartitionRun, PartitionStatus, Place,
         Position, ProducerState, RECORD_OVERHEAD_BYTES, ReadRun, Readiness, Replayed, Run, Seek, SeekTo,
         Sequence, Transaction, check_plugins,

@@ -160,8 +160,8 @@ pub enum BrokerError {
         /// Their offsets.
         offsets: Range<Offset>,
     },
-    /// The offset group has members, so it cannot be moved or deleted.
-    #[error("group {0} has members, which would store their own positions again: stop them first")]
+    /// The offset group has members or an open transaction, so it cannot be moved or deleted.
+    #[error("group {0} has members or an open transaction, which would store their own positions again: stop them first")]
     GroupHasMembers(String),
     /// This node coordinates so many offset groups, and takes no more.
     #[error("this node has {0} offset groups: delete some first")]

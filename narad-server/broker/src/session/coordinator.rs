@@ -9,7 +9,7 @@ use super::Session;
 use crate::{
     BrokerError,
     cluster::Owner,
-    routing::calls,
+    routing::{HAND_OVER, calls},
     shard::{Scope, Tables},
 };
 
@@ -60,6 +60,41 @@ impl Session {
         Box::pin(calls::own_tables::own_table(&self.parts.shards, name, TableChange::default()))
     }
 
+    /// Like [`own_table`](Self::own_table), for a caller that acts on the result elsewhere. That survives a power loss,
+    /// even if the change that it shows was in doubt. The first call after a start or a failure writes to make it so.
+    ///
+    /// # Errors
+    /// As [`own_table`](Self::own_table); a failure of the disk or the bucket.
+    pub fn durable_own_table<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Table, BrokerError>> {
+        Box::pin(async move {
+            let shard = self.parts.shards.coordinating_shard(name).await?;
+            let call = calls::own_tables::ReadDurableTable { name: name.to_owned() };
+            Ok(Arc::new(self.parts.shards.call(shard, call, HAND_OVER).await?))
+        })
+    }
+
+    /// Calls `visit` with the own table of each name that this member coordinates, and that begins with `prefix`.
+    /// `visit` must be quick, because the tables are locked meanwhile.
+    ///
+    /// # Errors
+    /// As [`Coordinator::table`]. The other shards are visited all the same.
+    pub async fn visit_own_tables(
+        &self,
+        prefix: &str,
+        mut visit: impl FnMut(&str, &Table),
+    ) -> Result<(), BrokerError> {
+        let shards = &self.parts.shards;
+        let mut outcome = Ok(());
+        for shard in shards.coordinating_shards().await? {
+            match shards.tables_of(shard) {
+                Ok(tables) => outcome = outcome.and(tables.visit_own(prefix, &mut visit).await),
+                Err(BrokerError::NotOwner { .. }) => {}
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
+    }
+
     /// Like [`Coordinator::update_table`] for the own table of `name`, at any node.
     ///
     /// # Errors
@@ -94,7 +129,7 @@ impl Session {
     }
 
     /// Returns the scope of a table, if the caller may read that.
-    async fn scope(&self, topic: Option<&str>) -> Result<Scope, BrokerError> {
+    pub(super) async fn scope(&self, topic: Option<&str>) -> Result<Scope, BrokerError> {
         let Some(topic) = topic else { return Ok(Scope::default()) };
         self.check(Action::Consume, topic)?;
         Ok(Scope::of(&self.parts.topics.get(topic).await?.topic))

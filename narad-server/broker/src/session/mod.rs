@@ -16,6 +16,7 @@ mod leases_here;
 mod local_partitions;
 mod offset_groups;
 mod owners;
+mod pending_positions;
 mod producer;
 mod queues;
 mod records;

@@ -10,7 +10,7 @@ use super::{Consumer, Coordinator};
 use crate::{
     BrokerError,
     routing::calls::offset_groups::{OffsetGroup, reports::offset_groups, upkeep::check_offset_group},
-    shard::{Attendance, GroupMember, Position, Positions, Scope, change_of},
+    shard::{Attendance, GroupMember, Position, Positions, Scope},
 };
 
 /// Offset groups. A name that has positions or an [`Attendance`] is one. The broker reports its lag and its members,
@@ -48,21 +48,28 @@ impl Coordinator {
         topic: &str,
         positions: Vec<(PartitionId, Option<Position>)>,
     ) -> Result<BoxFuture<'static, Result<(), BrokerError>>, BrokerError> {
+        let Some(scope) = self.admit(topic, &positions).await? else { return Ok(Box::pin(ready(Ok(())))) };
+        let now_ms = self.session.parts.runtime.clock().unix_ms();
+        self.tables.queue_positions(&self.name, scope, positions, now_ms).await
+    }
+
+    /// Checks new positions in `topic`. Returns the scope of their table, unless there are none.
+    pub(super) async fn admit(
+        &self,
+        topic: &str,
+        positions: &[(PartitionId, Option<Position>)],
+    ) -> Result<Option<Scope>, BrokerError> {
         let parts = &self.session.parts;
         self.session.check(Action::Consume, topic)?;
         let entry = parts.topics.get(topic).await?;
-        for (partition, _) in &positions {
+        for (partition, _) in positions {
             entry.hosted.check_partition(*partition)?;
         }
         self.check()?;
-        if positions.is_empty() {
-            return Ok(Box::pin(ready(Ok(()))));
-        }
         if positions.iter().any(|(_, position)| position.is_some()) {
             check_offset_group(&parts.shards, &self.tables, &self.name).await?;
         }
-        let change = change_of(positions, parts.runtime.clock().unix_ms());
-        self.tables.queue_change(&self.name, Scope::of(&entry.topic), change).await
+        Ok((!positions.is_empty()).then(|| Scope::of(&entry.topic)))
     }
 
     /// Returns all topics in which the group has positions, in order.

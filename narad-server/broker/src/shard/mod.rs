@@ -36,6 +36,7 @@ mod seek;
 mod staged;
 mod startup;
 mod state;
+mod table_draft;
 mod table_file;
 mod tables;
 mod tails;
@@ -49,7 +50,7 @@ pub use self::{
     count::MessageCount,
     create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
-    offset_groups::{Attendance, GroupMember, Position},
+    offset_groups::{Attendance, Fence, GroupMember, Position},
     plugins::check_plugins,
     reads::{ReadRun, Replayed, Run},
     repeats::{key::IdempotencyKey, once::Once},
@@ -69,7 +70,7 @@ pub(crate) use self::{
     },
     leases::{LeaseChange, LeaseOutcomes},
     metadata::{Metadata, Seen},
-    offset_groups::{Census, Cut, Positions, Reaches, change_of},
+    offset_groups::{Census, Cut, Positions, Reaches},
     open::{Common, Role},
     others::OtherShards,
     parcel::Parcel,

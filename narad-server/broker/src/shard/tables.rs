@@ -27,7 +27,8 @@ use tokio::{
 use super::{
     Metadata, Seen, Shard, ShardFiles,
     bucket::Bucket,
-    offset_groups::{Index, Presence},
+    offset_groups::{Ended, Index, Presence},
+    table_draft::Draft,
     table_file::{Contents, Edit, TableFile},
 };
 use crate::{
@@ -47,6 +48,8 @@ const CLOSING: Duration = Duration::from_secs(5);
 const READING: Duration = Duration::from_secs(1);
 /// Where the scopes of a name's members lie. Only those of topics come after them.
 const MEMBERS: Range<&str> = "#".."$";
+/// Stands before the scope of a topic in that of a name's pending positions there.
+const PENDING: char = '"';
 const DAMAGED: &str = "it was damaged, and the second copies of its lines were used: check the disk";
 
 /// Tells the tables of one name apart: by their topic, or not at all for the name's own table.
@@ -69,13 +72,23 @@ impl Scope {
         Self("!".to_owned())
     }
 
+    /// The scope of the pending positions in this scope's topic. It has no topic, but ends with that one.
+    pub(super) fn of_pending(&self) -> Self {
+        Self(format!("{PENDING}{}", self.0))
+    }
+
+    /// Undoes [`of_pending`](Self::of_pending).
+    pub(super) fn pending_for(&self) -> Option<Self> {
+        self.0.strip_prefix(PENDING).map(|scope| Self(scope.to_owned()))
+    }
+
     pub(crate) fn is_of_member(&self) -> bool {
         self.0.starts_with('#')
     }
 
     /// Returns the name of the topic. It may have been deleted.
     pub(crate) fn topic(&self) -> Option<&str> {
-        Some(self.0.split_once('/')?.0)
+        Some(self.0.split_once('/')?.0).filter(|name| !name.starts_with(PENDING))
     }
 
     fn topic_id(&self) -> Option<Incarnation> {
@@ -87,12 +100,12 @@ impl Scope {
 pub(super) type Key = (String, Scope);
 type Answer = oneshot::Sender<Result<Table, BrokerError>>;
 
+/// Changes tables in a commit, and returns its answer. It changes nothing if it fails.
+type Work = Box<dyn FnOnce(&mut Draft<'_>) -> Result<Table, BrokerError> + Send>;
+
 /// A change that waits for the next commit.
 struct Waiting {
-    key: Key,
-    change: TableChange,
-    /// If false, the answer is an empty table. Otherwise many changes of one table would each keep a copy of it.
-    returns_table: bool,
+    work: Work,
     answer: Answer,
 }
 
@@ -107,6 +120,9 @@ pub(crate) struct Tables {
     writer: Arc<tokio::sync::Mutex<Writer>>,
     /// True if the file had a damaged line when it was read.
     was_damaged: AtomicBool,
+    /// True if the last write has succeeded. Before the first one, the file may have a change that was never synced.
+    is_confirmed: AtomicBool,
+    pub(super) ended: Mutex<Ended>,
     is_closed: watch::Sender<bool>,
     pub(crate) presence: Presence,
     /// Locked last.
@@ -130,21 +146,51 @@ pub(super) fn size((name, scope): &Key, table: &Table) -> usize {
     if table.is_empty() { 0 } else { name.len() + scope.0.len() + OVERHEAD + entries }
 }
 
-fn edit<'a>((name, scope): &Key, table: &Table, keys: impl Iterator<Item = &'a str>) -> Edit {
+pub(super) fn edit<'a>((name, scope): &Key, table: &Table, keys: impl Iterator<Item = &'a str>) -> Edit {
     (name.clone(), scope.clone(), keys.map(|key| (key.to_owned(), table.get(key).cloned())).collect())
+}
+
+/// Returns the keys that a name's tables of pending positions can have.
+pub(super) fn pending_keys(name: &str) -> Range<Key> {
+    (name.to_owned(), Scope::default().of_pending())..(name.to_owned(), Scope(MEMBERS.start.to_owned()))
 }
 
 impl Tables {
     pub(crate) fn of(shard: &Shard) -> Arc<Self> {
         let (files, bucket, meta) = (shard.files(), shard.bucket.clone(), shard.meta.clone());
-        let (all, waiting, writer, was_damaged, is_closed, index) = Default::default();
+        let (all, waiting, writer, was_damaged, is_confirmed, ended, is_closed, index) = Default::default();
         let presence = Presence::new(&**shard.runtime.clock());
-        Arc::new(Self { files, bucket, meta, all, waiting, writer, was_damaged, is_closed, presence, index })
+        Arc::new(Self { files, bucket, meta, all, waiting, writer, was_damaged, is_confirmed, ended, is_closed, presence, index })
     }
 
     /// Returns a table. It is empty if it was never changed.
     pub(crate) async fn get(&self, name: &str, scope: Scope) -> Result<Table, BrokerError> {
         Ok(self.all().await?.lock().get(&(name.to_owned(), scope)).cloned().unwrap_or_default())
+    }
+
+    /// Like [`get`](Self::get), but the result survives a power loss, also after a crash or a failed write.
+    pub(crate) async fn get_durable(self: &Arc<Self>, name: &str, scope: Scope) -> Result<Table, BrokerError> {
+        match self.is_confirmed() {
+            true => self.get(name, scope).await,
+            false => self.change(name, scope, TableChange::default()).await,
+        }
+    }
+
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(Ordering::Acquire)
+    }
+
+    /// Calls `visit` with each name that begins with `prefix` and has a table of its own.
+    pub(crate) async fn visit_own(
+        &self,
+        prefix: &str,
+        mut visit: impl FnMut(&str, &Table),
+    ) -> Result<(), BrokerError> {
+        let all = self.all().await?.lock();
+        let tables = all.range((prefix.to_owned(), Scope::default())..);
+        let tables = tables.take_while(|((name, _), _)| name.starts_with(prefix));
+        tables.filter(|((_, scope), _)| scope.0.is_empty()).for_each(|((name, _), table)| visit(name, table));
+        Ok(())
     }
 
     /// Returns the names and scopes of the tables that are not empty, in order: those of one name, or all.
@@ -159,6 +205,11 @@ impl Tables {
         let members = (name.to_owned(), Scope(MEMBERS.start.to_owned()))
             ..(name.to_owned(), Scope(MEMBERS.end.to_owned()));
         self.all.get().is_some_and(|all| all.lock().range(members).next().is_some())
+    }
+
+    /// Returns true if a name has pending positions. Finds none before the file is read.
+    pub(crate) fn has_pending(&self, name: &str) -> bool {
+        self.all.get().is_some_and(|all| all.lock().range(pending_keys(name)).next().is_some())
     }
 
     /// Returns the tables that a name has for topics, in order. Finds none before the file is read.
@@ -177,7 +228,8 @@ impl Tables {
         scope: Scope,
         change: TableChange,
     ) -> Result<Table, BrokerError> {
-        self.queue((name.to_owned(), scope), change, true).await?.await
+        let key = (name.to_owned(), scope);
+        self.queue(Box::new(move |draft| draft.change(key, &change))).await?.await
     }
 
     /// Like [`change`](Self::change), but returns once the change has its place. The result waits for its commit.
@@ -187,21 +239,29 @@ impl Tables {
         scope: Scope,
         change: TableChange,
     ) -> Result<BoxFuture<'static, Result<(), BrokerError>>, BrokerError> {
+        let key = (name.to_owned(), scope);
+        self.queue_work(move |draft| draft.change(key, &change).map(drop)).await
+    }
+
+    /// Like [`queue_change`](Self::queue_change), for changes of several tables. A crash leaves all of them or none.
+    pub(super) async fn queue_work(
+        self: &Arc<Self>,
+        work: impl FnOnce(&mut Draft<'_>) -> Result<(), BrokerError> + Send + 'static,
+    ) -> Result<BoxFuture<'static, Result<(), BrokerError>>, BrokerError> {
         // A caller queues one change after the other.
         self.meta.check_worth_waiting()?;
-        let committed = self.queue((name.to_owned(), scope), change, false).await?;
+        // Many changes of one table must not each keep a copy of it.
+        let committed = self.queue(Box::new(|draft| work(draft).map(|()| Table::default()))).await?;
         Ok(Box::pin(committed.map_ok(drop)))
     }
 
     async fn queue(
         self: &Arc<Self>,
-        key: Key,
-        change: TableChange,
-        returns_table: bool,
+        work: Work,
     ) -> Result<BoxFuture<'static, Result<Table, BrokerError>>, BrokerError> {
         self.bucket.answering().await?;
         let (answer, mut answered) = oneshot::channel();
-        self.waiting.lock().push(Waiting { key, change, returns_table, answer });
+        self.waiting.lock().push(Waiting { work, answer });
         let this = Arc::clone(self);
         let commit = async move {
             let mut writer = this.writer.lock().await;
@@ -295,24 +355,9 @@ impl Tables {
             Ok(all) => all,
             Err(error) => return fail(waiting.into_iter().map(|one| one.answer), error),
         };
-        let (mut changed, mut bytes) = (BTreeMap::<Key, Table>::new(), writer.bytes);
-        let (mut edits, mut answers) = (Vec::new(), Vec::new());
-        for Waiting { key, change, returns_table, answer } in waiting {
-            let before = changed.get(&key).cloned().or_else(|| all.lock().get(&key).cloned());
-            let before = before.unwrap_or_default();
-            let outcome = change.applied_to(&before).map_err(BrokerError::from).and_then(|table| {
-                let total = (bytes + size(&key, &table)).saturating_sub(size(&key, &before));
-                if total > MAX_BYTES.max(bytes) {
-                    let reason = format!("the tables of a shard keep at most {MAX_BYTES} bytes");
-                    return Err(BrokerError::invalid("table", reason));
-                }
-                bytes = total;
-                edits.push(edit(&key, &table, change.keys()));
-                changed.insert(key, Table::clone(&table));
-                Ok(if returns_table { table } else { Table::default() })
-            });
-            answers.push((answer, outcome));
-        }
+        let mut draft = Draft::new(all, writer.bytes);
+        let answers: Vec<_> = waiting.into_iter().map(|one| (one.answer, (one.work)(&mut draft))).collect();
+        let Draft { changed, edits, bytes, .. } = draft;
         if !edits.is_empty()
             && let Err(error) = self.write(writer, all, edits).await
         {
@@ -381,7 +426,8 @@ impl Tables {
             }
         };
         // After a takeover each write fails, and its error would only name the file.
-        self.bucket.settled().await?;
+        let written = self.bucket.settled().await.and(written);
+        self.is_confirmed.store(written.is_ok(), Ordering::Release);
         writer.file = Some(written?);
         Ok(())
     }

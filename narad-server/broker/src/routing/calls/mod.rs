@@ -40,6 +40,7 @@ pub(super) const ANSWERERS: &[super::Answerer] = &[
     keys::ANSWER,
     offset_groups::census::ANSWER,
     offset_groups::corrections::ANSWER,
+    offset_groups::markers::ANSWER,
     offset_groups::moves::ANSWER,
     offset_groups::reports::ANSWER,
     own_tables::ANSWER,

@@ -56,4 +56,21 @@ impl<const IS_READ: bool> Call for OwnTable<IS_READ> {
     }
 }
 
-answered!(ReadOwnTable, ChangeOwnTable);
+/// Reads a name's own table as [`Tables::get_durable`](crate::shard::Tables::get_durable) does.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadDurableTable {
+    pub(crate) name: String,
+}
+
+impl Call for ReadDurableTable {
+    const NAME: &'static str = "read_durable_table";
+    const NEEDS_PARTITIONS: bool = false;
+    type Answer = BTreeMap<String, String>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        at.check_proof()?;
+        Ok(Arc::unwrap_or_clone(at.served.tenure.tables.get_durable(&self.name, Scope::default()).await?))
+    }
+}
+
+answered!(ReadOwnTable, ChangeOwnTable, ReadDurableTable);

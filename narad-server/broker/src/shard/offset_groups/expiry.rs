@@ -65,7 +65,7 @@ impl Tables {
             let used_ms = tables.iter().filter_map(|(.., positions)| positions.used_ms()).max();
             let used_ms = used_ms.unwrap_or(now_ms);
             let idle_ms = now_ms.saturating_sub(used_ms);
-            let is_present = self.presence.has(name);
+            let is_present = self.is_in_use(name);
             let is_kept =
                 is_present || expiry.is_zero() || (is_new_here && used_ms < self.presence.opened_ms);
             let must_touch = left.contains(name) || (is_present && idle_ms > stored_lag);
@@ -93,13 +93,17 @@ impl Tables {
         stream::iter(changes).for_each_concurrent(AT_ONCE, |change| change).await;
     }
 
+    fn is_in_use(&self, name: &str) -> bool {
+        self.presence.has(name) || self.has_pending(name)
+    }
+
     async fn bytes(&self) -> usize {
         self.all().await.map_or(0, |all| all.lock().iter().map(|(key, table)| size(key, table)).sum())
     }
 
     async fn store_swept(self: &Arc<Self>, name: &str, scope: &Scope, change: TableChange, step: Step) {
         // A member may have come while earlier changes were stored.
-        if step != Step::Touch && self.presence.has(name) {
+        if step != Step::Touch && self.is_in_use(name) {
             return;
         }
         let topic = scope.topic().unwrap_or_default();

@@ -8,16 +8,18 @@ mod corrections;
 mod expiry;
 mod index;
 mod members;
+mod pending;
 mod positions;
 
-pub(super) use self::index::Index;
+pub(super) use self::{index::Index, pending::Ended};
 pub(crate) use self::{
     census::{Census, Reaches},
     corrections::Cut,
     members::Presence,
-    positions::{Positions, change_of},
+    positions::Positions,
 };
 pub use self::{
     members::{Attendance, GroupMember},
+    pending::Fence,
     positions::Position,
 };

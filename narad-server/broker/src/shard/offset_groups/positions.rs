@@ -70,15 +70,17 @@ fn replacing<'a>(
     change
 }
 
-/// Returns the change that stores positions at the time `now_ms`. `None` removes a position.
-pub(crate) fn change_of(
-    positions: impl IntoIterator<Item = (PartitionId, Option<Position>)>,
-    now_ms: i64,
-) -> TableChange {
+/// Returns the key and the value that store a position at the time `now_ms`. `None` removes the position.
+pub(super) fn stored_as(partition: PartitionId, position: Option<&Position>, now_ms: i64) -> (String, Option<String>) {
+    (format!("{PREFIX}{partition}"), position.map(|position| value_of(position.offset, now_ms, &position.note)))
+}
+
+/// Returns the change that stores positions at the time `now_ms`.
+pub(super) fn change_of(positions: &[(PartitionId, Option<Position>)], now_ms: i64) -> TableChange {
     let mut change = TableChange::default();
     for (partition, position) in positions {
-        let value = position.map(|position| value_of(position.offset, now_ms, &position.note));
-        change.set(format!("{PREFIX}{partition}"), value);
+        let (key, value) = stored_as(*partition, position.as_ref(), now_ms);
+        change.set(key, value);
     }
     change
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod census;
 pub(crate) mod corrections;
+pub(crate) mod markers;
 pub(crate) mod moves;
 pub(crate) mod reports;
 pub(crate) mod upkeep;

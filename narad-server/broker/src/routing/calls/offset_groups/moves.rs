@@ -11,7 +11,7 @@ use super::upkeep::coordinated_name;
 use crate::{
     BrokerError,
     routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls, calls::reads::FindCreated},
-    shard::{Hosted, PartitionReport, Position, Positions, Scope, Seek, SeekTo, change_of, no_such_offset},
+    shard::{Hosted, PartitionReport, Position, Positions, Scope, Seek, SeekTo, no_such_offset},
 };
 
 type Offsets = BTreeMap<PartitionId, Offset>;
@@ -120,10 +120,10 @@ impl Call for ChangeOffsetGroup {
             let members = tables.presence.members_of(&self.name);
             members.iter().any(|member| member.topics.contains_key(&*self.topic.name))
         };
-        if has_members() {
+        let scope = Scope::of(&hosted.topic);
+        if has_members() || !tables.pending_in(&self.name, &scope).await?.is_empty() {
             return Err(BrokerError::GroupHasMembers(self.group));
         }
-        let scope = Scope::of(&hosted.topic);
         let before = Positions(tables.get(&self.name, scope.clone()).await?).offsets();
         if before.is_empty() {
             return Err(BrokerError::no_group(&hosted.topic, &self.group));
@@ -135,7 +135,7 @@ impl Call for ChangeOffsetGroup {
             }
             Step::Remove => before.keys().map(|&partition| (partition, None)).collect(),
         };
-        tables.change(&self.name, scope, change_of(positions, at.shards.runtime.clock().unix_ms())).await?;
+        tables.queue_positions(&self.name, scope, positions, at.shards.runtime.clock().unix_ms()).await?.await?;
         if has_members() {
             let reason = "it is done, but a member has joined meanwhile and may store its old position again";
             return Err(BrokerError::InDoubt(reason.to_owned()));
