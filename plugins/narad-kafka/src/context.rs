@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -18,7 +18,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     Settings, batch::SharedBatches, budget::Payer, groups::Groups, metrics::Counts, produce::Unconfirmed,
-    share,
+    share, transactions,
 };
 
 /// The state that all connections share.
@@ -29,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) counts: Counts,
     pub(crate) groups: Groups,
     pub(crate) share: share::Directory,
+    pub(crate) markers: transactions::Markers,
+    pub(crate) connections: transactions::Connections,
     pub(crate) unconfirmed: Unconfirmed,
     pub(crate) batches: SharedBatches,
     /// The budget of members and share sessions. It is as large as that of requests.
@@ -42,6 +44,8 @@ pub(crate) struct Tasks<'a>(&'a Shared);
 
 /// One connection of a client.
 pub(crate) struct Connection {
+    /// A later connection has a higher one.
+    pub(crate) number: u64,
     pub(crate) peer: SocketAddr,
     /// The address at which the client has reached the broker.
     pub(crate) local: SocketAddr,
@@ -83,6 +87,8 @@ impl Shared {
             counts,
             groups: Groups::default(),
             share: share::Directory::default(),
+            markers: transactions::Markers::default(),
+            connections: transactions::Connections::default(),
             unconfirmed: Unconfirmed::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
         }
@@ -116,7 +122,9 @@ impl Drop for Tasks<'_> {
 
 impl Connection {
     pub(crate) fn new(peer: SocketAddr, local: SocketAddr, tls_name: Option<String>) -> Self {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
         Self {
+            number: COUNT.fetch_add(1, Ordering::Relaxed),
             peer,
             local,
             tls_name,

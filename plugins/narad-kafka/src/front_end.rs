@@ -8,11 +8,12 @@ use narad_broker::{
     front_end::{Address, FrontEnd, Listener, Protection, Section, SectionError, Stop},
     series::{Kind, Metric},
 };
+use narad_core::units::duration::WithUnits;
 use narad_http::Tls;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{connection, context::Shared, groups::restore_groups};
+use crate::{connection, context::Shared, groups::restore_groups, transactions};
 
 const TLS_EXPIRY: Metric = Metric {
     name: "narad_kafka_tls_certificate_expiry_timestamp_seconds",
@@ -43,6 +44,8 @@ pub struct Settings {
     pub max_request_bytes: u32,
     /// The most connections that are open at a time.
     pub max_connections: u32,
+    /// The longest timeout that a producer may give its transactions. An open one holds the readers of its partitions up.
+    pub max_transaction_timeout: WithUnits,
 }
 
 impl Default for Settings {
@@ -56,6 +59,7 @@ impl Default for Settings {
             auto_create_topics: true,
             max_request_bytes: 100 << 20,
             max_connections: 4096,
+            max_transaction_timeout: WithUnits::seconds(900),
         }
     }
 }
@@ -71,6 +75,11 @@ impl Section for Settings {
         }
         if !(64 << 10..=1 << 30).contains(&self.max_request_bytes) {
             return Err("kafka.max_request_bytes: must be 65536 to 1073741824".into());
+        }
+        if !(WithUnits::seconds(1)..=WithUnits::seconds(7 * 24 * 3600))
+            .contains(&self.max_transaction_timeout)
+        {
+            return Err("kafka.max_transaction_timeout: must be a second to seven days".into());
         }
         if self.advertise.as_ref().is_some_and(|advertise| !is_reachable(advertise)) {
             return Err("kafka.advertise: must be a HOST:PORT that clients can connect to".into());
@@ -141,6 +150,7 @@ impl Kafka {
             let shared = Arc::new(Shared::new(broker, stop.clone(), self.settings));
             let _tasks = shared.own_tasks();
             shared.spawn(restore_groups(Arc::clone(&shared)));
+            shared.spawn(transactions::keep_up(Arc::clone(&shared)));
             let serve = |stream, peer| connection::serve(Arc::clone(&shared), stream, peer, self.tls.clone());
             listener.serve(&stop, serve).await;
         })

@@ -10,6 +10,7 @@
 //! | `table` | names each request with its versions and its handler |
 //! | `admin` | Metadata, and the requests that manage topics |
 //! | `groups` | consumer groups: their coordinators and their offsets |
+//! | `transactions` | the coordinator of transactions |
 //! | `produce`, `fetch` | append batches and read by offset; `partitions` has what they share |
 //! | `share` | share groups: their members, and the sessions that hold their leases |
 //! | `batch` | reads and writes record batches |
@@ -36,6 +37,7 @@ mod produce;
 mod scram;
 mod share;
 mod table;
+mod transactions;
 mod wire;
 
 pub use front_end::{Kafka, Settings};

@@ -6,6 +6,8 @@ use narad_broker::{BrokerError, ErrorKind, Exceeded, PartitionId};
 
 use crate::{context::Context, fault::Fault};
 
+/// The isolation level of a reader that sees no open or aborted transaction.
+pub(crate) const READ_COMMITTED: i8 = 1;
 /// More bytes than the name of any topic has.
 const TOO_LONG_NAME_BYTES: usize = 256;
 
@@ -36,7 +38,10 @@ pub(crate) fn fault_of(error: BrokerError, is_node: bool) -> Fault {
         BrokerError::TopicName(_) => ResponseError::UnknownTopicOrPartition,
         BrokerError::OutOfSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
         BrokerError::OldEpoch { .. } => ResponseError::InvalidProducerEpoch,
-        BrokerError::Quota(Exceeded::Storage { .. }) => ResponseError::PolicyViolation,
+        BrokerError::TransactionEnded => ResponseError::InvalidTxnState,
+        BrokerError::Quota(Exceeded::Storage { .. }) | BrokerError::TooManyRanges => {
+            ResponseError::PolicyViolation
+        }
         // A shard of a cluster closes in order to open at another node.
         BrokerError::ShuttingDown if is_node => ResponseError::NotLeaderOrFollower,
         BrokerError::Storage(_)

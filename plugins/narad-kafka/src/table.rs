@@ -8,7 +8,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         ApiKey, ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
-        api_versions_response::ApiVersion,
+        api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey},
     },
     protocol::Decodable,
 };
@@ -16,7 +16,7 @@ use kafka_protocol::{
 use crate::{
     admin,
     context::Context,
-    groups,
+    groups, transactions,
     wire::{Answer, Closed, Head, count_fields, decode},
 };
 
@@ -105,10 +105,18 @@ static APIS: &[Api] = &[
     row!(SaslHandshake, 0..=1, count_fields::<SaslHandshakeRequest>, Handler::Login),
     row!(SaslAuthenticate, 0..=2, count_fields::<SaslAuthenticateRequest>, Handler::Login),
     // Records.
-    pipelined!(Produce, 3..=9, crate::produce::produce),
-    in_turn!(InitProducerId, 0..=4, crate::produce::init_producer_id),
+    pipelined!(Produce, 3..=12, crate::produce::produce),
+    in_turn!(InitProducerId, 0..=5, crate::produce::init_producer_id),
     in_turn!(Fetch, 4..=12, crate::fetch::fetch),
     in_turn!(ListOffsets, 1..=9, crate::fetch::list_offsets),
+    // Transactions.
+    in_turn!(AddPartitionsToTxn, 0..=3, transactions::add_partitions_to_txn),
+    in_turn!(AddOffsetsToTxn, 0..=4, transactions::add_offsets_to_txn),
+    in_turn!(TxnOffsetCommit, 0..=5, groups::txn_offset_commit),
+    pipelined!(EndTxn, 0..=5, transactions::end_txn),
+    in_turn!(ListTransactions, 0..=1, transactions::list_transactions),
+    in_turn!(DescribeTransactions, 0..=0, transactions::describe_transactions),
+    in_turn!(DescribeProducers, 0..=0, transactions::describe_producers),
     // Topics and the cluster.
     in_turn!(Metadata, 0..=12, admin::metadata),
     in_turn!(DescribeCluster, 0..=1, admin::describe_cluster),
@@ -156,7 +164,15 @@ async fn api_versions(context: &Context, request: ApiVersionsRequest) -> ApiVers
     if !request.client_software_name.is_empty() {
         context.connection.codecs.learn(&request.client_software_name);
     }
+    // With this feature, clients let each transaction raise the epoch (KIP-890). Older versions leave it out.
+    let name = "transaction.version";
+    let level = 2;
+    let supported = SupportedFeatureKey::default().with_name(name.into());
+    let finalized = FinalizedFeatureKey::default().with_name(name.into());
     list()
+        .with_supported_features(vec![supported.with_min_version(level).with_max_version(level)])
+        .with_finalized_features(vec![finalized.with_min_version_level(level).with_max_version_level(level)])
+        .with_finalized_features_epoch(1)
 }
 
 /// Answers an ApiVersions of an unknown version. Every client can read version 0, and asks again.

@@ -161,7 +161,9 @@ pub enum BrokerError {
         offsets: Range<Offset>,
     },
     /// The offset group has members or an open transaction, so it cannot be moved or deleted.
-    #[error("group {0} has members or an open transaction, which would store their own positions again: stop them first")]
+    #[error(
+        "group {0} has members or an open transaction, which would store their own positions again: stop them first"
+    )]
     GroupHasMembers(String),
     /// This node coordinates so many offset groups, and takes no more.
     #[error("this node has {0} offset groups: delete some first")]

@@ -36,7 +36,9 @@ impl Coordinator {
     ) -> Result<BoxFuture<'static, Result<(), BrokerError>>, BrokerError> {
         let Some(scope) = self.admit(topic, &positions).await? else { return Ok(Box::pin(ready(Ok(())))) };
         let now_ms = self.session.parts.runtime.clock().unix_ms();
-        self.tables.queue_pending((self.name.clone(), scope), (transaction.clone(), fence), positions, now_ms).await
+        self.tables
+            .queue_pending((self.name.clone(), scope), (transaction.clone(), fence), positions, now_ms)
+            .await
     }
 
     /// Returns the partitions of `topic` with a pending position. Ask before you read the positions, or a commit in
@@ -82,7 +84,10 @@ impl Session {
     ///
     /// # Errors
     /// `Forbidden`; as [`Coordinator::table`].
-    pub fn pending_here(&self, unix_ms: i64) -> BoxFuture<'_, Result<Vec<(String, Transaction)>, BrokerError>> {
+    pub fn pending_here(
+        &self,
+        unix_ms: i64,
+    ) -> BoxFuture<'_, Result<Vec<(String, Transaction)>, BrokerError>> {
         Box::pin(async move {
             self.check_admin()?;
             let mut found = Vec::new();

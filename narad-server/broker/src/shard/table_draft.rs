@@ -54,7 +54,10 @@ impl<'a> Draft<'a> {
     /// Fails unless the tables may grow by `bytes`.
     pub(super) fn check_room(&self, bytes: usize) -> Result<(), BrokerError> {
         if bytes > 0 && self.bytes + bytes > MAX_BYTES {
-            return Err(BrokerError::invalid("table", format!("the tables of a shard keep at most {MAX_BYTES} bytes")));
+            return Err(BrokerError::invalid(
+                "table",
+                format!("the tables of a shard keep at most {MAX_BYTES} bytes"),
+            ));
         }
         Ok(())
     }

@@ -160,7 +160,20 @@ impl Tables {
         let (files, bucket, meta) = (shard.files(), shard.bucket.clone(), shard.meta.clone());
         let (all, waiting, writer, was_damaged, is_confirmed, ended, is_closed, index) = Default::default();
         let presence = Presence::new(&**shard.runtime.clock());
-        Arc::new(Self { files, bucket, meta, all, waiting, writer, was_damaged, is_confirmed, ended, is_closed, presence, index })
+        Arc::new(Self {
+            files,
+            bucket,
+            meta,
+            all,
+            waiting,
+            writer,
+            was_damaged,
+            is_confirmed,
+            ended,
+            is_closed,
+            presence,
+            index,
+        })
     }
 
     /// Returns a table. It is empty if it was never changed.
@@ -169,7 +182,11 @@ impl Tables {
     }
 
     /// Like [`get`](Self::get), but the result survives a power loss, also after a crash or a failed write.
-    pub(crate) async fn get_durable(self: &Arc<Self>, name: &str, scope: Scope) -> Result<Table, BrokerError> {
+    pub(crate) async fn get_durable(
+        self: &Arc<Self>,
+        name: &str,
+        scope: Scope,
+    ) -> Result<Table, BrokerError> {
         match self.is_confirmed() {
             true => self.get(name, scope).await,
             false => self.change(name, scope, TableChange::default()).await,

@@ -43,6 +43,7 @@ pub(super) struct Received {
     pub(super) compression: Option<Compression>,
     pub(super) base_time: i64,
     pub(super) count: usize,
+    pub(super) is_transactional: bool,
 }
 
 /// The header of a batch for a consumer.
@@ -54,6 +55,8 @@ pub(super) struct Sent {
     pub(super) max_time: i64,
     pub(super) count: i32,
     pub(super) has_append_time: bool,
+    /// True for the control batch that ends a transaction.
+    pub(super) is_marker: bool,
 }
 
 impl Received {
@@ -90,8 +93,12 @@ impl Received {
         if checksum(batch) != claimed_checksum {
             return Err(Refusal::corrupt("the batch has a wrong checksum"));
         }
-        if attributes & (TRANSACTIONAL | CONTROL) != 0 {
-            return Err(Refusal::invalid("Narad has no transactions"));
+        if attributes & CONTROL != 0 {
+            return Err(Refusal::invalid("a producer cannot send a control batch"));
+        }
+        let is_transactional = attributes & TRANSACTIONAL != 0;
+        if is_transactional && sequence.producer_id < 0 {
+            return Err(Refusal::invalid("the batch is transactional, but has no producer id"));
         }
         if attributes & LOG_APPEND_TIME != 0 {
             return Err(Refusal::new(ResponseError::InvalidTimestamp, "a producer cannot set LogAppendTime"));
@@ -113,7 +120,12 @@ impl Received {
         if sequence.producer_id >= 0 && (sequence.epoch < 0 || sequence.first < 0) {
             return Err(Refusal::invalid("the batch has a producer id, but no epoch or no sequence"));
         }
-        Ok(Self { compression: Compression::numbered(attributes & COMPRESSION)?, base_time, count })
+        Ok(Self {
+            compression: Compression::numbered(attributes & COMPRESSION)?,
+            base_time,
+            count,
+            is_transactional,
+        })
     }
 }
 
@@ -126,11 +138,16 @@ impl Sent {
         header.put_i32(-1); // The leader epoch.
         header.put_u8(MAGIC);
         header.put_u32(0); // The checksum.
-        header.put_u16(if self.has_append_time { LOG_APPEND_TIME } else { 0 }); // Not compressed.
+        header.put_u16(match self {
+            Self { is_marker: true, .. } => TRANSACTIONAL | CONTROL,
+            Self { has_append_time: true, .. } => LOG_APPEND_TIME,
+            _ => 0,
+        });
         header.put_i32(self.last_delta);
         header.put_i64(self.base_time);
         header.put_i64(self.max_time);
-        header.put_bytes(0xff, 14); // No producer id, epoch or sequence.
+        header.put_bytes(if self.is_marker { 0 } else { 0xff }, 10); // Only a marker needs a producer id and an epoch.
+        header.put_i32(-1); // No sequence.
         header.put_i32(self.count);
         seal(batch);
     }
@@ -171,6 +188,12 @@ pub(crate) fn claimed_sequence(batch: &[u8]) -> Option<Sequence> {
     let sequence =
         Sequence { producer_id: fields.get_i64(), epoch: fields.get_i16(), first: fields.get_i32() };
     (sequence.producer_id >= 0 && sequence.epoch >= 0 && sequence.first >= 0).then_some(sequence)
+}
+
+/// Like [`claimed_sequence`], if the header also says that the batch belongs to a transaction.
+pub(crate) fn claimed_in_transaction(batch: &[u8]) -> Option<Sequence> {
+    claimed_sequence(batch)
+        .filter(|_| batch.get(CHECKSUM_END..).is_some_and(|mut rest| rest.get_u16() & TRANSACTIONAL != 0))
 }
 
 fn checksum(batch: &[u8]) -> u32 {

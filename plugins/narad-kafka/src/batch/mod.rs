@@ -18,7 +18,7 @@ mod write;
 
 pub(crate) use self::{
     compression::Compression,
-    header::{Sequence, batches, claimed_sequence},
+    header::{Sequence, batches, claimed_in_transaction, claimed_sequence},
     read::read,
     records::Refusal,
     shared::SharedBatches,

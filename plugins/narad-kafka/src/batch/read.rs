@@ -40,6 +40,7 @@ pub(crate) struct Batch {
     pub(crate) records: Vec<NewRecord>,
     /// How the producer had compressed them.
     pub(crate) compression: Option<Compression>,
+    pub(crate) is_transactional: bool,
     /// The memory of the records. Keep it until they are stored.
     pub(crate) held: Held,
 }
@@ -66,7 +67,7 @@ pub(crate) async fn read(context: &Context, most: usize, batch: Bytes) -> Result
     let held = reserve(context, new_bytes + count * RECORD_BYTES).await?;
     let is_quick = new_bytes <= super::MAX_BATCH_BYTES && count <= QUICK_RECORDS;
     let records = run(context, is_quick, move || records::read(&header, &bytes)).await??;
-    Ok(Batch { records, compression: header.compression, held })
+    Ok(Batch { records, compression: header.compression, is_transactional: header.is_transactional, held })
 }
 
 /// Decompresses with growing limits, so that a usual batch does not reserve the memory of the largest one.

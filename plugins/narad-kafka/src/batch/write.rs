@@ -13,6 +13,10 @@ const FULL_BATCH_BYTES: usize = 1 << 20;
 /// A smaller batch goes on behind the end of a producer's batch. Compressing it alone would cost more, and save less.
 const SMALL_BATCH_BYTES: usize = 8 << 10;
 
+/// The record of a commit marker: its size, no attributes and deltas, a key with the version and the type, a value with
+/// the version and the coordinator's epoch, and no headers.
+const COMMIT_RECORD: [u8; 17] = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0];
+
 /// Writes the field `records` of one partition. Offsets may have gaps.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
@@ -111,6 +115,25 @@ impl Writer {
         }
     }
 
+    /// Like [`skip_to`](Self::skip_to), across the hidden offsets of transactions. Some clients pass these only at a
+    /// marker (TX-13). Behind records, it is left to the next answer if the output would have more than `limit` bytes.
+    pub(crate) fn mark_before(&mut self, from: u64, next: u64, limit: usize) {
+        let written =
+            self.open.map(|open| open.header.base_offset + u64::from(open.header.last_delta.cast_unsigned()));
+        let Some(last) = next.checked_sub(1).filter(|last| *last >= from && Some(*last) > written) else {
+            return;
+        };
+        if written.is_some() && self.out.len() + header::SIZE + COMMIT_RECORD.len() > limit {
+            return;
+        }
+        self.begin(last, -1);
+        if let Some(Open { header, .. }) = &mut self.open {
+            header.is_marker = true;
+            header.count = 1;
+        }
+        self.out.extend_from_slice(&COMMIT_RECORD);
+    }
+
     /// Returns the batches.
     pub(crate) fn finish(mut self) -> Bytes {
         self.close();
@@ -136,6 +159,7 @@ impl Writer {
             max_time: time,
             count: 0,
             has_append_time: self.has_append_time,
+            is_marker: false,
         };
         self.open = Some(Open { start: self.out.len(), header });
         self.out.extend_from_slice(&[0; header::SIZE]);

@@ -15,7 +15,7 @@ use narad_broker::{BrokerError, Created};
 
 use crate::{
     context::Context,
-    partitions::{fault_of, is_node, partition_id, read_error, short_name},
+    partitions::{READ_COMMITTED, fault_of, is_node, partition_id, read_error, short_name},
 };
 
 /// The timestamps that stand for a question.
@@ -35,14 +35,15 @@ pub(crate) async fn list_offsets(context: &Context, request: ListOffsetsRequest)
         let keys = topic.partitions.iter().map(|asked| (short_name(&topic.name), asked.partition_index));
         repeated.extend(keys.filter(|key| !seen.insert(*key)));
     }
+    let is_committed = request.isolation_level == READ_COMMITTED;
     let mut response = ListOffsetsResponse::default();
     for topic in &request.topics {
         let name = short_name(&topic.name);
         let mut answered = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
         for some in topic.partitions.chunks(AT_ONCE) {
-            let answers = some
-                .iter()
-                .map(|asked| answer(context, name, asked, repeated.contains(&(name, asked.partition_index))));
+            let answers = some.iter().map(|asked| {
+                answer(context, name, asked, is_committed, repeated.contains(&(name, asked.partition_index)))
+            });
             answered.partitions.extend(join_all(answers.collect::<Vec<_>>()).await);
         }
         response.topics.push(answered);
@@ -65,6 +66,7 @@ async fn answer(
     context: &Context,
     topic: &str,
     asked: &ListOffsetsPartition,
+    is_committed: bool,
     is_repeated: bool,
 ) -> ListOffsetsPartitionResponse {
     let answer = ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
@@ -74,6 +76,12 @@ async fn answer(
         _ if is_repeated => return answer.with_error_code(ResponseError::InvalidRequest.code()),
         question if context.version < first_version(question) => {
             return answer.with_error_code(ResponseError::UnsupportedVersion.code());
+        }
+        LATEST if is_committed => {
+            return match context.session.stable_offset_here(topic, partition).await {
+                Ok(stable) => answer.with_offset(stable.to_i64()),
+                Err(error) => answer.with_error_code(failed(error)),
+            };
         }
         question @ (LATEST | EARLIEST | EARLIEST_LOCAL | LATEST_TIERED) => {
             return match context.session.bounds_here(topic, partition).await {
@@ -91,6 +99,13 @@ async fn answer(
         biased;
         found = context.session.find_created_here(topic, partition, wanted) => found,
         _ = context.shared.stop.begun() => Err(BrokerError::ShuttingDown),
+    };
+    let found = match found {
+        Ok(Some(found)) if is_committed => {
+            let stable = context.session.stable_offset_here(topic, partition).await;
+            stable.map(|stable| (found.offset < stable).then_some(found))
+        }
+        other => other,
     };
     match found {
         Ok(Some(found)) => answer.with_offset(found.offset.to_i64()).with_timestamp(found.unix_ms),

@@ -20,7 +20,7 @@ use crate::{
     admin::RecordRules,
     batch::Writer,
     context::Context,
-    partitions::{code_of, fault_of, is_node, millis, partition_id, read_error, short_name},
+    partitions::{READ_COMMITTED, code_of, fault_of, is_node, millis, partition_id, read_error, short_name},
 };
 
 const MAX_ANSWER_BYTES: usize = 16 << 20;
@@ -100,6 +100,7 @@ fn wanted(request: &FetchRequest) -> Vec<ReadFrom<'_>> {
             // A negative offset is out of range too.
             let from = Offset::from_i64(asked.fetch_offset).unwrap_or(Offset::MAX);
             let mut one = ReadFrom::new(short_name(&topic.topic), partition_id(asked.partition), from);
+            one.uncommitted = request.isolation_level != READ_COMMITTED;
             one.max_bytes = size(asked.partition_max_bytes);
             wanted.push(one);
         }
@@ -170,7 +171,7 @@ impl Answer<'_> {
         };
         let partition = PartitionData::default()
             .with_high_watermark(run.high_watermark.to_i64())
-            .with_last_stable_offset(run.high_watermark.to_i64())
+            .with_last_stable_offset(run.stable.to_i64())
             .with_log_start_offset(run.oldest.to_i64());
         if run.is_out_of_range {
             return partition.with_error_code(ResponseError::OffsetOutOfRange.code());
@@ -189,7 +190,9 @@ impl Answer<'_> {
             let is_first = self.bytes == 0 && writer.size() == 0;
             writer.push(record, if is_first { usize::MAX } else { limit })
         });
-        if has_all {
+        if has_all && run.ends_hidden {
+            writer.mark_before(wanted.from.get(), run.next.get(), limit);
+        } else if has_all {
             writer.skip_to(wanted.from.get(), run.next.get());
         }
         if !run.records.is_empty() {

@@ -26,7 +26,7 @@ pub(super) struct Access<'a> {
 }
 
 /// Returns the name under which the broker coordinates a group.
-pub(super) fn name_of(id: &str) -> Result<String> {
+pub(crate) fn name_of(id: &str) -> Result<String> {
     if !(1..=MAX_ID_BYTES).contains(&id.len()) {
         return Err(Fault::new(
             ResponseError::InvalidGroupId,
@@ -155,7 +155,7 @@ pub(crate) fn group_fault(error: BrokerError) -> Fault {
         }
         // Clients look for the coordinator and try again, which is also right after a failure of the disk.
         other if other.kind() == ErrorKind::Failed => {
-            tracing::warn!(%error, "a request about a Kafka group failed");
+            tracing::warn!(%error, "a request to a coordinator for Kafka failed");
             return Fault::new(ResponseError::CoordinatorNotAvailable, "the broker failed; its log says why");
         }
         _ => ResponseError::CoordinatorNotAvailable,
@@ -164,9 +164,10 @@ pub(crate) fn group_fault(error: BrokerError) -> Fault {
 }
 
 /// The error for the part of such a request that is about one topic.
-pub(super) fn topic_error(error: BrokerError) -> ResponseError {
+pub(crate) fn topic_error(error: BrokerError) -> ResponseError {
     match error {
         BrokerError::Forbidden(_) => ResponseError::TopicAuthorizationFailed,
+        BrokerError::TransactionEnded => ResponseError::InvalidTxnState,
         BrokerError::NoTopic(_)
         | BrokerError::TopicName(_)
         | BrokerError::Invalid { name: "partition", .. } => ResponseError::UnknownTopicOrPartition,

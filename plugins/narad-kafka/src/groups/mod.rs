@@ -33,7 +33,7 @@ mod roster;
 mod share;
 
 pub(crate) use self::{
-    access::{PREFIX, group_fault},
+    access::{PREFIX, group_fault, name_of, topic_error},
     live::Groups,
     requests::{
         admin::{delete_groups, list_groups},
@@ -44,6 +44,7 @@ pub(crate) use self::{
         describe_share::share_group_describe,
         fetch::offset_fetch,
         find::find_coordinator,
+        pending::txn_offset_commit,
         share::share_group_heartbeat,
         share_offsets::{alter_share_group_offsets, delete_share_group_offsets},
     },

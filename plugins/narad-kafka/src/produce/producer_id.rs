@@ -1,25 +1,24 @@
-//! InitProducerId. Ids are random, so nodes need not agree on them and nothing is stored.
+//! InitProducerId. Ids are random, so nodes need not agree on them.
 
-use kafka_protocol::{
-    ResponseError,
-    messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId},
+use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+
+use crate::{
+    context::Context,
+    transactions::{Producer, init_transactions},
 };
 
-use crate::context::Context;
-
-/// A producer that asks again gets a new id, as in Kafka without a transactional id.
-pub(crate) async fn init_producer_id(_: &Context, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    let refusal = match request.transactional_id {
-        None => {
-            let id = ProducerId(rand::random::<i64>() & i64::MAX);
-            return InitProducerIdResponse::default().with_producer_id(id).with_producer_epoch(0);
-        }
-        Some(id) if id.is_empty() => ResponseError::InvalidRequest,
-        // Clients do not try again after this error.
-        Some(_) => ResponseError::TransactionalIdAuthorizationFailed,
+/// Without a transactional id, a producer that asks again gets a new id, as in Kafka.
+pub(crate) async fn init_producer_id(
+    context: &Context,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    let given = match &request.transactional_id {
+        Some(id) => Box::pin(init_transactions(context, id, &request)).await,
+        None => Ok(Producer(Producer::new_id(), 0)),
     };
+    let Producer(id, epoch) = given.unwrap_or(Producer(-1, -1));
     InitProducerIdResponse::default()
-        .with_error_code(refusal.code())
-        .with_producer_id(ProducerId(-1))
-        .with_producer_epoch(-1)
+        .with_error_code(given.err().map_or(0, |error| error.code()))
+        .with_producer_id(ProducerId(id))
+        .with_producer_epoch(epoch)
 }

@@ -11,7 +11,8 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{
-    Appended, Appender, Appending, BrokerError, Exceeded, Offset, RecordBatch, Sequence, front_end::Held,
+    Appended, Appender, Appending, BrokerError, Exceeded, Offset, RecordBatch, Sequence, Transaction,
+    front_end::Held,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -26,6 +27,7 @@ use crate::{
     fault::{Fault, Reasons},
     ids::topic_name,
     partitions::{code_of, fault_of, is_node, millis, partition_id, short_name},
+    transactions::transactions_of,
     wire::{Later, Reply},
 };
 
@@ -76,6 +78,10 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
             Err(Fault::new(ResponseError::InvalidRequiredAcks, format!("acks is 0, 1 or -1, not {acks}")))
         }
     };
+    let mut transactions = match &sent.transactional_id {
+        Some(id) if appender.is_ok() => transactions_of(context, id, &sent).await.into_iter(),
+        _ => Default::default(),
+    };
     let mut topics = Vec::with_capacity(sent.topic_data.len());
     for topic in sent.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
@@ -86,7 +92,12 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
             let name = short_name(&topic.name);
             // Before any refusal, so that the producer's next batch knows of this one.
             let arrival = request.arrive(name, &partition);
-            let placed = request.place(context, &appender, name, partition, arrival).await;
+            let placed = match transactions.next().unwrap_or(Ok(None)) {
+                Ok(transaction) => {
+                    request.place(context, &appender, name, partition, arrival, transaction).await
+                }
+                Err(fault) => Err(Refusal { fault, record: None }),
+            };
             partitions.push((index, arrival, placed.map_err(|refusal| request.limit(&refusal))));
         }
         topics.push((topic_name(&topic.name), partitions));
@@ -142,15 +153,22 @@ impl Request {
         topic: &str,
         sent: PartitionProduceData,
         arrival: Option<Arrival>,
+        transaction: Option<Transaction>,
     ) -> Result<Placed, Refusal> {
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
         // The append says why a topic is not found.
         let found = context.session.shared_topic(topic).await;
         let rules = found.map(|topic| RecordRules::of(&topic)).unwrap_or_default();
         let mut read = batch::read(context, rules.max_batch_bytes, sent.records.unwrap_or_default()).await?;
+        if read.is_transactional && transaction.is_none() {
+            let reason = "the batch is transactional, and its request has no transactional id";
+            let fault = Fault::new(ResponseError::TransactionalIdAuthorizationFailed, reason);
+            return Err(Refusal { fault, record: None });
+        }
         let append_time = timestamps::settle(&mut read.records, rules, self.shared.broker.unix_ms())?;
         let mut batch = RecordBatch::new(partition_id(sent.index), read.records);
         batch.sequence = arrival.map(|arrival| arrival.sequence);
+        batch.transaction = transaction;
         batch.compression = read.compression.map(|compression| compression as u8);
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;

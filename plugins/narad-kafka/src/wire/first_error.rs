@@ -31,6 +31,7 @@ macro_rules! errors {
 }
 
 errors! {
+    AddOffsetsToTxnResponse: [];
     AlterConfigsResponse: [responses];
     AlterShareGroupOffsetsResponse: [] [responses.partitions];
     ApiVersionsResponse: [];
@@ -47,7 +48,10 @@ errors! {
     DescribeConfigsResponse: [results];
     DescribeGroupsResponse: [groups];
     DescribeLogDirsResponse: [] [results];
+    DescribeProducersResponse: [topics.partitions];
     DescribeShareGroupOffsetsResponse: [groups] [groups.topics.partitions];
+    DescribeTransactionsResponse: [transaction_states];
+    EndTxnResponse: [];
     FetchResponse: [] [responses.partitions];
     FindCoordinatorResponse: [] [coordinators];
     HeartbeatResponse: [];
@@ -58,6 +62,7 @@ errors! {
     ListGroupsResponse: [];
     ListOffsetsResponse: [topics.partitions];
     ListPartitionReassignmentsResponse: [];
+    ListTransactionsResponse: [];
     MetadataResponse: [topics] [topics.partitions];
     OffsetCommitResponse: [topics.partitions];
     OffsetDeleteResponse: [] [topics.partitions];
@@ -70,4 +75,13 @@ errors! {
     ShareGroupDescribeResponse: [groups];
     ShareGroupHeartbeatResponse: [];
     SyncGroupResponse: [];
+    TxnOffsetCommitResponse: [topics.partitions];
+}
+
+impl FirstError for messages::AddPartitionsToTxnResponse {
+    fn first_error(&self) -> i16 {
+        let partitions =
+            self.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+        partitions.map(|partition| partition.partition_error_code).find(|code| *code != 0).unwrap_or(0)
+    }
 }

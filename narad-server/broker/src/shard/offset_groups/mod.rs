@@ -11,13 +11,13 @@ mod members;
 mod pending;
 mod positions;
 
-pub(super) use self::{index::Index, pending::Ended};
 pub(crate) use self::{
     census::{Census, Reaches},
     corrections::Cut,
     members::Presence,
     positions::Positions,
 };
+pub(super) use self::{index::Index, pending::Ended};
 pub use self::{
     members::{Attendance, GroupMember},
     pending::Fence,

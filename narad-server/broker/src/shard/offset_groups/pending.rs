@@ -103,7 +103,8 @@ fn end(draft: &mut Draft<'_>, name: &str, (producer, number): (u64, u64), outcom
         let mut remaining = Values::new();
         let mut positions = Values::new();
         for (partition, mut list) in entries(&draft.get(&key)) {
-            let Some(index) = list.iter().position(|one| one.producer == producer && one.number <= number) else {
+            let Some(index) = list.iter().position(|one| one.producer == producer && one.number <= number)
+            else {
                 continue;
             };
             let ended = list.remove(index);
@@ -208,13 +209,20 @@ impl Tables {
     }
 
     /// Returns the partitions of a topic in which a group has pending positions.
-    pub(crate) async fn pending_in(&self, name: &str, scope: &Scope) -> Result<BTreeSet<PartitionId>, BrokerError> {
+    pub(crate) async fn pending_in(
+        &self,
+        name: &str,
+        scope: &Scope,
+    ) -> Result<BTreeSet<PartitionId>, BrokerError> {
         let table = self.get(name, scope.of_pending()).await?;
         Ok(table.keys().filter_map(|key| key.parse().ok().map(PartitionId)).collect())
     }
 
     /// Returns each group and transaction with a pending position from before `unix_ms`.
-    pub(crate) async fn pending_before(&self, unix_ms: i64) -> Result<Vec<(String, Transaction)>, BrokerError> {
+    pub(crate) async fn pending_before(
+        &self,
+        unix_ms: i64,
+    ) -> Result<Vec<(String, Transaction)>, BrokerError> {
         let mut found = BTreeSet::new();
         let all = self.all().await?.lock();
         for ((name, _), table) in all.iter().filter(|((_, scope), _)| scope.pending_for().is_some()) {

@@ -71,8 +71,15 @@ fn replacing<'a>(
 }
 
 /// Returns the key and the value that store a position at the time `now_ms`. `None` removes the position.
-pub(super) fn stored_as(partition: PartitionId, position: Option<&Position>, now_ms: i64) -> (String, Option<String>) {
-    (format!("{PREFIX}{partition}"), position.map(|position| value_of(position.offset, now_ms, &position.note)))
+pub(super) fn stored_as(
+    partition: PartitionId,
+    position: Option<&Position>,
+    now_ms: i64,
+) -> (String, Option<String>) {
+    (
+        format!("{PREFIX}{partition}"),
+        position.map(|position| value_of(position.offset, now_ms, &position.note)),
+    )
 }
 
 /// Returns the change that stores positions at the time `now_ms`.

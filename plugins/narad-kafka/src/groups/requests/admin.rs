@@ -91,7 +91,7 @@ pub(crate) async fn delete_groups(context: &Context, request: DeleteGroupsReques
 
 async fn delete(context: &Context, id: &str, shares: &OnceCell<IdleShares>) -> Result<(), ResponseError> {
     let access = Access::open(context, id).await?;
-    if access.groups().read(id, Group::has_members) {
+    if access.groups().read(id, Group::has_members) || access.coordinator.has_pending() {
         return Err(ResponseError::NonEmptyGroup);
     }
     let topics = access.stored_topics().await?;

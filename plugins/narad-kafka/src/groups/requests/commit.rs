@@ -7,12 +7,12 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        offset_commit_request::OffsetCommitRequestTopic,
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
         offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
     },
 };
-use narad_broker::{Offset, PartitionId, Position};
+use narad_broker::{Fence, Offset, PartitionId, Position, Transaction};
 
 use crate::{
     context::Context,
@@ -26,14 +26,14 @@ use crate::{
 
 const MAX_METADATA_BYTES: usize = 4096;
 /// How many topics of a request are stored at the same time, so that they share an fsync.
-const TOPICS_AT_ONCE: usize = 256;
+pub(super) const TOPICS_AT_ONCE: usize = 256;
 /// A commit of more topics ends before the next request begins. This limits the changes that a connection queues.
 const MAX_PIPELINED_TOPICS: usize = 16;
 
 /// What a request wants for one partition: a position, the end of its position, or something that is refused.
-type Wanted = (i32, Result<Option<Position>, ResponseError>);
+pub(super) type Wanted = (i32, Result<Option<Position>, ResponseError>);
 /// Waits until the changes in a topic are durable, and returns the error code of each.
-type Codes = BoxFuture<'static, Vec<i16>>;
+pub(super) type Codes = BoxFuture<'static, Vec<i16>>;
 
 /// The connection reads on while a commit is stored. A client that does not wait for its commits would otherwise send
 /// them faster than the disk or the bucket takes them, and its heartbeats would wait behind them.
@@ -82,8 +82,11 @@ async fn commit_topic(
     access: &Result<Access<'_>, ResponseError>,
     topic: &OffsetCommitRequestTopic,
 ) -> BoxFuture<'static, OffsetCommitResponseTopic> {
+    let partitions = topic.partitions.iter();
+    let wanted = partitions
+        .map(|one| wanted(one.partition_index, one.committed_offset, one.committed_metadata.as_deref()));
     let codes = match access {
-        Ok(access) => queue(access, &topic.name, topic.partitions.iter().map(wanted).collect()).await,
+        Ok(access) => queue(access, &topic.name, wanted.collect(), None).await,
         Err(error) => refused(*error, topic.partitions.len()),
     };
     let indexes: Vec<_> = topic.partitions.iter().map(|one| one.partition_index).collect();
@@ -101,17 +104,21 @@ fn refused(error: ResponseError, partitions: usize) -> Codes {
 }
 
 /// A negative offset means that there is none.
-fn wanted(partition: &OffsetCommitRequestPartition) -> Wanted {
-    let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
+pub(super) fn wanted(index: i32, offset: i64, metadata: Option<&str>) -> Wanted {
+    let metadata = metadata.unwrap_or_default();
     if metadata.len() > MAX_METADATA_BYTES {
-        return (partition.partition_index, Err(ResponseError::OffsetMetadataTooLarge));
+        return (index, Err(ResponseError::OffsetMetadataTooLarge));
     }
-    let position = Offset::from_i64(partition.committed_offset).map(|offset| Position::new(offset, metadata));
-    (partition.partition_index, Ok(position))
+    (index, Ok(Offset::from_i64(offset).map(|offset| Position::new(offset, metadata))))
 }
 
-/// Queues the changes that are not refused. They are made all or none.
-async fn queue(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Codes {
+/// Queues the changes that are not refused, perhaps `within` a transaction. They are made all or none.
+pub(super) async fn queue(
+    access: &Access<'_>,
+    topic: &str,
+    wanted: Vec<Wanted>,
+    within: Option<(&Transaction, Fence)>,
+) -> Codes {
     let session = &access.context.session;
     let found = match session.consumer(topic) {
         Ok(_) => session.topic(topic).await,
@@ -129,7 +136,12 @@ async fn queue(access: &Access<'_>, topic: &str, wanted: Vec<Wanted>) -> Codes {
         let change = partition.and_then(|partition| Ok((PartitionId(partition), position?)));
         refusals.push(change.map(|change| positions.push(change)).err());
     }
-    let queued = access.coordinator.queue_positions(topic, positions).await;
+    let queued = match within {
+        Some((transaction, fence)) => {
+            access.coordinator.queue_pending(topic, positions, transaction, fence).await
+        }
+        None => access.coordinator.queue_positions(topic, positions).await,
+    };
     Box::pin(async move {
         let failure = async { queued?.await }.await.err().map(topic_error);
         refusals.into_iter().map(|refusal| refusal.or(failure).map_or(0, |error| error.code())).collect()
@@ -163,7 +175,7 @@ async fn delete(
         let is_subscribed = subscribed.contains(topic.name.as_str());
         let removal = if is_subscribed { Err(ResponseError::GroupSubscribedToTopic) } else { Ok(None) };
         let wanted = topic.partitions.iter().map(|one| (one.partition_index, removal.clone())).collect();
-        let codes = queue(&access, &topic.name, wanted).await.await;
+        let codes = queue(&access, &topic.name, wanted, None).await.await;
         let partitions = topic.partitions.iter().zip(codes).map(|(one, code)| {
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(one.partition_index)

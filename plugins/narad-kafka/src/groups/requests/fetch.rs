@@ -37,13 +37,17 @@ pub(crate) async fn offset_fetch(context: &Context, request: OffsetFetchRequest)
     let mut groups = Vec::new();
     for group in &request.groups {
         if seen.insert(&group.group_id) {
-            groups.push(fetch_group(context, group).await);
+            groups.push(fetch_group(context, group, request.require_stable).await);
         }
     }
     OffsetFetchResponse::default().with_groups(groups)
 }
 
-async fn fetch_group(context: &Context, group: &OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+async fn fetch_group(
+    context: &Context,
+    group: &OffsetFetchRequestGroup,
+    is_stable: bool,
+) -> OffsetFetchResponseGroup {
     let asked = group
         .topics
         .as_ref()
@@ -52,7 +56,7 @@ async fn fetch_group(context: &Context, group: &OffsetFetchRequestGroup) -> Offs
     let member = (!member_id.is_empty() || group.member_epoch >= 0)
         .then(|| Sender::new(member_id, None, group.member_epoch));
     let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-    match fetch(context, &group.group_id, member, asked).await {
+    match fetch(context, &group.group_id, member, asked, is_stable).await {
         Ok(topics) => answer.with_topics(topics),
         Err(error) => answer.with_error_code(error.code()),
     }
@@ -64,7 +68,7 @@ async fn fetch_one(context: &Context, request: &OffsetFetchRequest) -> OffsetFet
         .topics
         .as_ref()
         .map(|all| all.iter().map(|one| (one.name.as_str(), &*one.partition_indexes)).collect());
-    let topics = match fetch(context, &request.group_id, None, asked.clone()).await {
+    let topics = match fetch(context, &request.group_id, None, asked.clone(), request.require_stable).await {
         Ok(topics) => topics,
         // Version 1 has errors only for partitions.
         Err(error) if context.version < 2 => {
@@ -87,12 +91,13 @@ async fn fetch_one(context: &Context, request: &OffsetFetchRequest) -> OffsetFet
     OffsetFetchResponse::default().with_topics(topics.collect())
 }
 
-/// Returns the offsets that are `asked` for, or all.
+/// Returns the offsets that are `asked` for, or all. With `is_stable`, none that a transaction may still change.
 async fn fetch(
     context: &Context,
     id: &str,
     member: Option<Sender<'_>>,
     asked: Option<Asked<'_>>,
+    is_stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ResponseError> {
     let access = Access::open(context, id).await?;
     access.groups().read(id, |group| match (group, member) {
@@ -102,25 +107,35 @@ async fn fetch(
     let mut topics = Vec::new();
     let Some(asked) = asked else {
         for topic in access.stored_topics().await? {
-            let positions = positions(&access, &topic).await?;
+            let positions = positions(&access, &topic, is_stable).await?;
             let partitions = positions.iter().flatten().map(|(partition, _)| partition.0.cast_signed());
             topics.push(answer(&topic, partitions, &positions));
         }
         return Ok(topics);
     };
     for (topic, partitions) in merged(asked) {
-        let positions = positions(&access, topic).await?;
+        let positions = positions(&access, topic, is_stable).await?;
         topics.push(answer(topic, partitions.into_iter(), &positions));
     }
     Ok(topics)
 }
 
 /// The positions in a topic, or the error of each of its partitions.
-type Positions = Result<BTreeMap<PartitionId, Position>, ResponseError>;
+type Positions = Result<BTreeMap<PartitionId, Result<Position, ResponseError>>, ResponseError>;
 
 /// Fails if the whole group cannot be read.
-async fn positions(access: &Access<'_>, topic: &str) -> Result<Positions, ResponseError> {
-    match access.coordinator.positions(topic).await.map_err(topic_error) {
+async fn positions(access: &Access<'_>, topic: &str, is_stable: bool) -> Result<Positions, ResponseError> {
+    let read = async {
+        let pending = if is_stable { access.coordinator.pending(topic).await? } else { BTreeSet::new() };
+        let stored =
+            access.coordinator.positions(topic).await?.into_iter().map(|(partition, at)| (partition, Ok(at)));
+        let pending =
+            pending.into_iter().map(|partition| (partition, Err(ResponseError::UnstableOffsetCommit)));
+        let mut all = BTreeMap::from_iter(stored);
+        all.extend(pending);
+        Ok(all)
+    };
+    match read.await.map_err(topic_error) {
         Ok(positions) => Ok(Ok(positions)),
         Err(ResponseError::UnknownTopicOrPartition) => Ok(Ok(BTreeMap::new())),
         Err(error @ ResponseError::TopicAuthorizationFailed) => Ok(Err(error)),
@@ -137,11 +152,11 @@ fn answer(
         let none =
             OffsetFetchResponsePartitions::default().with_partition_index(index).with_committed_offset(-1);
         match positions.as_ref().map(|all| all.get(&PartitionId(index.cast_unsigned()))) {
-            Ok(Some(at)) => {
+            Ok(Some(Ok(at))) => {
                 none.with_committed_offset(at.offset.to_i64()).with_metadata(Some(text(&at.note)))
             }
             Ok(None) => none,
-            Err(error) => none.with_error_code(error.code()),
+            Ok(Some(Err(error))) | Err(error) => none.with_error_code(error.code()),
         }
     };
     OffsetFetchResponseTopics::default()

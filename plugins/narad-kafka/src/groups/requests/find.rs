@@ -1,4 +1,4 @@
-//! FindCoordinator, for every kind of group.
+//! FindCoordinator, for every kind of group and for transactions.
 
 use kafka_protocol::{
     ResponseError,
@@ -13,6 +13,7 @@ use crate::{
     fault::{Fault, Result},
     groups::access::{group_fault, name_of},
     ids::Node,
+    transactions,
 };
 
 const GROUP: i8 = 0;
@@ -54,23 +55,18 @@ async fn answer(context: &Context, key_type: i8, key: StrBytes) -> Coordinator {
 }
 
 async fn find(context: &Context, key_type: i8, key: &str) -> Result<Node> {
-    match key_type {
-        GROUP => {}
-        TRANSACTION => {
-            return Err(Fault::new(
-                ResponseError::TransactionalIdAuthorizationFailed,
-                "Narad has no transactions",
-            ));
-        }
+    let name = match key_type {
+        GROUP => name_of(key).ok(),
+        TRANSACTION => transactions::name_of(key).ok(),
         other => {
             return Err(Fault::new(ResponseError::InvalidRequest, format!("there is no key type {other}")));
         }
-    }
+    };
     let session = &context.session;
-    let member = match name_of(key) {
-        Ok(name) => session.coordinator_of(&name).await.map_err(group_fault)?.map(|owner| owner.member),
+    let member = match name {
+        Some(name) => session.coordinator_of(&name).await.map_err(group_fault)?.map(|owner| owner.member),
         // Clients repeat a failed search for ever, but report the refusal of their next request. Any node refuses it.
-        Err(_) => session.members().into_iter().find(|member| *member.id == *context.shared.broker.node_id()),
+        None => session.members().into_iter().find(|member| *member.id == *context.shared.broker.node_id()),
     };
     let away = || {
         Fault::new(ResponseError::CoordinatorNotAvailable, "the coordinator is away, or has no kafka.addr")

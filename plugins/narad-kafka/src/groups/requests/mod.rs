@@ -8,6 +8,7 @@ pub(super) mod describe;
 pub(super) mod describe_share;
 pub(super) mod fetch;
 pub(super) mod find;
+pub(super) mod pending;
 pub(super) mod share;
 pub(super) mod share_offsets;
 mod subscription;

@@ -24,7 +24,11 @@ impl Call for EndPending {
 
     async fn run(self, at: &At) -> Result<(), BrokerError> {
         let now_ms = at.shards.runtime.clock().unix_ms();
-        at.served.tenure.tables.end_pending(self.name, (self.producer, self.number), self.outcome, now_ms).await
+        at.served
+            .tenure
+            .tables
+            .end_pending(self.name, (self.producer, self.number), self.outcome, now_ms)
+            .await
     }
 }
 

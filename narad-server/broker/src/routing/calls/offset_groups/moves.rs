@@ -135,7 +135,10 @@ impl Call for ChangeOffsetGroup {
             }
             Step::Remove => before.keys().map(|&partition| (partition, None)).collect(),
         };
-        tables.queue_positions(&self.name, scope, positions, at.shards.runtime.clock().unix_ms()).await?.await?;
+        tables
+            .queue_positions(&self.name, scope, positions, at.shards.runtime.clock().unix_ms())
+            .await?
+            .await?;
         if has_members() {
             let reason = "it is done, but a member has joined meanwhile and may store its old position again";
             return Err(BrokerError::InDoubt(reason.to_owned()));

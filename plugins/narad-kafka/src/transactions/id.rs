@@ -1,0 +1,169 @@
+//! Reads the state of a transactional id, checks who may use it (TX-25), and stores its steps.
+
+use std::{sync::Arc, time::Duration};
+
+use kafka_protocol::ResponseError;
+use narad_broker::{BrokerError, Coordinator, Session, TableRefusal, Transaction, security::Caller};
+
+use super::{
+    markers::settle,
+    participants::Participants,
+    state::{Now, Producer, State, Step},
+};
+use crate::{
+    context::{Context, Shared},
+    groups::group_fault,
+};
+
+/// Stands before a transactional id in the name that the broker coordinates.
+pub(super) const PREFIX: &str = "kafka-txn.";
+const MAX_ID_BYTES: usize = 500;
+/// How long a request waits for markers (TX-21).
+const MARKERS_WAIT: Duration = Duration::from_secs(5);
+
+/// One caller's access to a transactional id, at any node.
+pub(crate) struct Id<'a> {
+    shared: &'a Arc<Shared>,
+    /// The broker's own session.
+    session: Session,
+    caller: Caller,
+    pub(super) name: String,
+    /// Set if this node must be the coordinator.
+    here: Option<Coordinator>,
+    patience: Duration,
+}
+
+/// Returns the name under which the broker coordinates a transactional id.
+pub(crate) fn name_of(id: &str) -> Result<String, ResponseError> {
+    let is_valid = (1..=MAX_ID_BYTES).contains(&id.len());
+    is_valid.then(|| format!("{PREFIX}{id}")).ok_or(ResponseError::InvalidRequest)
+}
+
+/// Returns true if `caller` may use and see an id. Admins may, so that they can end its transaction.
+pub(super) fn may_use(caller: &Caller, state: &State) -> bool {
+    caller.is_admin() || state.user().is_none_or(|user| caller.is(user))
+}
+
+/// Clients try again after all of these but the first, which is right for a write in doubt too.
+pub(super) fn error_of(error: BrokerError) -> ResponseError {
+    match error {
+        BrokerError::Table(TableRefusal::TooLarge(_)) | BrokerError::Invalid { name: "table", .. } => {
+            tracing::warn!(%error, "a transaction finds no room at its coordinator");
+            ResponseError::PolicyViolation
+        }
+        other => group_fault(other).error,
+    }
+}
+
+pub(super) async fn now(shared: &Shared, session: &Session) -> Result<Now, BrokerError> {
+    let new_id = Producer::new_id();
+    Ok(Now { restores: session.restores().await?, unix_ms: shared.broker.unix_ms(), new_id })
+}
+
+impl Producer {
+    /// Returns a producer id that was never used.
+    pub(crate) fn new_id() -> i64 {
+        rand::random::<i64>() & i64::MAX
+    }
+}
+
+impl<'a> Id<'a> {
+    /// For the broker itself. It waits for no markers.
+    pub(super) fn for_upkeep(shared: &'a Arc<Shared>, name: String) -> Self {
+        let session = shared.broker.session(Caller::anybody());
+        Self { shared, session, caller: Caller::anybody(), name, here: None, patience: Duration::ZERO }
+    }
+
+    /// For a request to a participant.
+    pub(crate) fn anywhere(context: &'a Context, id: &str) -> Result<Self, ResponseError> {
+        let caller = context.session.caller().clone();
+        Ok(Self { caller, patience: MARKERS_WAIT, ..Self::for_upkeep(&context.shared, name_of(id)?) })
+    }
+
+    /// For a request to the coordinator.
+    pub(super) async fn here(context: &'a Context, id: &str) -> Result<Self, ResponseError> {
+        let id = Self::anywhere(context, id)?;
+        Ok(Self { here: Some(id.session.coordinate(&id.name).await.map_err(error_of)?), ..id })
+    }
+
+    pub(super) async fn state(&self) -> Result<State, ResponseError> {
+        let table = self.session.durable_own_table(&self.name).await.map_err(error_of)?;
+        if self.here.as_ref().is_some_and(Coordinator::has_left) {
+            return Err(ResponseError::NotCoordinator);
+        }
+        let state = self.parse(table)?;
+        if may_use(&self.caller, &state) {
+            Ok(state)
+        } else {
+            Err(ResponseError::TransactionalIdAuthorizationFailed)
+        }
+    }
+
+    fn parse(&self, table: narad_broker::Table) -> Result<State, ResponseError> {
+        State::parse(table).map_err(|error| {
+            tracing::error!(name = self.name, %error, "the state of a transactional id cannot be read");
+            ResponseError::CoordinatorNotAvailable
+        })
+    }
+
+    /// Takes a step, and returns the state after it. `step` runs again if another one was faster.
+    pub(super) async fn take(
+        &self,
+        mut step: impl FnMut(&State, Now) -> Step,
+    ) -> Result<State, ResponseError> {
+        loop {
+            let state = self.state().await?;
+            let now = now(self.shared, &self.session).await.map_err(error_of)?;
+            let (change, is_last) = match state.after_restore(now) {
+                Some(change) => (change, false),
+                None => match step(&state, now)? {
+                    Some(change) => (change, true),
+                    None => return Ok(state),
+                },
+            };
+            self.settle(&state).await?;
+            match self.session.update_own_table(&self.name, change).await {
+                Ok(table) if is_last => return self.parse(table),
+                Ok(_) | Err(BrokerError::Table(TableRefusal::Changed(_))) => {}
+                Err(error) => return Err(error_of(error)),
+            }
+        }
+    }
+
+    /// Sends the markers that `state` owes, and waits a while for them.
+    pub(super) async fn settle(&self, state: &State) -> Result<(), ResponseError> {
+        let are_durable = settle(self.shared, &self.name, state, self.patience).await;
+        if are_durable { Ok(()) } else { Err(ResponseError::ConcurrentTransactions) }
+    }
+
+    /// Returns the open transaction of `sender` with its participants (TX-03). With `adds`, it first gets the `wanted`
+    /// ones, as KIP-890 has it.
+    pub(super) async fn open(
+        &self,
+        sender: Producer,
+        wanted: &Participants,
+        adds: bool,
+    ) -> Result<Option<(Transaction, Participants)>, ResponseError> {
+        let step = |state: &State, now| match adds {
+            true => state.add(sender, wanted, now),
+            false => state.check(sender).map(|()| None),
+        };
+        let state = self.take(step).await.map_err(|error| match error {
+            // Participants say it this way in each version.
+            ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
+            other => other,
+        })?;
+        Ok(state.open(&self.name).map(|transaction| (transaction, state.current().participants())))
+    }
+
+    /// Like [`open`](Self::open). `None` unless the transaction has all `wanted` participants.
+    pub(crate) async fn open_with(
+        &self,
+        sender: Producer,
+        wanted: &Participants,
+        adds: bool,
+    ) -> Result<Option<Transaction>, ResponseError> {
+        let open = self.open(sender, wanted, adds).await?;
+        Ok(open.filter(|(_, participants)| participants.contains(wanted)).map(|(transaction, _)| transaction))
+    }
+}

@@ -1,0 +1,34 @@
+//! The coordinator of transactions. The state of a transactional id lies in a table of the broker, and changes only
+//! under a condition. So each node can add to a transaction and send its markers, and nothing in memory decides.
+//!
+//! | module | what it does |
+//! | --- | --- |
+//! | `requests`, `describe` | the handlers for producers, and for operators |
+//! | `batches` | finds the transaction of each batch in a Produce |
+//! | `upkeep` | runs the timeouts, and ends what a crash has left |
+//! | `id` | reads the state of an id, and stores its steps |
+//! | `markers` | sends the markers of a decided transaction until each is durable |
+//! | `connections` | tells a delayed EndTxn from a current one |
+//! | `state`, `participants` | the state machine, without I/O; the partitions and groups of a transaction |
+
+mod batches;
+mod connections;
+mod describe;
+mod id;
+mod markers;
+mod participants;
+mod requests;
+mod state;
+mod upkeep;
+
+pub(crate) use self::{
+    batches::transactions_of,
+    connections::Connections,
+    describe::{describe_producers, describe_transactions, list_transactions},
+    id::{Id, name_of},
+    markers::Markers,
+    participants::Participants,
+    requests::{add_offsets_to_txn, add_partitions_to_txn, end_txn, init_transactions},
+    state::Producer,
+    upkeep::keep_up,
+};

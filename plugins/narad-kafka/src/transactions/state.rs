@@ -1,0 +1,249 @@
+//! The state of a transactional id, and its steps. It does no I/O and reads no clock.
+//!
+//! A table has the key `head`, perhaps `user`, and the [`Keys`] of at most two transactions. The current one is open if
+//! it has keys. The one before it is decided, and keeps its keys until its markers are known to be durable.
+//!
+//! Each step holds only if the head is unchanged. Each change of the head decides the current transaction and takes
+//! the next number. So an addition either gets a marker or fails.
+
+use kafka_protocol::ResponseError;
+use narad_broker::{Outcome, Table, TableChange, Transaction};
+use serde::{Deserialize, Serialize};
+
+use super::participants::{Keys, Participants};
+
+const HEAD: &str = "head";
+const USER: &str = "user";
+/// The head is padded to this size. So a decision never makes a table grow, and a full one cannot refuse it.
+const HEAD_BYTES: usize = 256;
+/// The highest epoch of a producer. The next one is for the markers that fence it.
+const LAST_EPOCH: i16 = i16::MAX - 1;
+
+/// The change that a request needs, if any. Store it only after the [owed](State::owed) markers are durable.
+pub(super) type Step = Result<Option<TableChange>, ResponseError>;
+
+/// A producer id with an epoch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Producer(pub(crate) i64, pub(crate) i16);
+
+/// What a step knows of the world.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Now {
+    pub(super) unix_ms: i64,
+    /// See [`Session::restores`](narad_broker::Session::restores).
+    pub(super) restores: u64,
+    /// A producer id that was never used.
+    pub(super) new_id: i64,
+}
+
+/// What has decided a transaction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Cause {
+    Commit,
+    Abort,
+    Timeout,
+    #[default]
+    Init,
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Head {
+    pub(super) producer: Producer,
+    pub(super) timeout_ms: i32,
+    /// When the head was written, in Unix milliseconds.
+    pub(super) used_ms: i64,
+    /// The number of the current transaction. 0 for an id that is not known.
+    number: u64,
+    restores: u64,
+    /// Who may ask again for the answer that has made it `producer`.
+    previous: Option<Producer>,
+    /// Why the last transaction has ended, and whom its markers name.
+    cause: Cause,
+    marked: Producer,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct State {
+    table: Table,
+    pub(super) head: Head,
+}
+
+impl Producer {
+    fn transaction(self, name: &str, number: u64) -> Transaction {
+        Transaction::new(name, self.0.cast_unsigned(), self.1.cast_unsigned(), number)
+    }
+}
+
+/// What a state says.
+impl State {
+    pub(super) fn parse(table: Table) -> serde_json::Result<Self> {
+        let head = table.get(HEAD).map_or_else(|| Ok(Head::default()), |head| serde_json::from_str(head))?;
+        Ok(Self { table, head })
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.head.number > 0
+    }
+
+    /// Returns the user that the id belongs to.
+    pub(super) fn user(&self) -> Option<&str> {
+        self.table.get(USER).map(String::as_str)
+    }
+
+    pub(super) fn current(&self) -> Keys<'_> {
+        Keys { table: &self.table, number: self.head.number }
+    }
+
+    pub(super) fn last(&self) -> Keys<'_> {
+        Keys { table: &self.table, number: self.head.number.saturating_sub(1) }
+    }
+
+    fn is_open(&self) -> bool {
+        self.current().began_ms().is_some()
+    }
+
+    /// Returns the open transaction of the id that the broker coordinates as `name`.
+    pub(super) fn open(&self, name: &str) -> Option<Transaction> {
+        self.is_open().then(|| self.head.producer.transaction(name, self.head.number))
+    }
+
+    /// Returns the last transaction, while its participants may lack their markers.
+    pub(super) fn owed(&self, name: &str) -> Option<(Transaction, Outcome)> {
+        let outcome = if self.head.cause == Cause::Commit { Outcome::Commit } else { Outcome::Abort };
+        self.last().began_ms().map(|_| (self.head.marked.transaction(name, self.last().number), outcome))
+    }
+
+    /// Returns true if `transaction` will get its markers.
+    pub(super) fn will_end(&self, transaction: &Transaction) -> bool {
+        let name = &transaction.coordinator;
+        let mut known = self.open(name).into_iter().chain(self.owed(name).map(|(owed, _)| owed));
+        known.any(|one| (one.producer, one.number) == (transaction.producer, transaction.number))
+    }
+
+    /// Returns true if a timeout has ended the last transaction.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.head.cause == Cause::Timeout
+    }
+
+    /// Returns Kafka's name of the state.
+    pub(super) fn shown(&self, has_markers: bool) -> &'static str {
+        match (self.head.cause, has_markers) {
+            _ if self.is_open() => "Ongoing",
+            (Cause::Commit, false) => "PrepareCommit",
+            (_, false) => "PrepareAbort",
+            (Cause::Commit, true) => "CompleteCommit",
+            (Cause::Abort | Cause::Timeout, true) => "CompleteAbort",
+            (Cause::Init, true) => "Empty",
+        }
+    }
+
+    /// Fails unless `sender` is the current producer.
+    pub(super) fn check(&self, sender: Producer) -> Result<(), ResponseError> {
+        if !self.is_known() || sender.0 != self.head.producer.0 {
+            return Err(ResponseError::InvalidProducerIdMapping);
+        }
+        if sender == self.head.producer { Ok(()) } else { Err(ResponseError::ProducerFenced) }
+    }
+}
+
+/// The steps.
+impl State {
+    /// InitProducerId. A producer that has run before says who it was.
+    pub(super) fn init(&self, was: Option<Producer>, timeout_ms: i32, user: Option<&str>, now: Now) -> Step {
+        match was.filter(|_| self.is_known()) {
+            Some(was) if Some(was) == self.head.previous => return Ok(None),
+            Some(was) if was != self.head.producer => return Err(ResponseError::ProducerFenced),
+            _ => {}
+        }
+        let mut change =
+            self.decide(Head { timeout_ms, previous: was, ..self.raised(Cause::Init, now) }, now);
+        change.set(USER, self.user().or(user).map(str::to_owned));
+        Ok(Some(change))
+    }
+
+    /// Adds participants. The first ones open the transaction.
+    pub(super) fn add(&self, sender: Producer, new: &Participants, now: Now) -> Step {
+        self.check(sender)?;
+        if self.is_open() && self.current().participants().contains(new) {
+            return Ok(None);
+        }
+        let mut change = self.change();
+        self.current().add(new, now.unix_ms, &mut change);
+        Ok(Some(change))
+    }
+
+    /// EndTxn. With `raises_epoch`, it is that of KIP-890, and may abort a transaction that has not begun here.
+    pub(super) fn end(&self, sender: Producer, outcome: Outcome, raises_epoch: bool, now: Now) -> Step {
+        let cause = if outcome == Outcome::Commit { Cause::Commit } else { Cause::Abort };
+        if raises_epoch && self.head.previous == Some(sender) && !self.is_open() {
+            return self.repeat(cause);
+        }
+        self.check(sender)?;
+        let head = match (self.is_open(), raises_epoch) {
+            (true, false) => Head { cause, marked: sender, previous: None, ..self.head },
+            (false, false) if cause == self.head.cause => return Ok(None),
+            (is_open, true) if is_open || cause == Cause::Abort => self.raised(cause, now),
+            _ => return Err(ResponseError::InvalidTxnState),
+        };
+        Ok(Some(self.decide(head, now)))
+    }
+
+    /// Answers an EndTxn of the producer from before the last raise of the epoch.
+    fn repeat(&self, cause: Cause) -> Step {
+        match (self.head.cause, cause) {
+            (Cause::Commit, Cause::Commit) | (Cause::Abort | Cause::Timeout, Cause::Abort) => Ok(None),
+            (Cause::Timeout | Cause::Init, _) => Err(ResponseError::ProducerFenced),
+            _ => Err(ResponseError::InvalidTxnState),
+        }
+    }
+
+    /// Aborts the open transaction, and gives a new producer id, if the state is from a backup.
+    pub(super) fn after_restore(&self, now: Now) -> Option<TableChange> {
+        let head =
+            || Head { producer: Producer(now.new_id, 0), previous: None, ..self.raised(Cause::Init, now) };
+        (self.is_known() && self.head.restores != now.restores).then(|| self.decide(head(), now))
+    }
+
+    /// Aborts a transaction whose time is over. Or else forgets the participants of the last one.
+    pub(super) fn tidy(&self, now: Now) -> Option<TableChange> {
+        let is_late = |began_ms: i64| now.unix_ms.saturating_sub(began_ms) > self.head.timeout_ms.into();
+        if self.current().began_ms().is_some_and(is_late) {
+            return Some(self.decide(self.raised(Cause::Timeout, now), now));
+        }
+        self.last().began_ms().map(|_| self.change())
+    }
+
+    /// Removes the id, unless it is open or was used after `used_ms`.
+    pub(super) fn forget(&self, used_ms: i64) -> Option<TableChange> {
+        let mut change = self.change();
+        self.current().expect_none(&mut change);
+        change.set(HEAD, None).set(USER, None);
+        (self.is_known() && !self.is_open() && self.head.used_ms <= used_ms).then_some(change)
+    }
+
+    /// Returns the head with the next epoch. A used-up epoch gives a new id.
+    fn raised(&self, cause: Cause, now: Now) -> Head {
+        let Producer(id, epoch) = self.head.producer;
+        let marked = Producer(id, epoch.saturating_add(1));
+        let producer = if self.is_known() && epoch < LAST_EPOCH { marked } else { Producer(now.new_id, 0) };
+        Head { producer, previous: Some(self.head.producer), cause, marked, ..self.head }
+    }
+
+    /// Ends the current transaction as `head` says.
+    fn decide(&self, head: Head, now: Now) -> TableChange {
+        let head = Head { number: head.number + 1, used_ms: now.unix_ms, restores: now.restores, ..head };
+        // Numbers always encode.
+        let json = serde_json::to_string(&head).unwrap_or_default();
+        let mut change = self.change();
+        change.set(HEAD, Some(format!("{json:HEAD_BYTES$}")));
+        change
+    }
+
+    /// Returns what each step begins with.
+    fn change(&self) -> TableChange {
+        let mut change = TableChange::default();
+        change.only_if(HEAD, self.table.get(HEAD).cloned());
+        self.last().remove(&mut change);
+        change
+    }
+}

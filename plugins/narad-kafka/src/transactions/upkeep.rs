@@ -1,0 +1,140 @@
+//! Does what no request does: timeouts and unfinished markers (TX-23), unused ids (TX-24), and orphans (TX-08).
+
+use std::{cmp::Reverse, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use narad_broker::{BrokerError, Outcome, Session, Transaction, security::Caller};
+use tokio::time::sleep;
+
+use super::{
+    id::{Id, PREFIX, now},
+    participants::has_any,
+    state::State,
+};
+use crate::context::Shared;
+
+/// How often the ids with a transaction are looked at.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How often all ids and the participants are, in milliseconds. An orphan is that much older than the longest timeout.
+const MINUTE_MS: i64 = 60_000;
+/// How long an unused id is kept, in milliseconds.
+const KEPT_MS: i64 = 7 * 24 * 3600 * 1000;
+/// Above this size, the ids that were not used for longest end early. They share their room with the groups' offsets.
+const MAX_BYTES: usize = 24 << 20;
+/// What an id takes beside its name.
+const ID_BYTES: usize = 400;
+/// How many changes can share an fsync.
+const AT_ONCE: usize = 256;
+
+/// Runs until it is dropped. What fails is left to the next round.
+pub(crate) async fn keep_up(shared: Arc<Shared>) {
+    let session = shared.broker.session(Caller::anybody());
+    let mut last_ms = shared.broker.unix_ms();
+    loop {
+        let bytes = end_transactions(&shared, &session).await;
+        shared.markers.forget_old();
+        let now_ms = shared.broker.unix_ms();
+        let is_due = !(0..MINUTE_MS).contains(&now_ms.saturating_sub(last_ms));
+        if is_due || bytes > MAX_BYTES {
+            forget_unused(&shared, &session, now_ms).await;
+        }
+        if is_due {
+            last_ms = now_ms;
+            shared.connections.forget_old();
+            let longest_ms = i64::try_from(shared.settings.max_transaction_timeout.0.as_millis());
+            let before_ms = now_ms.saturating_sub(longest_ms.unwrap_or(i64::MAX)).saturating_sub(MINUTE_MS);
+            abort_orphans(&shared, &session, before_ms).await;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Returns the size of all ids of this node.
+async fn end_transactions(shared: &Arc<Shared>, session: &Session) -> usize {
+    let mut busy = Vec::new();
+    let mut bytes = 0;
+    let visited = session.visit_own_tables(PREFIX, |name, table| {
+        bytes += name.len() + ID_BYTES;
+        busy.extend(has_any(table).then(|| (name.to_owned(), Arc::clone(table))));
+    });
+    _ = visited.await;
+    if !busy.is_empty()
+        && let Ok(now) = now(shared, session).await
+    {
+        let has_work = |state: State| state.after_restore(now).or_else(|| state.tidy(now)).is_some();
+        busy.retain(|(_, table)| State::parse(Arc::clone(table)).is_ok_and(has_work));
+        stream::iter(busy).for_each_concurrent(AT_ONCE, |(name, _)| tidy(shared, name)).await;
+    }
+    bytes
+}
+
+async fn tidy(shared: &Arc<Shared>, name: String) {
+    let id = Id::for_upkeep(shared, name);
+    if let Ok(state) = id.take(|state, now| Ok(state.tidy(now))).await
+        && state.owed(&id.name).is_some()
+    {
+        if state.has_timed_out() {
+            tracing::info!(id = id.name.strip_prefix(PREFIX), "a transaction has timed out, and is aborted");
+        }
+        _ = id.settle(&state).await;
+    }
+}
+
+async fn forget_unused(shared: &Arc<Shared>, session: &Session, now_ms: i64) {
+    let mut all = Vec::new();
+    _ = session.visit_own_tables(PREFIX, |name, table| all.push((name.to_owned(), Arc::clone(table)))).await;
+    let all =
+        all.into_iter().filter_map(|(name, table)| Some((State::parse(table).ok()?.head.used_ms, name)));
+    let mut all = Vec::from_iter(all);
+    all.sort_unstable_by_key(|(used_ms, _)| Reverse(*used_ms));
+    let mut bytes = 0;
+    all.retain(|(used_ms, name)| {
+        bytes += name.len() + ID_BYTES;
+        // A little more than is needed, so that this runs seldom.
+        bytes > MAX_BYTES / 16 * 15 || now_ms.saturating_sub(*used_ms) >= KEPT_MS
+    });
+    let forget = |(used_ms, name)| async move {
+        _ = Id::for_upkeep(shared, name).take(move |state, _| Ok(state.forget(used_ms))).await;
+    };
+    stream::iter(all).for_each_concurrent(AT_ONCE, forget).await;
+}
+
+/// Aborts what has been open at this node since `before_ms`, unless its coordinator knows it.
+async fn abort_orphans(shared: &Arc<Shared>, session: &Session, before_ms: i64) {
+    for open in session.open_transactions_here().await.unwrap_or_default() {
+        if open.began_at_ms < before_ms
+            && is_orphan(shared, &open.transaction).await
+            && let Ok(topic) = session.shared_topic(&open.topic).await
+        {
+            let ended = session.end_transaction(
+                &open.topic,
+                topic.id,
+                open.partition,
+                &open.transaction,
+                Outcome::Abort,
+            );
+            report(&format!("{}/{}", open.topic, open.partition), &open.transaction, &ended.await);
+        }
+    }
+    for (group, transaction) in session.pending_here(before_ms).await.unwrap_or_default() {
+        if is_orphan(shared, &transaction).await {
+            report(&group, &transaction, &session.end_pending(&group, &transaction, Outcome::Abort).await);
+        }
+    }
+}
+
+async fn is_orphan(shared: &Arc<Shared>, transaction: &Transaction) -> bool {
+    let id = Id::for_upkeep(shared, transaction.coordinator.to_string());
+    id.name.starts_with(PREFIX) && id.state().await.is_ok_and(|state| !state.will_end(transaction))
+}
+
+fn report(participant: &str, transaction: &Transaction, aborted: &Result<(), BrokerError>) {
+    let id = transaction.coordinator.strip_prefix(PREFIX);
+    let error = aborted.as_ref().err().map(tracing::field::display);
+    tracing::error!(
+        participant,
+        id,
+        error,
+        "the coordinator does not know an open transaction, so it is aborted"
+    );
+}
