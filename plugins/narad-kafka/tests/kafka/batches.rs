@@ -164,7 +164,7 @@ async fn ka_12_ka_13_a_false_or_damaged_batch_stores_nothing() {
         ("a false last delta", Batch { last_offset_delta: 5, ..good.clone() }.encode(), InvalidRecord),
         ("a false delta", same_delta.encode(), InvalidRecord),
         ("a producer without a sequence", good.clone().by(7, 0, -1).encode(), InvalidRecord),
-        ("transactional", with(1 << 4), InvalidRecord),
+        ("transactional without a producer", with(1 << 4), InvalidRecord),
         ("control", with(1 << 5), InvalidRecord),
         ("LogAppendTime", with(1 << 3), ResponseError::InvalidTimestamp),
         ("compression 5", with(5), ResponseError::UnsupportedCompressionType),

@@ -33,10 +33,14 @@ pub(crate) struct Surroundings {
     bucket: SimBucket,
     etcd: SimEtcd,
     network: SimNetwork,
+    pub(crate) shards: u32,
 }
 
 pub(crate) struct Member {
     node: Node,
+    disk: Arc<SimDisk>,
+    to_etcd: SimEtcd,
+    to_nodes: SimNetwork,
     pub(crate) broker: Broker,
     pub(crate) kafka: Listening,
 }
@@ -45,14 +49,19 @@ impl Surroundings {
     pub(crate) fn new() -> Self {
         let etcd = SimEtcd::default();
         etcd.keep_leases();
-        Self { bucket: SimBucket::new(seed(), Faults::default()), etcd, network: SimNetwork::default() }
+        Self {
+            bucket: SimBucket::new(seed(), Faults::default()),
+            etcd,
+            network: SimNetwork::default(),
+            shards: 2,
+        }
     }
 
     /// Starts a node. The others do not know its listener until it is advertised.
     pub(crate) async fn join(&self, name: &str) -> Member {
         let disk = Arc::new(SimDisk::new(seed()).process());
         let mut options = Options::default();
-        options.shards = 2;
+        options.shards = self.shards;
         options.bucket_url = "sim://bucket".to_owned();
         options.name = name.to_owned();
         options.addr = name.to_owned();
@@ -64,22 +73,47 @@ impl Surroundings {
         settings.node.id = name.to_owned();
         settings.storage.data_dir = "/data".into();
         settings.storage.prepare_segments = false;
+        let to_etcd = self.etcd.handle();
+        let to_nodes = self.network.at(name);
         let services = Services {
-            coordinator: Arc::new(self.etcd.handle()),
-            network: Arc::new(self.network.at(name)),
+            coordinator: Arc::new(to_etcd.clone()),
+            network: Arc::new(to_nodes.clone()),
             store: Arc::new(self.bucket.clone()),
             prefix: "narad".into(),
-            disk,
+            disk: disk.clone(),
         };
         let open = async |cluster| {
             Opening::default().join(Runtime::new(runtime), registry(), settings, cluster).await
         };
         let (node, broker) = Box::pin(Node::join(services, options, open, |_| ())).await.unwrap();
-        Member { node, kafka: Listening::on(&broker, Settings::default()).await, broker }
+        Member {
+            node,
+            disk,
+            to_etcd,
+            to_nodes,
+            kafka: Listening::on(&broker, Settings::default()).await,
+            broker,
+        }
+    }
+
+    /// Ends the lease of a node, so that the others take its shards over.
+    pub(crate) fn expire(&self, name: &str) {
+        self.etcd.expire(name);
     }
 }
 
 impl Member {
+    /// Ends the node as a kill would. Its lease goes on.
+    pub(crate) fn kill(self) {
+        self.kafka.abort();
+        self.disk.crash_process();
+        self.node.disks()().iter().for_each(|disk| disk.abandon());
+        self.to_etcd.cable.set_cut(true);
+        self.to_nodes.cable.set_cut(true);
+        drop(self.node);
+        tokio::spawn(async move { self.broker.close(std::time::Duration::ZERO).await });
+    }
+
     fn advertise(&self) {
         self.broker.advertise("kafka", &self.kafka.addr.to_string());
     }

@@ -80,9 +80,9 @@ async fn ka_03_produce_and_the_handshake_are_listed_from_version_0() {
     let versions = |key| {
         listed.iter().find(|api| api.api_key == key as i16).map(|api| api.min_version..=api.max_version)
     };
-    assert_eq!(versions(ApiKey::Produce), Some(0..=9));
+    assert_eq!(versions(ApiKey::Produce), Some(0..=12));
     assert_eq!(versions(ApiKey::SaslHandshake), Some(0..=1));
-    assert_eq!(versions(ApiKey::EndTxn), None);
+    assert_eq!(versions(ApiKey::WriteTxnMarkers), None);
 }
 
 #[tokio::test]

@@ -195,5 +195,7 @@ async fn one_round(bed: &Bed, inventor: &mut Inventor, key: i16, version: i16) {
         OffsetDeleteRequest OffsetFetchRequest ProduceRequest SaslAuthenticateRequest SaslHandshakeRequest
         ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
         SyncGroupRequest AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest DescribeAclsRequest
+        AddPartitionsToTxnRequest AddOffsetsToTxnRequest TxnOffsetCommitRequest EndTxnRequest ListTransactionsRequest
+        DescribeTransactionsRequest DescribeProducersRequest
     );
 }

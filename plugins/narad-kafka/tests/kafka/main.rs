@@ -27,4 +27,5 @@ mod sequence_histories;
 mod sequences;
 mod share;
 mod spans;
+mod transactions;
 mod weights;

@@ -13,7 +13,7 @@ use super::requests::{commit, embedded, error, id, join};
 use crate::rig::{Bed, text, until};
 
 #[tokio::test]
-async fn ka_25_each_version_finds_the_coordinator_of_a_group_and_none_of_a_transaction() {
+async fn each_version_finds_the_coordinator_of_a_group_and_of_a_transaction() {
     let bed = Bed::start().await;
     let mut client = bed.client().await;
     let port = i32::from(bed.kafka.addr.port());
@@ -30,11 +30,9 @@ async fn ka_25_each_version_finds_the_coordinator_of_a_group_and_none_of_a_trans
             [("g", port), ("", port)]
         );
     }
-    let refused =
-        client.call(3, FindCoordinatorRequest::default().with_key(text("t")).with_key_type(1)).await;
+    let found = client.call(3, FindCoordinatorRequest::default().with_key(text("t")).with_key_type(1)).await;
 
-    assert_eq!(error(refused.error_code), Some(TransactionalIdAuthorizationFailed));
-    assert_eq!(refused.error_message.as_deref(), Some("Narad has no transactions"));
+    assert_eq!((found.error_code, found.port), (0, port));
 }
 
 #[tokio::test]

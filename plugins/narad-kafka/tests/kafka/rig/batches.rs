@@ -5,6 +5,8 @@ use std::io::Read;
 use bytes::{Buf, BufMut, Bytes};
 
 const LOG_APPEND_TIME: u16 = 1 << 3;
+const TRANSACTIONAL: u16 = 1 << 4;
+const CONTROL: u16 = 1 << 5;
 
 /// A record. `None` is null.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub(crate) struct Fetched {
     pub(crate) compressions: Vec<u16>,
     pub(crate) offsets: Vec<i64>,
     pub(crate) records: Vec<Rec>,
+    /// The offsets of the commit markers.
+    pub(crate) markers: Vec<i64>,
     /// The offset after the last batch.
     pub(crate) next_offset: Option<i64>,
     /// True if the last batch is marked `LogAppendTime`.
@@ -94,6 +98,11 @@ impl Batch {
         Self { producer_id, producer_epoch, base_sequence, ..self }
     }
 
+    /// Makes it the batch of a transaction.
+    pub(crate) fn transactional(self) -> Self {
+        Self { attributes: self.attributes | TRANSACTIONAL, ..self }
+    }
+
     /// Returns the field `records` of Produce, with a right length and checksum.
     pub(crate) fn encode(&self) -> Bytes {
         let mut checked = Vec::new();
@@ -128,7 +137,8 @@ pub(crate) fn fetched(records: &Option<Bytes>) -> Fetched {
         assert_eq!((batch.get_i32(), batch.get_u8()), (-1, 2), "the leader epoch and the magic");
         assert_eq!(batch.get_u32(), crc_fast::crc32_iscsi(&batch));
         let attributes = batch.get_u16();
-        assert_eq!(attributes & !(COMPRESSION | LOG_APPEND_TIME), 0);
+        let is_marker = attributes == TRANSACTIONAL | CONTROL;
+        assert!(is_marker || attributes & !(COMPRESSION | LOG_APPEND_TIME) == 0);
         fetched.has_append_time = attributes & LOG_APPEND_TIME != 0;
         fetched.next_offset = Some(base_offset + i64::from(batch.get_i32()) + 1);
         let base_timestamp = batch.get_i64();
@@ -142,14 +152,20 @@ pub(crate) fn fetched(records: &Option<Bytes>) -> Fetched {
             bytes.advance(1);
             let own_timestamp = base_timestamp + get_number(&mut bytes);
             let timestamp = if fetched.has_append_time { max_timestamp } else { own_timestamp };
-            fetched.offsets.push(base_offset + get_number(&mut bytes));
+            let offset = base_offset + get_number(&mut bytes);
             let key = get_field(&mut bytes);
             let value = get_field(&mut bytes);
             let count = get_number(&mut bytes);
             let headers =
                 (0..count).map(|_| (get_field(&mut bytes).unwrap(), get_field(&mut bytes))).collect();
             assert!(bytes.is_empty() && timestamp <= max_timestamp);
-            fetched.records.push(Rec { key, value, headers, timestamp });
+            if is_marker {
+                assert_eq!((key.as_deref(), value.as_deref()), (Some(&[0, 0, 0, 1][..]), Some(&[0; 6][..])));
+                fetched.markers.push(offset);
+            } else {
+                fetched.offsets.push(offset);
+                fetched.records.push(Rec { key, value, headers, timestamp });
+            }
         }
         assert!(batch.is_empty());
     }

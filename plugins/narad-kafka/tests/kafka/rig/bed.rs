@@ -54,6 +54,11 @@ impl Listening {
         Self { addr, stopper, serving }
     }
 
+    /// Ends at once, with all connections.
+    pub(crate) fn abort(&self) {
+        self.serving.abort();
+    }
+
     /// Begins the shutdown, and waits for its end. The deadline is too far away to help.
     pub(crate) async fn stop(self) {
         self.stopper.begin(Instant::now() + 2 * PATIENCE);
@@ -156,7 +161,7 @@ impl Bed {
     }
 
     async fn start_another(self) -> Self {
-        self.kafka.serving.abort();
+        self.kafka.abort();
         let killed = self.broker.clone();
         tokio::spawn(async move { killed.close(Duration::ZERO).await });
         Self::open(self.disk, self.clock, self.adjust).await

@@ -1,0 +1,94 @@
+//! Transactions whose coordinator, group and partitions are at three nodes.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError::NotCoordinator;
+use narad_broker::{NewTopic, Session, security::Caller};
+
+use super::producer::{Producer, Step, Step::*, Version, is_retried, write};
+use crate::{
+    cluster::{Member, Surroundings},
+    rig::{Client, until},
+};
+
+const NODES: [&str; 3] = ["a", "b", "c"];
+
+/// Takes each step at the node that accepts it.
+async fn run(producer: &mut Producer, nodes: &[Member], steps: &[Step]) {
+    for step in producer.with_additions(steps) {
+        let mut nodes = nodes.iter().cycle();
+        until(async || {
+            let error =
+                producer.take(&mut Client::connect(nodes.next().unwrap().kafka.addr).await, &step).await;
+            assert!(error.is_none() || is_retried(error), "{step:?}: {error:?}");
+            error.is_none()
+        })
+        .await;
+    }
+}
+
+/// Returns a name that `node` coordinates when it stands behind `prefix`.
+async fn name_at(session: &Session, prefix: &str, node: &str) -> String {
+    let mut number = 0;
+    until(async || {
+        number += 1;
+        let owner = session.coordinator_of(&format!("{prefix}{number}")).await;
+        owner.ok().flatten().is_some_and(|owner| *owner.member.id == *node)
+    })
+    .await;
+    number.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tx_41_a_transaction_spans_nodes_and_the_next_coordinator_finishes_it() {
+    let mut cluster = Surroundings::new();
+    cluster.shards = 3;
+    let mut nodes = Vec::new();
+    for name in NODES {
+        nodes.push(cluster.join(name).await);
+    }
+    let session = nodes[0].broker.session(Caller::anybody());
+    for name in ["t", "in"] {
+        let settings = serde_json::from_value(serde_json::json!({ "partitions": 3 })).unwrap();
+        let new = NewTopic { name: name.to_owned(), settings, ..NewTopic::default() };
+        until(async || session.create_topic(new.clone()).await.is_ok()).await;
+    }
+    let owners =
+        async || session.owners("t").await.unwrap().into_iter().flatten().map(|owner| owner.member.id);
+    until(async || BTreeSet::from_iter(owners().await).len() == 3).await;
+    let name = name_at(&session, "kafka-txn.", "b").await;
+    let group = name_at(&session, "kafka.", "c").await;
+    let everywhere =
+        |value: &str, offset| [write(0, value), write(1, value), write(2, value), Offset(offset)];
+    let mut producer = Producer::new(&name, Version::One);
+    producer.group.clone_from(&group);
+    let at_a = &mut Client::connect(nodes[0].kafka.addr).await;
+    assert_eq!(producer.take(at_a, &Init).await, Some(NotCoordinator));
+
+    for version in [Version::One, Version::Two] {
+        producer.version = version;
+        run(&mut producer, &nodes, &[Init]).await;
+        for (value, end) in [("committed", Commit), ("aborted", Abort)] {
+            run(&mut producer, &nodes, &everywhere(value, 1)).await;
+            run(&mut producer, &nodes, &[end]).await;
+        }
+    }
+    run(&mut producer, &nodes, &everywhere("decided", 2)).await;
+    // The markers for `c` cannot arrive, and `b` dies with them.
+    nodes.remove(2).kill();
+    let mut committing = Client::connect(nodes[1].kafka.addr).await;
+    committing.send(5, producer.end_request(true)).await;
+    let mut at_b = Client::connect(nodes[1].kafka.addr).await;
+    until(async || at_b.is_in_state(&name, "PrepareCommit").await).await;
+    nodes.remove(1).kill();
+    cluster.expire("b");
+    cluster.expire("c");
+
+    for partition in 0..3 {
+        until(async || at_a.is_stable(partition).await).await;
+        assert_eq!(at_a.committed_values(partition).await, ["committed", "committed", "decided"]);
+    }
+    until(async || at_a.stable_offset(&group).await == Ok(2)).await;
+    run(&mut producer, &nodes, &[Commit, write(1, "next"), Commit]).await;
+    assert_eq!(at_a.committed_values(1).await.last().unwrap(), "next");
+}
