@@ -18,7 +18,7 @@ SOURCE = pathlib.Path(sys.prefix, "kafka-python")
 # The files for SASL and TLS start brokers of their own.
 FILES = [f"test/integration/test_{name}_integration.py" for name in ("admin", "consumer", "producer")]
 # kafka-python takes Narad for this version of Kafka, by its list of requests. One of the tests checks that.
-VERSION = "3.3.0"
+VERSION = "3.8.0"
 LEAST_PASSED = 40
 # Some tests give an answer only 500 ms, which a busy machine can miss.
 ATTEMPTS = 3

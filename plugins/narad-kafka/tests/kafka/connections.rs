@@ -50,6 +50,10 @@ fn ka_01_a_setting_that_cannot_work_is_named() {
     for advertise in [":9092", "0.0.0.0:9092", "[::]:9092", "broker:0"] {
         assert!(refusal(serde_json::json!({ "advertise": advertise })).starts_with("kafka.advertise"));
     }
+    assert!(
+        refusal(serde_json::json!({ "max_transaction_timeout": "0s" }))
+            .starts_with("kafka.max_transaction_timeout")
+    );
     assert!(refusal(serde_json::json!({ "max_connections": 0 })).starts_with("kafka.max_connections"));
     assert!(refusal(serde_json::json!({ "max_request_bytes": 1 })).starts_with("kafka.max_request_bytes"));
     assert!(refusal(serde_json::json!({ "tls_key_file": "key" })).starts_with("kafka.tls_cert_file"));
