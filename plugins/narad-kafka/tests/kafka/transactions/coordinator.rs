@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use kafka_protocol::ResponseError::*;
 use narad_broker::{Action, TableChange};
 
@@ -153,6 +154,30 @@ async fn tx_24_an_id_ends_after_seven_unused_days() {
     assert_eq!(unused.take(client, &Add(0)).await, Some(InvalidProducerIdMapping));
     unused.run(client, &[Recover, write(0, "b"), Commit]).await;
     used.run(client, &[write(0, "c"), Commit]).await;
+}
+
+#[tokio::test]
+async fn tx_24_too_many_ids_push_out_the_one_that_was_unused_for_longest() {
+    let bed = start().await;
+    let client = &mut bed.client().await;
+    let mut open = Producer::start(client, "open", Version::Two).await;
+    open.run(client, &[write(0, "a")]).await;
+    Producer::start(client, "oldest", Version::Two).await;
+    bed.clock.advance(Duration::from_secs(1));
+    Producer::start(client, "newer", Version::Two).await;
+    let mut copy = TableChange::default();
+    copy.set("head", bed.session.own_table("kafka-txn.newer").await.unwrap().get("head").cloned());
+    bed.clock.advance(Duration::from_secs(1));
+    let mut newest = Producer::start(client, "newest", Version::Two).await;
+
+    let names = Vec::from_iter((0..28_000).map(|number| format!("kafka-txn.{number:500}")));
+    for some in names.chunks(2000) {
+        try_join_all(some.iter().map(|name| bed.session.update_own_table(name, copy.clone()))).await.unwrap();
+    }
+
+    until(async || bed.session.own_table("kafka-txn.oldest").await.unwrap().is_empty()).await;
+    open.run(client, &[Commit]).await;
+    newest.run(client, &[Abort]).await;
 }
 
 #[tokio::test]
