@@ -47,15 +47,12 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
     let mut limits = ReadLimits::new(size(request.max_bytes).min(most), wait);
     limits.min_bytes = size(request.min_bytes);
-    let mut with_append_time = HashSet::new();
-    for topic in request.topics.iter().map(|topic| short_name(&topic.topic)) {
-        if context
-            .session
-            .shared_topic(topic)
-            .await
-            .is_ok_and(|found| RecordRules::of(&found).has_append_time)
-        {
-            with_append_time.insert(topic);
+    let mut topics = HashMap::new();
+    for name in request.topics.iter().map(|topic| short_name(&topic.topic)) {
+        if let Ok(topic) = context.session.shared_topic(name).await {
+            let has_append_time = RecordRules::of(&topic).has_append_time;
+            topics
+                .insert(name, Form { has_append_time, has_markers: topic.transactions_since_ms().is_some() });
         }
     }
     let (runs, throttled) = read(context, &wanted, limits).await;
@@ -66,7 +63,7 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     // The read has counted the memory of the records. Nothing awaits from here until the answer is counted.
     let marks = runs.iter().map(|run| run.as_ref().map(|run| run.compressed.clone()).unwrap_or_default());
     let marks = marks.collect();
-    let mut answer = Answer { context, with_append_time, max_bytes: limits.max_bytes, bytes: 0 };
+    let mut answer = Answer { context, topics, max_bytes: limits.max_bytes, bytes: 0 };
     let mut runs = wanted.iter().zip(runs);
     for topic in &request.topics {
         let partitions = topic.partitions.iter().zip(runs.by_ref());
@@ -144,11 +141,18 @@ async fn read(
     }
 }
 
+/// How the batches of a topic are written.
+#[derive(Clone, Copy, Default)]
+struct Form {
+    has_append_time: bool,
+    /// True if the topic has had a transaction. A marker then ends each gap at the end of an answer.
+    has_markers: bool,
+}
+
 /// Writes the partitions of an answer. The broker has estimated their sizes, and this keeps the limits exactly.
 struct Answer<'a> {
     context: &'a Context,
-    /// The topics that have `LogAppendTime`.
-    with_append_time: HashSet<&'a str>,
+    topics: HashMap<&'a str, Form>,
     max_bytes: usize,
     /// The size of the records so far.
     bytes: usize,
@@ -182,7 +186,8 @@ impl Answer<'_> {
         let limit = wanted.max_bytes.min(self.max_bytes.saturating_sub(self.bytes));
         let mut writer = Writer::for_records(&run.records, limit);
         let mut ends = run.compressed.iter().filter(|mark| mark.ends_batch).peekable();
-        writer.has_append_time = self.with_append_time.contains(wanted.topic);
+        let form = self.topics.get(wanted.topic).copied().unwrap_or_default();
+        writer.has_append_time = form.has_append_time;
         let has_all = run.records.iter().all(|record| {
             if ends.next_if(|end| end.offset < record.offset).is_some() {
                 writer.end_batch();
@@ -190,7 +195,7 @@ impl Answer<'_> {
             let is_first = self.bytes == 0 && writer.size() == 0;
             writer.push(record, if is_first { usize::MAX } else { limit })
         });
-        if has_all && run.ends_hidden {
+        if has_all && form.has_markers {
             writer.mark_before(wanted.from.get(), run.next.get(), limit);
         } else if has_all {
             writer.skip_to(wanted.from.get(), run.next.get());

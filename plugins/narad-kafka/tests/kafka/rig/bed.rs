@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use narad_broker::{
     Action, Broker, GivenUserLimits, Grant, NewTopic, NewUser, Readiness, Session,
     front_end::{Address, FrontEnd, Section, Socket, Stopper},
+    internal::backup::{BackupDir, Manifest, restore},
     security::{Access, Caller},
     series::Families,
     settings::BrokerSettings,
@@ -158,6 +159,18 @@ impl Bed {
         self.disk.crash_process();
         self.disk.clear_faults();
         self.start_another().await
+    }
+
+    /// Shuts down, and starts a broker on a new disk with the whole backup in `dir`.
+    pub(crate) async fn restore(self, dir: &str) -> Self {
+        self.kafka.stop().await;
+        self.broker.close(PATIENCE).await.unwrap();
+        let manifest = Manifest::read(&self.disk, dir.as_ref()).unwrap();
+        let from = BackupDir { disk: Arc::new(self.disk), dir: dir.into(), can_link: false };
+        let disk = SimDisk::with_clock(seed(), Arc::new(self.clock.clone()));
+        disk.plant_dir("/data");
+        restore(&from, &manifest, |_| true, &disk, "/data".as_ref()).unwrap();
+        Self::open(disk, self.clock, self.adjust).await
     }
 
     async fn start_another(self) -> Self {
