@@ -12,13 +12,13 @@ from kafka.codec import (  # type: ignore[import-not-found]
     zstd_encode,
 )
 from kafka.record.util import calc_crc32c  # type: ignore[import-not-found]
-from kafka_wire import varint
+from kafka_messages import varint
 
 # The bits of a batch's attributes.
 GZIP, SNAPPY, LZ4, ZSTD, LOG_APPEND_TIME, TRANSACTIONAL, CONTROL = 1, 2, 3, 4, 8, 16, 32
 COMPRESS = {GZIP: gzip_encode, SNAPPY: snappy_encode, LZ4: lz4_encode, ZSTD: zstd_encode}
-# The default timestamp of a batch. It is the same for the whole run.
-NOW = int(time.time()) * 1000
+# The default timestamp of a batch. It lies a minute before the run, so that a broker's own timestamps differ from it.
+NOW = int(time.time() - 60) * 1000
 
 
 class Record(NamedTuple):

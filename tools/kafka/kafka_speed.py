@@ -24,6 +24,7 @@ import tool_installs
 from kafka_apache import apache_kafka
 from kafka_broker import Broker, free_port, require, running
 from kafka_delay import kafka_delay, v1_delay
+from kafka_messages import descriptions
 from kafka_speed_jobs import (
     PARTITIONS,
     RECORDS,
@@ -33,7 +34,6 @@ from kafka_speed_jobs import (
     Kafka,
     processor_seconds,
 )
-from kafka_wire import descriptions
 
 KCAT_RECORDS = 1_000_000
 AGAINST_APACHE = ["kcat", "spread", "slow-disk", "perf", "latency", "rebalance", "transactions"]

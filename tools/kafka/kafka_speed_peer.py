@@ -19,8 +19,8 @@ from typing import Any
 
 from kafka_batches import Record, batch
 from kafka_broker import PATIENCE, Process, require, wait_until
+from kafka_messages import Connection, Message, subscription
 from kafka_speed_jobs import VALUE, Figures, processor_seconds
-from kafka_wire import Connection, Message, subscription
 
 PARTITIONS = 12
 NUMBERS = itertools.count()
