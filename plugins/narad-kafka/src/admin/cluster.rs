@@ -22,8 +22,9 @@ use crate::{
 
 /// How long a request waits for the cluster's id. The first one stores it, and a disk or a bucket can hang.
 const ID_TIMEOUT: Duration = Duration::from_secs(2);
-/// The `endpoint_type` of brokers. The other one is that of controllers.
+/// The values of `endpoint_type`.
 const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
 
 /// The bits of Kafka's operations.
 const READ: i32 = 1 << 3;
@@ -92,8 +93,11 @@ pub(crate) async fn describe_cluster(
     let response = DescribeClusterResponse::default();
     let id = match request.endpoint_type {
         BROKERS => cluster_id(context).await,
-        _ => {
+        CONTROLLERS => {
             Err(Fault::new(ResponseError::MismatchedEndpointType, "this is a broker: use bootstrap.servers"))
+        }
+        other => {
+            Err(Fault::new(ResponseError::UnsupportedEndpointType, format!("no endpoint has type {other}")))
         }
     };
     let mut response = match id {

@@ -167,7 +167,7 @@ pub(crate) async fn alter_configs(context: &Context, request: AlterConfigsReques
     {
         let altered = async {
             once?;
-            // As in Kafka, null stands for the default here.
+            // Null stands for the default here.
             let given = asked.configs.iter().filter(|config| config.value.is_some());
             let list = given
                 .map(|config| Change::set(&config.name, config.value.as_ref()))

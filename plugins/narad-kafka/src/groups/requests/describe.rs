@@ -146,7 +146,7 @@ fn consumer_member(
         .with_client_id(text(&member.client.id))
         .with_client_host(member.client.shown_host())
         .with_subscribed_topic_names(interest.names.iter().map(|name| topic_name(name)).collect())
-        .with_subscribed_topic_regex(Some(text(&interest.regex)).filter(|regex| !regex.is_empty()))
+        .with_subscribed_topic_regex(Some(text(&interest.regex)))
         .with_assignment(assignment(&member.assigned))
         .with_target_assignment(assignment(&member.target))
         .with_member_type(if member.is_classic() { CLASSIC_MEMBER } else { CONSUMER_MEMBER })

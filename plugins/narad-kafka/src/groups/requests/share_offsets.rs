@@ -41,6 +41,15 @@ async fn idle(context: &Context, id: &str) -> Result<Name> {
     })
 }
 
+/// Like [`idle`], for a group that a topic has. So a misspelt id is not taken for a wrong topic.
+async fn existing(context: &Context, id: &str) -> Result<Name> {
+    let name = idle(context, id).await?;
+    if name.topics(&context.session).await?.is_empty() {
+        return Err(Fault::new(ResponseError::GroupIdNotFound, format!("no topic has the share group {id}")));
+    }
+    Ok(name)
+}
+
 /// Returns the id of a topic that the caller may consume.
 async fn id_of(session: &Session, topic: &str) -> Result<Uuid> {
     session.consumer(topic)?;
@@ -123,7 +132,7 @@ pub(crate) async fn delete_share_group_offsets(
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
     let mut response = DeleteShareGroupOffsetsResponse::default();
-    let name = match idle(context, &request.group_id).await {
+    let name = match existing(context, &request.group_id).await {
         Ok(name) => name,
         Err(fault) => return response.with_error_code(fault.code()).with_error_message(fault.message()),
     };

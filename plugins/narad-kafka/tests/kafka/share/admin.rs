@@ -120,6 +120,7 @@ async fn ka_66_deleting_the_offsets_removes_the_group_from_one_topic() {
 
     assert_eq!([has_group(&bed, "a").await, has_group(&bed, "b").await], [false, true]);
     assert_eq!(remove(&mut client, "g", "a").await, Some(UnknownTopicOrPartition));
+    assert_eq!(remove(&mut client, "misspelt", "b").await, Some(GroupIdNotFound));
     assert_eq!(remove(&mut client, "$default", "a").await, Some(InvalidRequest));
 }
 
