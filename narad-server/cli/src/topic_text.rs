@@ -165,11 +165,22 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
         {
             out.line(format_args!("partition {}: on the disk of {}", stats.index, escaped(node)))?;
         }
+        if let Some(open) = stats.rest.get("open_transaction") {
+            out.line(format_args!("partition {}: {}", stats.index, transaction_text(open)))?;
+        }
         if let Some(reason) = stats.rest.get("reason").and_then(Value::as_str) {
             out.line(format_args!("partition {}: {}", stats.index, escaped(reason)))?;
         }
     }
     Ok(())
+}
+
+/// Describes the transaction that holds the readers of a partition.
+fn transaction_text(open: &Value) -> String {
+    let offset = or_dash(open.get("stable_offset").and_then(Value::as_u64));
+    let producer = escaped(open.get("producer").and_then(Value::as_str).unwrap_or_default());
+    let since = or_dash(open.get("began_at").and_then(Value::as_number).map(time_text));
+    format!("readers wait at offset {offset} for a transaction of producer {producer}, open since {since}")
 }
 
 /// Returns a field of the broker's answer as text, or `None` if the topic has no such field.

@@ -73,6 +73,8 @@ metrics! {
     CACHE_HITS = Counter "narad_storage_cache_hits_total", "Reads of frames that were in memory, decoded.";
     CACHE_MISSES = Counter "narad_storage_cache_misses_total", "Reads of frames that had to be read from their file and decoded.";
     PARTITION_SIZE = Gauge "narad_partition_size_bytes", "Bytes of a partition's segments, and of its messages that only the journal has.";
+    STABLE_OFFSET = Gauge "narad_stable_offset", "The offset below which readers get a partition's messages; only in topics that have had a transaction.";
+    TRANSACTION_AGE = Gauge "narad_open_transaction_age_seconds", "Age of the oldest open transaction in a partition, which holds its readers; absent while there is none.";
     SEGMENTS = Gauge "narad_segments", "Segments of a partition.";
     TOPIC_BYTES = Gauge "narad_topic_bytes", "Bytes of all partitions of a topic.";
 

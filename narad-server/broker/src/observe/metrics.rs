@@ -207,6 +207,13 @@ fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
         let labels = &partition.labels;
         out.add(metric_names::PARTITION_SIZE, labels, partition.bytes);
         out.add(metric_names::SEGMENTS, labels, partition.segments);
+        out.add_known(metric_names::STABLE_OFFSET, labels, partition.stable.map(|stable| stable.get()));
+        if let Some((producer, age)) = partition.transaction {
+            let number = partition.partition.to_string();
+            let labels =
+                [("topic", &*partition.topic), ("partition", &number), ("producer", &producer.to_string())];
+            out.add(metric_names::TRANSACTION_AGE, &Labels::new(labels), age);
+        }
         let (lag, oldest_age) = partition.behind();
         out.add_known(metric_names::CONSUMER_LAG, labels, lag);
         out.add_known(metric_names::OLDEST_AGE, labels, oldest_age);

@@ -30,7 +30,7 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     after_help = "A record is {\"offset\",\"key\" (base64),\"committed_at_ms\",\"payload_len\",\"payload_sha256\",\
-        \"codec\",\"segment\"}, also at or above the high watermark. It has \"created_at_ms\" and \"headers\" \
+        \"codec\",\"segment\"}, also at or above the high watermark, and in an aborted transaction. It has \"created_at_ms\" and \"headers\" \
         ({\"name\":\"value\"}) if there are any. What describes a null key or payload is null. A record that cannot be read is \
         {\"offset\",\"error\":\"corrupt\"|\"unknown_codec\"|\"lacking\"}, a run of missing offsets \
         {\"from\",\"to\",\"error\":\"gap\"} with both ends included. Offsets that compaction has removed are \

@@ -221,6 +221,9 @@ struct ContentFields {
     oldest_offset: u64,
     next_offset: u64,
     high_watermark: u64,
+    /// The oldest transaction of Kafka that is open, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    open_transaction: Option<TransactionFields>,
     /// The oldest offset that is not acked.
     consumer_offset: u64,
     /// Messages from `consumer_offset` to the high watermark, and accepted ones that have not reached the partition.
@@ -234,6 +237,18 @@ struct ContentFields {
     oldest_segment_at: Option<i64>,
 }
 
+/// A transaction that holds the readers of a partition.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "OpenTransaction")]
+struct TransactionFields {
+    /// Readers get the messages below this offset.
+    stable_offset: u64,
+    /// The id of its producer, in decimal digits.
+    producer: String,
+    /// Unix seconds.
+    began_at: i64,
+}
+
 impl<'a> PartitionObject<'a> {
     fn new(report: &'a PartitionReport, owner_node: &'a str) -> Self {
         let content = report.stats.as_ref().map(|stats| ContentFields {
@@ -241,6 +256,11 @@ impl<'a> PartitionObject<'a> {
             oldest_offset: stats.oldest.get(),
             next_offset: stats.next.unwrap_or(report.end()).get(),
             high_watermark: report.end().get(),
+            open_transaction: report.transaction.as_ref().map(|open| TransactionFields {
+                stable_offset: report.stable().get(),
+                producer: open.transaction.producer.to_string(),
+                began_at: open.began_at_ms.div_euclid(1000),
+            }),
             consumer_offset: report.unacked().get(),
             lag_messages: report.lag(),
             leased_messages: report.leased,

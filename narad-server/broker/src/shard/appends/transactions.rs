@@ -57,7 +57,7 @@ impl Hosted {
     }
 
     /// Returns the open transactions of a partition, oldest first. Blocks while its summary is read or written.
-    pub(in crate::shard) fn open_transactions(&self, partition: PartitionId) -> Vec<OpenTransaction> {
+    fn open_transactions(&self, partition: PartitionId) -> Vec<OpenTransaction> {
         let Some(state) = self.partition(partition).filter(|_| self.has_transactions()) else {
             return Vec::new();
         };
@@ -73,6 +73,11 @@ impl Hosted {
             sequences.producers().iter().flat_map(|all| all.open.all()).map(describe).collect();
         all.sort_by_key(|open| open.first);
         all
+    }
+
+    /// Blocks as [`open_transactions`](Self::open_transactions) does.
+    pub(in crate::shard) fn oldest_transaction(&self, partition: PartitionId) -> Option<OpenTransaction> {
+        self.open_transactions(partition).into_iter().next()
     }
 }
 

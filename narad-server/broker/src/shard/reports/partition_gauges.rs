@@ -39,6 +39,10 @@ pub(crate) struct PartitionGauges {
     pub(crate) labels: Labels,
     /// From the oldest offset to the high watermark; `None` when the files do not say where the log ends.
     pub(crate) kept: Option<Range<Offset>>,
+    /// `None` if the topic has had no transaction.
+    pub(crate) stable: Option<Offset>,
+    /// The producer and the age of the oldest open transaction.
+    pub(crate) transaction: Option<(u64, Duration)>,
     pub(crate) bytes: u64,
     pub(crate) segments: usize,
     /// Accepted messages that are not acked; `None` when the files do not say where the log ends.
@@ -289,7 +293,11 @@ impl Look<'_> {
         }
         let number = || Labels::new([("topic", &*entry.topic.name), ("partition", &partition.to_string())]);
         let labels = seen.labels.get_or_insert_with(number).clone();
+        let open = entry.oldest_transaction(partition);
+        let held_from = open.as_ref().map_or(Offset::MAX, |open| open.first.max(stats.oldest));
         Some(PartitionGauges {
+            stable: stats.high_watermark.filter(|_| entry.has_transactions()).map(|end| end.min(held_from)),
+            transaction: open.map(|open| (open.transaction.producer, self.time_since(open.began_at_ms))),
             topic: Arc::clone(&entry.topic.name),
             partition,
             labels,
@@ -318,7 +326,11 @@ impl Look<'_> {
                 .extend(self.store.committed_at_ms(spec, partition, head).map(|committed| (head, committed)));
         }
         let since = heads.get(&head).copied().or(stats.oldest_segment_ms)?;
-        Some(Duration::from_millis(u64::try_from(self.now_ms.saturating_sub(since)).unwrap_or_default()))
+        Some(self.time_since(since))
+    }
+
+    fn time_since(&self, unix_ms: i64) -> Duration {
+        Duration::from_millis(u64::try_from(self.now_ms.saturating_sub(unix_ms)).unwrap_or_default())
     }
 }
 

@@ -18,7 +18,7 @@ use super::data_dir::Seen;
 use crate::{
     BrokerError,
     cluster::Member,
-    shard::{Hosted, Shard, leases},
+    shard::{Hosted, OpenTransaction, Shard, leases},
 };
 
 /// How long a measurement waits for the disk.
@@ -49,6 +49,8 @@ pub struct PartitionReport {
     pub leased: Option<u64>,
     /// True if the topic's default group has consumed from this partition's shard, or is expected to.
     pub has_default_group: bool,
+    /// The oldest transaction that is open in it.
+    pub transaction: Option<OpenTransaction>,
     /// The state of the partition.
     pub status: PartitionStatus,
     /// Why the partition is not served, and what to do about it, if that is known.
@@ -71,6 +73,7 @@ impl PartitionReport {
             frontier: None,
             leased: None,
             has_default_group: false,
+            transaction: None,
             status,
             reason,
             shard: None,
@@ -88,6 +91,11 @@ impl PartitionReport {
     /// Returns the oldest offset that is kept.
     pub fn oldest(&self) -> Offset {
         self.stats.as_ref().map_or(Offset::ZERO, |stats| stats.oldest)
+    }
+
+    /// Returns the offset below which readers get its messages.
+    pub fn stable(&self) -> Offset {
+        self.transaction.as_ref().map_or(self.end(), |open| open.first.max(self.oldest()).min(self.end()))
     }
 
     /// Returns the oldest offset that is not acked.
@@ -204,11 +212,17 @@ impl Shard {
         let is_expected = expects_default_group(&hosted.topic);
         let (store, spec) = (self.store.clone(), Arc::clone(spec));
         let is_default = group.is_none();
+        let with_transactions =
+            self.catalog.cached(&spec.name, spec.incarnation).filter(|now| now.has_transactions());
         let look = move || {
             let mut reports: Vec<_> =
                 wanted.into_iter().map(|partition| report(&store, &spec, partition, is_default)).collect();
             let has_default_group = is_expected || store.has_consumers(&spec) == Some(true);
-            reports.iter_mut().for_each(|report| report.has_default_group = has_default_group);
+            for report in &mut reports {
+                report.has_default_group = has_default_group;
+                report.transaction =
+                    with_transactions.as_ref().and_then(|now| now.oldest_transaction(report.partition));
+            }
             reports
         };
         let mut reports: Vec<PartitionReport> = self.runtime.run_blocking(&hosted.topic.name, look).await;
