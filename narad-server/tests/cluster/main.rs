@@ -36,6 +36,7 @@ mod local_topics;
 mod looks;
 mod many_leases;
 mod many_topics;
+mod markers;
 mod metadata;
 mod move_aborts;
 mod move_compacted;

@@ -13,6 +13,7 @@ mod endpoints;
 mod fifo;
 mod histories;
 mod large_bodies;
+mod markers;
 mod message_check;
 mod messages;
 mod moves;

@@ -16,6 +16,7 @@ mod fuzz;
 mod groups;
 mod keys;
 mod large_records;
+mod markers;
 mod memory;
 mod other_protocols;
 mod produce;

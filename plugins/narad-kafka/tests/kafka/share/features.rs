@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{Action, DeliverTime, Message, PartitionId, Seek, SeekTo, TopicEdit};
+use narad_broker::{Action, DeliverTime, Message, Outcome, PartitionId, Seek, SeekTo, TopicEdit};
 use serde_json::json;
 
 use super::reader::{ACCEPT, RELEASE, Reader, append, heartbeat, records};
-use crate::{produce::create_compacted, rig::Bed};
+use crate::{
+    markers::{end, transaction, write},
+    produce::create_compacted,
+    rig::Bed,
+};
 
 #[tokio::test]
 async fn ka_61_a_rate_limit_holds_records_back_and_names_the_rest_of_its_pause() {
@@ -119,4 +123,22 @@ async fn ka_63_a_session_neither_reads_nor_settles_a_later_topic_of_the_same_nam
     assert_eq!(reader.fetch_with(|request| request).await.responses[0].partitions[0].error_code, unknown);
 
     assert_eq!(Reader::new(reader.client, "g", assigned.topic_partitions).wait().await, ["new#1"]);
+}
+
+#[tokio::test]
+async fn tx_14_a_share_group_gets_only_committed_records() {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    let mut reader = Reader::join(&bed, "g", &["t"]).await;
+    write(&bed, &transaction(1, 1), 0, &["aborted"]).await;
+    write(&bed, &transaction(2, 1), 0, &["committed"]).await;
+    end(&bed, &transaction(2, 1), Outcome::Commit).await;
+    append(&bed, "t", 0, &["plain"]).await;
+    assert!(reader.poll().await.is_empty());
+
+    end(&bed, &transaction(1, 1), Outcome::Abort).await;
+
+    assert_eq!(reader.wait().await, ["committed#1", "plain#1"]);
+    assert_eq!(reader.ack(&[(1, 1, &[ACCEPT]), (3, 3, &[ACCEPT])]).await, 0);
+    assert_eq!(bed.session.describe("t", None, Some("g")).await.unwrap().partitions[0].lag(), 0);
 }
