@@ -271,13 +271,14 @@ impl Messages {
         topic: &str,
         partition: PartitionId,
         wanted: Created,
+        uncommitted: bool,
     ) -> Result<Option<CreatedAt>, BrokerError> {
         let begun = Instant::now();
         let entry = self.topics.get(topic).await?;
         let here = self.shards.partition_here(&entry.hosted, partition).await?;
         // A search that builds the index can take long. A hand-over ends it by closing the log.
         drop(here.running);
-        let found = here.shard.find_created(&here.hosted, partition, wanted).await;
+        let found = here.shard.find_created(&here.hosted, partition, wanted, uncommitted).await;
         self.shards.partition_here(&entry.hosted, partition).await?;
         self.shards.confirm_end_here(&entry.hosted, partition, begun).await.and(found)
     }

@@ -175,7 +175,24 @@ impl Session {
     ) -> BoxFuture<'a, Result<Option<CreatedAt>, BrokerError>> {
         Box::pin(async move {
             self.check(Action::Consume, topic)?;
-            self.parts.messages.find_created_here(topic, partition, wanted).await
+            self.parts.messages.find_created_here(topic, partition, wanted, false).await
+        })
+    }
+
+    /// Like [`find_created_here`](Self::find_created_here), for a reader of [`uncommitted`](ReadFrom::uncommitted)
+    /// records. It also finds open and aborted records, and markers.
+    ///
+    /// # Errors
+    /// As that call.
+    pub fn find_uncommitted_here<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+        wanted: Created,
+    ) -> BoxFuture<'a, Result<Option<CreatedAt>, BrokerError>> {
+        Box::pin(async move {
+            self.check(Action::Consume, topic)?;
+            self.parts.messages.find_created_here(topic, partition, wanted, true).await
         })
     }
 }

@@ -95,17 +95,14 @@ async fn answer(
         MAX_TIMESTAMP => Created::Last,
         unix_ms => Created::Since(unix_ms),
     };
+    let search = match is_committed {
+        true => context.session.find_created_here(topic, partition, wanted),
+        false => context.session.find_uncommitted_here(topic, partition, wanted),
+    };
     let found = tokio::select! {
         biased;
-        found = context.session.find_created_here(topic, partition, wanted) => found,
+        found = search => found,
         _ = context.shared.stop.begun() => Err(BrokerError::ShuttingDown),
-    };
-    let found = match found {
-        Ok(Some(found)) if is_committed => {
-            let stable = context.session.stable_offset_here(topic, partition).await;
-            stable.map(|stable| (found.offset < stable).then_some(found))
-        }
-        other => other,
     };
     match found {
         Ok(Some(found)) => answer.with_offset(found.offset.to_i64()).with_timestamp(found.unix_ms),

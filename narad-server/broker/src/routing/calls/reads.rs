@@ -156,7 +156,7 @@ impl PartitionCall for FindCreated {
         let begun = Instant::now();
         // Before the search, so that it has seen each record below.
         let end = at.shard().bounds(topic, partition).await?.stable;
-        match at.shard().find_created(topic, partition, Created::Since(self.unix_ms)).await? {
+        match at.shard().find_created(topic, partition, Created::Since(self.unix_ms), false).await? {
             Some(found) => Ok(found.offset),
             None => at.shard().confirm_end(topic, begun).await.map(|()| end),
         }

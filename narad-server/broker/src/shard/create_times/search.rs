@@ -178,16 +178,18 @@ impl CreateTimes {
 }
 
 impl Shard {
-    /// Finds a record by its create time.
+    /// Finds a record by its create time. With `uncommitted`, also one that is open or hidden.
     pub(crate) async fn find_created(
         &self,
         hosted: &Hosted,
         partition: PartitionId,
         wanted: Created,
+        uncommitted: bool,
     ) -> Result<Option<CreatedAt>, BrokerError> {
         let state = hosted.state_of(partition)?;
         let spec = hosted.spec()?;
         let search = |log: Log| {
+            let log = if uncommitted { log.unscreened() } else { log };
             let index = Arc::clone(state.create_times.get_or_init(Arc::default));
             let runtime = self.runtime.clone();
             async move {

@@ -50,8 +50,9 @@ async fn tx_41_a_transaction_spans_nodes_and_the_next_coordinator_finishes_it() 
     let session = nodes[0].broker.session(Caller::anybody());
     for name in ["t", "in"] {
         let settings = serde_json::from_value(serde_json::json!({ "partitions": 3 })).unwrap();
-        let new = NewTopic { name: name.to_owned(), settings, ..NewTopic::default() };
-        until(async || session.create_topic(new.clone()).await.is_ok()).await;
+        let new = NewTopic { name: name.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
+        until(async || session.create_topic(new.clone()).await.is_ok() || session.topic(name).await.is_ok())
+            .await;
     }
     let owners =
         async || session.owners("t").await.unwrap().into_iter().flatten().map(|owner| owner.member.id);

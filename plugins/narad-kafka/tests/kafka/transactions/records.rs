@@ -47,7 +47,7 @@ async fn tx_11_tx_12_only_a_reader_of_uncommitted_records_sees_open_and_aborted_
 }
 
 #[tokio::test]
-async fn tx_11_a_search_by_time_finds_no_open_record() {
+async fn tx_11_tx_12_a_search_by_time_finds_an_open_record_only_for_a_reader_of_uncommitted_ones() {
     let bed = start().await;
     let client = &mut bed.client().await;
 
