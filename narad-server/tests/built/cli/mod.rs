@@ -21,6 +21,7 @@ mod slow_link;
 mod stub;
 mod subscribe;
 mod topic;
+mod transactions;
 mod upkeep;
 mod user;
 mod waiting;

@@ -87,6 +87,38 @@ async fn tx_06_the_log_is_read_again_if_a_file_is_damaged_missing_or_old() {
 }
 
 #[tokio::test]
+async fn tx_06_aborted_records_that_come_back_after_their_deletion_are_hidden_again() {
+    let bed = start().await;
+    write(&bed, &transaction(1, 1), 0, &["aborted"]).await;
+    end(&bed, &transaction(1, 1), Abort).await;
+    bed.session.trim(&bed.session.topic("t").await.unwrap(), PARTITION, 1.into()).await.unwrap();
+    plain(&bed, "plain").await;
+    sum_up(&bed).await;
+    let disk = bed.disk.clone();
+
+    let bed = bed.restart_after(|| remove(&disk, "/data/topics/t/p00000/start")).await;
+
+    assert_eq!(bed.session.bounds_here("t", PARTITION).await.unwrap().start.get(), 0);
+    assert_eq!(committed(&bed).await, ["plain"]);
+}
+
+#[tokio::test]
+async fn tx_06_ranges_whose_marker_is_not_in_the_log_hide_nothing() {
+    let [longer, bed] = [start().await, start().await];
+    for bed in [&longer, &bed] {
+        write(bed, &transaction(1, 1), 0, &["committed"]).await;
+    }
+    end(&longer, &transaction(1, 1), Abort).await;
+    sum_up(&longer).await;
+    let disk = bed.disk.clone();
+
+    let bed = bed.restart_after(|| disk.alter(ABORTED, |bytes| *bytes = longer.disk.contents(ABORTED).unwrap())).await;
+
+    end(&bed, &transaction(1, 1), Commit).await;
+    assert_eq!(committed(&bed).await, ["committed"]);
+}
+
+#[tokio::test]
 async fn tx_06_a_committed_transaction_stays_ended_when_compaction_has_removed_its_marker() {
     let (bed, topic) = start_compacted(json!("latest")).await;
     write(&bed, &transaction(1, 1), 0, &["committed"]).await;
