@@ -13,7 +13,7 @@ use std::{
 
 use narad_broker::{
     Broker, BrokerError, ChildOf, GroupStart, NewRecord, NewTopic, Offset, Outcome, Record, RecordBatch,
-    Sequence, Session, TableChange, Topic, Transaction, security::Caller, settings::BrokerSettings,
+    Sequence, Session, TableChange, Topic, Transaction, security::Caller,
 };
 use narad_core::{
     disk::Disk,
@@ -28,7 +28,7 @@ use super::{
     recovery::{ABORTED, SUMMARY},
     run_of, store, transaction, value,
 };
-use crate::rig::{PATIENCE, open_broker, until};
+use crate::rig::{PATIENCE, open_sweeping, until};
 
 const STEPS: usize = 40;
 
@@ -68,6 +68,8 @@ struct History {
     /// The records at the offsets that the answers have named.
     told: BTreeMap<Offset, NewRecord>,
     made: u64,
+    /// Why the last oldest batch or marker has failed.
+    refusal: Option<BrokerError>,
 }
 
 fn value_of(record: &NewRecord) -> String {
@@ -78,7 +80,7 @@ impl History {
     async fn begin(seed: u64, deleter: Deleter) -> Self {
         let clock = ManualClock::new();
         let disk = SimDisk::with_clock(seed, Arc::new(clock.clone()));
-        let broker = open_broker(&disk, &clock, BrokerSettings::default()).await;
+        let broker = open_sweeping(&disk, &clock).await;
         let mut settings = json!({"partitions": 1, "codec": "none"});
         let mut table = TableChange::default();
         match deleter {
@@ -93,7 +95,11 @@ impl History {
         let new = NewTopic { name: "t".into(), settings, table, ..NewTopic::default() };
         let topic = session.create_topic(new).await.unwrap();
         let parent = Some(ChildOf { parent: topic.clone(), delay_ms: 0 });
-        session.create_topic(NewTopic { name: "child".into(), parent, ..NewTopic::default() }).await.unwrap();
+        let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
+        session
+            .create_topic(NewTopic { name: "child".into(), parent, settings, ..NewTopic::default() })
+            .await
+            .unwrap();
         session.consumer("t").unwrap().create_group("along", GroupStart::Earliest).await.unwrap();
         let producer = |id| Producer {
             transaction: transaction(id, 1),
@@ -115,6 +121,7 @@ impl History {
             committed: BTreeSet::new(),
             told: BTreeMap::new(),
             made: 0,
+            refusal: None,
         }
     }
 
@@ -195,6 +202,7 @@ impl History {
                 Err(error @ (BrokerError::TransactionEnded | BrokerError::OldEpoch { .. })) => {
                     panic!("{error}")
                 }
+                Err(error) if place == 0 => self.refusal = Some(error),
                 _ => {}
             }
         }
@@ -202,7 +210,9 @@ impl History {
             let Some(outcome) = producer.outcome else { continue };
             let ended =
                 session.end_transaction("t", self.topic.id, PARTITION, &producer.transaction, outcome).await;
-            if ended.is_ok() && !self.random.random_bool(loss) {
+            if let Err(error) = ended {
+                self.refusal = Some(error);
+            } else if !self.random.random_bool(loss) {
                 self.late_markers.push((producer.transaction.clone(), outcome));
                 producer.transaction.number += 1;
                 producer.outcome = None;
@@ -216,13 +226,20 @@ impl History {
 
     /// Sends until all is answered.
     async fn settle(&mut self) {
-        for attempt in 0.. {
+        let begun = std::time::Instant::now();
+        loop {
             self.send(0.0).await;
             if self.producers.iter().all(|one| one.unanswered.is_empty() && one.outcome.is_none()) {
                 break;
             }
-            assert!(attempt < 1000, "a producer cannot go on");
-            self.pass_a_minute().await;
+            assert!(begun.elapsed() < PATIENCE, "a producer cannot go on: {:?}", self.refusal);
+            // A poisoned journal waits for a timer, which can sleep for half a minute of real time.
+            if self.broker.gauges().await.journal_failed {
+                self.disk.crash_process();
+                self.start_again().await;
+            }
+            self.clock.advance(Duration::from_secs(1));
+            tokio::time::sleep(Duration::from_millis(3)).await;
         }
     }
 
@@ -252,7 +269,7 @@ impl History {
         self.disk.clear_faults();
         let dead = self.broker.clone();
         tokio::spawn(async move { dead.close(Duration::ZERO).await });
-        self.broker = open_broker(&self.disk, &self.clock, BrokerSettings::default()).await;
+        self.broker = open_sweeping(&self.disk, &self.clock).await;
     }
 
     /// Damages the files beside the log. The partition may forget the producers whose records are deleted.
@@ -270,7 +287,7 @@ impl History {
         self.start_again().await;
     }
 
-    /// Lets the background run: it deletes, copies, and opens a log again after a failed fsync.
+    /// Lets the background run: it deletes and copies.
     async fn pass_a_minute(&self) {
         self.clock.advance(Duration::from_secs(61));
         tokio::time::sleep(Duration::from_millis(3)).await;
@@ -356,11 +373,9 @@ impl History {
             assert!(!is_owed || found.get(&value_of(record)) == Some(offset), "offset {offset} is missing");
         }
         let is_undecided = |record| self.producers.iter().any(|one| one.values.contains(&value_of(record)));
-        let undecided = self.told.iter().find(|(_, record)| is_undecided(record)).map(|(offset, _)| *offset);
-        assert!(
-            undecided.is_none_or(|offset| run.stable <= offset.max(run.oldest)),
-            "a reader has passed {undecided:?}"
-        );
+        let undecided =
+            self.told.range(run.oldest..).find(|(_, record)| is_undecided(record)).map(|(offset, _)| *offset);
+        assert!(undecided.is_none_or(|offset| run.stable <= offset), "a reader has passed {undecided:?}");
         run.records
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use narad_broker::{
-    BrokerError, ChildOf, Consume, Created, GroupStart, NewTopic, Offset,
+    BrokerError, ChildOf, Consume, Created, DeliverTime, GroupStart, Message, NewTopic, Offset,
     Outcome::{Abort, Commit},
     ReadFrom, ReadLimits, ReadRun, Redrive, Replayed, Seek, SeekTo,
 };
@@ -178,7 +178,11 @@ async fn tx_14_a_redrive_moves_only_committed_messages() {
 async fn tx_15_a_child_gets_committed_records_as_plain_ones() {
     let bed = start().await;
     let parent = Some(ChildOf { parent: bed.session.topic("t").await.unwrap(), delay_ms: 0 });
-    bed.session.create_topic(NewTopic { name: "child".into(), parent, ..NewTopic::default() }).await.unwrap();
+    let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
+    bed.session
+        .create_topic(NewTopic { name: "child".into(), parent, settings, ..NewTopic::default() })
+        .await
+        .unwrap();
     let has = async |bed: &Bed, expected: &[&str]| {
         bed.clock.advance(Duration::from_secs(1));
         let mut values = Vec::from_iter(run_of(&bed.session, "child", true).await.records.iter().map(value));
@@ -218,6 +222,7 @@ async fn tx_16_an_aborted_record_replaces_nothing_and_is_removed_with_the_marker
 #[tokio::test]
 async fn tx_16_a_pass_in_the_background_stays_below_the_stable_offset() {
     let (bed, _) = start_compacted(json!({"name": "latest", "max_delay": "1h"})).await;
+    let bed = bed.restart_sweeping().await;
     plain(&bed, "a is replaced").await;
     plain(&bed, "a stays").await;
     write(&bed, &transaction(1, 1), 0, &["a is open"]).await;
@@ -267,6 +272,31 @@ async fn tx_17_a_trim_deletes_open_records_and_the_transaction_ends_as_usual() {
 
         assert_eq!(drain(&bed.session, "g").await.unwrap(), expected);
     }
+}
+
+#[tokio::test]
+async fn tx_17_retention_deletes_open_records_but_no_message_behind_them_that_is_not_due() {
+    let bed = Bed::start().await.restart_sweeping().await;
+    let minute = Duration::from_secs(60);
+    bed.create_topic_with("t", json!({"partitions": 1, "retention_ms": 3_600_000})).await;
+    write(&bed, &transaction(1, 1), 0, &["open"]).await;
+    let delayed = Message {
+        payload: "delayed".into(),
+        deliver: Some(DeliverTime::After(50 * minute)),
+        ..Message::default()
+    };
+    bed.session.producer("t").unwrap().append(PARTITION, vec![delayed]).await.unwrap();
+    let begun_ms = bed.broker.unix_ms();
+
+    until(async || {
+        bed.clock.advance(minute);
+        bed.session.bounds_here("t", PARTITION).await.unwrap().start.get() == 2
+    })
+    .await;
+
+    assert!(bed.broker.unix_ms() - begun_ms >= 110 * 60_000, "an hour after it is due");
+    end(&bed, &transaction(1, 1), Commit).await;
+    assert_eq!(stable(&bed).await, 3);
 }
 
 #[tokio::test]

@@ -112,7 +112,9 @@ async fn tx_06_ranges_whose_marker_is_not_in_the_log_hide_nothing() {
     sum_up(&longer).await;
     let disk = bed.disk.clone();
 
-    let bed = bed.restart_after(|| disk.alter(ABORTED, |bytes| *bytes = longer.disk.contents(ABORTED).unwrap())).await;
+    let bed = bed
+        .restart_after(|| disk.alter(ABORTED, |bytes| *bytes = longer.disk.contents(ABORTED).unwrap()))
+        .await;
 
     end(&bed, &transaction(1, 1), Commit).await;
     assert_eq!(committed(&bed).await, ["committed"]);
@@ -176,7 +178,7 @@ async fn tx_06_a_full_disk_does_not_keep_a_partition_without_its_summary_closed(
 
 #[tokio::test]
 async fn tx_06_a_log_that_was_closed_as_idle_keeps_its_transactions() {
-    let bed = start().await;
+    let bed = start().await.restart_sweeping().await;
     fill(&bed).await;
 
     until(async || {
@@ -186,7 +188,7 @@ async fn tx_06_a_log_that_was_closed_as_idle_keeps_its_transactions() {
     .await;
 
     assert_eq!(bed.session.open_transactions_here().await.unwrap().len(), 1);
-    assert_is_filled(&bed).await;
+    assert_eq!(committed(&bed).await, ["committed", "plain"]);
 }
 
 #[tokio::test]

@@ -53,12 +53,14 @@ async fn tx_02_the_markers_of_many_partitions_share_an_fsync() {
             |partition| bed.session.end_transaction("t", id, PartitionId(partition), &transaction, Commit);
         join_all((0..8).map(end)).await.into_iter().for_each(Result::unwrap);
     };
+    // The first ones change the metadata, and the next ones catch up with that.
     end_all(1).await;
+    end_all(2).await;
     let gate = Gate::new();
     bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("journal/*.log"));
     bed.disk.take_calls();
 
-    tokio::join!(end_all(2), async {
+    tokio::join!(end_all(3), async {
         until(async || gate.arrived() > 0).await;
         // The other markers need no other thread on their way to the journal.
         for _ in 0..100 {
@@ -68,7 +70,7 @@ async fn tx_02_the_markers_of_many_partitions_share_an_fsync() {
     });
 
     assert!(bed.disk.count(CallKind::SyncData) <= 2, "{:?}", bed.disk.calls());
-    assert_eq!(high_watermark(&bed).await, 2);
+    assert_eq!(high_watermark(&bed).await, 3);
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use narad_broker::{
     Action, Broker, GivenUserLimits, Grant, NewTopic, NewUser, Readiness, Session,
     front_end::{Address, FrontEnd, Section, Socket, Stopper},
+    internal::Opening,
     internal::backup::{BackupDir, Manifest, restore},
     security::{Access, Caller},
     series::Families,
@@ -140,6 +141,15 @@ impl Bed {
         self.restart_after(|| ()).await
     }
 
+    /// Like [`restart`](Self::restart), with the broker of [`open_sweeping`].
+    pub(crate) async fn restart_sweeping(self) -> Self {
+        self.kafka.stop().await;
+        self.broker.close(PATIENCE).await.unwrap();
+        let broker = open_sweeping(&self.disk, &self.clock).await;
+        let kafka = Listening::on(&broker, Settings::default()).await;
+        Self { kafka, session: broker.session(Caller::anybody()), broker, ..self }
+    }
+
     /// Like [`restart`](Self::restart), and calls `meanwhile` while no broker runs.
     pub(crate) async fn restart_after(self, meanwhile: impl FnOnce()) -> Self {
         self.kafka.stop().await;
@@ -194,12 +204,27 @@ pub(crate) fn registry() -> Registry {
 }
 
 /// Opens a broker, and waits until it is ready.
-pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, mut settings: BrokerSettings) -> Broker {
+pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, settings: BrokerSettings) -> Broker {
+    open_as(Opening::default(), disk, clock, settings).await
+}
+
+/// Like [`open_broker`]. Retention, compaction and the closing of idle logs follow the clock within milliseconds.
+pub(crate) async fn open_sweeping(disk: &SimDisk, clock: &ManualClock) -> Broker {
+    let opening = Opening::default().adjust(|options| options.sweep_interval = Duration::from_millis(2));
+    open_as(opening, disk, clock, BrokerSettings::default()).await
+}
+
+async fn open_as(
+    opening: Opening<'_>,
+    disk: &SimDisk,
+    clock: &ManualClock,
+    mut settings: BrokerSettings,
+) -> Broker {
     let mut options = RuntimeOptions::default();
     options.disk = Arc::new(disk.process());
     options.clock = Arc::new(clock.clone());
     settings.storage.data_dir = "/data".into();
-    let broker = Broker::open(Runtime::new(options), registry(), settings).await.unwrap();
+    let broker = opening.open(Runtime::new(options), registry(), settings).await.unwrap();
     until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
     broker
 }

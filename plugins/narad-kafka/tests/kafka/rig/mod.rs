@@ -8,7 +8,7 @@ mod runtime;
 
 pub(crate) use self::{
     batches::{Batch, Fetched, Rec, fetched},
-    bed::{Bed, Listening, PATIENCE, open_broker, registry, skip, until},
+    bed::{Bed, Listening, PATIENCE, open_broker, open_sweeping, registry, skip, until},
     client::{Client, name, text},
     records::{fetch_request, produce_request},
     runtime::{occupy_a_blocking_thread, without_timers},
