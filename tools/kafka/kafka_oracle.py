@@ -138,7 +138,7 @@ def main() -> None:
     failures = [side.failure for pair in pairs for side in pair if side.failure]
     is_complete = not failures and not options.scripts
     failures += faults(found, is_complete)
-    failures += [] if not is_complete else [f"no case for {api}" for api in set(versions) - {api for api, _ in cases}]
+    failures += [f"no case for {api}" for api in set(versions) - {api for api, _ in cases} if is_complete]
     differing = {line.partition(": ")[0] for line in found}
     print(*failures, f"kafka-oracle: {len(cases)} cases of {len(versions)} requests, {len(differing)} differ, {len(failures)} failures", sep="\n")
     sys.exit(bool(failures))

@@ -82,7 +82,8 @@ class Reducer:
     """Reduces the answers of one broker to one script of cases."""
 
     def __init__(self) -> None:
-        self.chosen: dict[tuple[str, object], str] = {}
+        # The name of each id: that of the case in which it first came, unless the script knew it before.
+        self.chosen: dict[object, str] = {}
         self.case = ""
 
     def of_case(self, case: str, answer: Message) -> Any:
@@ -97,9 +98,8 @@ class Reducer:
         if isinstance(value, list):
             return self.reduced_list(value, field)
         if field in CHOSEN and value not in (None, "", -1, bytes(16)):
-            kind = field if field in ("topic_id", "producer_id") else type(value).__name__
             earlier = sum(label.endswith(f" of `{self.case}`") for label in self.chosen.values())
-            return self.chosen.setdefault((kind, value), f"id {earlier + 1} of `{self.case}`")
+            return self.chosen.setdefault((field, value) if field == "producer_id" else value, f"id {earlier + 1} of `{self.case}`")
         if field in ERRORS:
             return error_name(value)
         if field in SIGNS:

@@ -88,6 +88,8 @@ class Asker:
     def keep(self, case: str, api: str, version: int, fields: Message, answer: Message) -> Message:
         if case:
             require((api, version, case) not in self.answers, f"only one case of {api} is named `{case}`")
+            if api.endswith("GroupHeartbeat"):
+                self.reducer.chosen.setdefault(fields["member_id"], fields["member_id"])
             read = copy.deepcopy(answer)
             if api in LISTS or api == "Metadata" and not fields["topics"]:
                 self.remove_others(read)
@@ -123,7 +125,9 @@ class Asker:
         return self.name(word)
 
     def topic_id(self, topic: str) -> bytes:
-        return bytes(self.call("Metadata", 12, {"topics": [{"name": topic}]})["topics"][0]["topic_id"])
+        found = bytes(self.call("Metadata", 12, {"topics": [{"name": topic}]})["topics"][0]["topic_id"])
+        self.reducer.chosen.setdefault(found, f"id of {topic}")
+        return found
 
     def produce(self, case: str, topic: str, records: bytes, partition: int = 0, **more: Any) -> Message:
         data = [{"name": topic, "partition_data": [{"index": partition, "records": records}]}]

@@ -96,8 +96,10 @@ def share_members(ask: Asker) -> None:
     describe("an unknown group", none)
     describe("an unknown topic", of=none)
     describe("an unknown partition", partition=1)
-    for case, name, of in [("an unknown group", none, topic), ("an empty id", "", topic), ("an unknown topic", group, none), ("a topic", group, topic)]:
-        delete(case, name, of)
+    delete("an unknown group", none)
+    delete("an empty id", "")
+    delete("an unknown topic", of=none)
+    delete("a topic")
     describe("after a delete")
     ask("an empty share group", "DeleteGroups", groups_names=[ask.name("new")])
 

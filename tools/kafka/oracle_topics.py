@@ -14,10 +14,10 @@ UNKNOWN_ID = b"0123456789abcdef"
 def connections(ask: Asker) -> None:
     topic = ask.topic("t", 2)
     ask.produce("", topic, batch(Record()))
-    ask("a client's name", "ApiVersions", client_software_name="a", client_software_version="1")
+    ask("a client's name", "ApiVersions", since=4, client_software_name="a", client_software_version="1")
     ask("a bad name", "ApiVersions", since=3, client_software_name="a b", client_software_version="1")
     ask.begin("without logins", "SaslHandshake", mechanism="PLAIN")()
-    ask("without a handshake", "SaslAuthenticate", auth_bytes=b"\0user\0password")
+    ask.begin("without a handshake", "SaslAuthenticate", auth_bytes=b"\0user\0password")()
     ask("the brokers", "DescribeCluster")
     ask("the rights", "DescribeCluster", include_cluster_authorized_operations=True)
     for kind in (2, 9):

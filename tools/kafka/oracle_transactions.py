@@ -1,6 +1,8 @@
 """The cases of transactions. In their version 2, each transaction has an epoch of its own, and the broker adds the partitions."""
 
+import threading
 from collections import Counter
+from collections.abc import Callable
 from typing import Any
 
 from kafka_batches import NOW, TRANSACTIONAL, Record, Sender, batch
@@ -11,6 +13,8 @@ from oracle_groups import delete_offset, join, joining, sync
 
 # The first version of each request that belongs to version 2 of transactions.
 SECOND = {"Produce": 12, "EndTxn": 5, "TxnOffsetCommit": 5}
+# Kafka checks writes that arrive together in one request to its coordinator. An old version can then get the error of a new one.
+ONE_WRITE = threading.Lock()
 
 
 class Producer:
@@ -52,12 +56,15 @@ class Producer:
         place = (me["producer_epoch"], partition)
         sender = Sender(me["producer_id"], me["producer_epoch"], me.get("sequence", self.sequences[place]))
         records = batch(Record(value), attributes=attributes, sender=sender)
-        if not errors_in(self.ask.produce(self.named(case), topic, records, partition, transactional_id=me["transactional_id"])):
+        with ONE_WRITE:
+            answer = self.ask.produce(self.named(case), topic, records, partition, transactional_id=me["transactional_id"])
+        if not errors_in(answer):
             self.sequences[place] = max(self.sequences[place], sender.sequence + 1)
 
     def offset(self, case: str, group: str, topic: str, offset: int, **more: Any) -> None:
         topics = [{"name": topic, "partitions": [{"committed_offset": offset}]}]
-        self.ask(self.named(case), "TxnOffsetCommit", **self.me | {"group_id": group, "topics": topics} | more)
+        with ONE_WRITE:
+            self.ask(self.named(case), "TxnOffsetCommit", **self.me | {"group_id": group, "topics": topics} | more)
 
     def end(self, case: str, committed: bool, **more: Any) -> None:
         self.learn(self.ask(self.named(case), "EndTxn", committed=committed, **self.me | more))
@@ -142,6 +149,12 @@ def outcomes(ask: Asker, version: int) -> None:
     one.end("", False)
     one.look("after two that overlap", topic)
 
+    two.begin(topic, group)
+    two.offset("", group, topic, 11)
+    delete_offset(ask, named("a committed and a pending offset"), group, topic)
+    two.end("", True)
+    ask.offsets(named("a pending offset that was deleted"), group, topic)
+
 
 def fencing(ask: Asker, version: int) -> None:
     topic, group, old = ask.topic("t", 2), ask.name("g"), Producer(ask, "one", version)
@@ -192,10 +205,12 @@ def mistakes(ask: Asker, version: int) -> None:
     one.write("no transactional id", topic, b"refused", transactional_id=None)
     one.write("a partition that was not added", topic, b"perhaps", 1)
     one.offset("a group that was not added", group, topic, 1)
-    for case, name, partitions in [("an unknown topic", none, [0]), ("a good and a bad partition", topic, [0, 2]), ("a partition twice", topic, [0, 0])]:
-        one.add(case, name, partitions)
+    one.add("an unknown topic", none, [0])
+    one.add("a good and a bad partition", topic, [0, 2])
+    one.add("a partition twice", topic, [0, 0])
     ask(named("a group"), "AddOffsetsToTxn", group_id=group, **one.me)
     one.offset("an unknown topic", group, none, 1)
+    one.begin(topic, ask.name("h"))
     one.offset("a member of an unknown group", ask.name("h"), topic, 1, since=3, member_id="m", generation_id=1)
     member = join(ask, "", joining(group, topic))["member_id"]
     sync(ask, "", group_id=group, member_id=member, generation_id=1)
@@ -210,7 +225,7 @@ def mistakes(ask: Asker, version: int) -> None:
     one.end("a commit with a deleted topic", True)
 
 
-def in_version(script: Any, version: int) -> Any:
+def in_version(script: Callable[[Asker, int], None], version: int) -> Callable[[Asker], None]:
     def run(ask: Asker) -> None:
         script(ask, version)
 
