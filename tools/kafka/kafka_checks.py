@@ -14,7 +14,7 @@ from kafka_broker import running
 from kafka_clients import installed
 from kafka_kills import kills
 from kafka_members import restarts, upgrades
-from kafka_python_suite import suite
+from kafka_python_suite import SETTINGS, suite
 from kafka_shares import acknowledgements, shares
 from kafka_streams import exchange, logins, protocols, rebalances
 from once_checks import transactions
@@ -28,7 +28,7 @@ def passes(name: str, options: argparse.Namespace) -> bool:
     """Runs a check with a broker of its own."""
     begun, text = time.monotonic(), ""
     try:
-        with running(options.narad, security=name == "logins") as broker:
+        with running(options.narad, security=name == "logins", env=SETTINGS if name == "suite" else None) as broker:
             CHECKS[name](broker, *([options.kills] if name == "kills" else []))
     except Exception:  # noqa: BLE001 - the other checks still run, and the last line counts this one.
         text = traceback.format_exc()

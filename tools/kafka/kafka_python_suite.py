@@ -19,6 +19,8 @@ SOURCE = pathlib.Path(sys.prefix, "kafka-python")
 FILES = [f"test/integration/test_{name}_integration.py" for name in ("admin", "consumer", "producer")]
 # kafka-python takes Narad for this version of Kafka, by its list of requests. One of the tests checks that.
 VERSION = "3.8.0"
+# The tests expect these settings of their own broker.
+SETTINGS = {"NARAD_TOPIC_DEFAULT_PARTITIONS": "4"}
 LEAST_PASSED = 40
 # Some tests give an answer only 500 ms, which a busy machine can miss.
 ATTEMPTS = 3

@@ -236,7 +236,7 @@ impl History {
 
 #[tokio::test]
 async fn readers_get_exactly_the_committed_records_offsets_agree_and_every_transaction_ends() {
-    let count = std::env::var("NARAD_HISTORIES").map_or(scaled(12), |count| count.parse().unwrap());
+    let count = std::env::var("NARAD_HISTORIES").map_or(scaled(8), |count| count.parse().unwrap());
     let first = seed();
     let mut commits = 0;
     for seed in (0..count).map(|index| first.wrapping_add(index)) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::{ResponseError::*, messages::TxnOffsetCommitRequest};
 use narad_broker::{BrokerError, Outcome, PartitionId, Position, Seek, SeekTo, Transaction};
-use narad_core::internal::testkit::{CallKind, Fault, Gate};
+use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 
 use super::producer::{Producer, Step::*, TABLES, Version, start, with_topics, write};
 use crate::{
@@ -100,6 +100,24 @@ async fn tx_30_offsets_that_come_after_their_marker_are_refused() {
     let ends = others.iter().map(|other| bed.session.end_pending("kafka.g", other, Outcome::Abort));
     futures_util::future::try_join_all(ends).await.unwrap();
     assert!(matches!(store(0).await, Err(BrokerError::Away(_))));
+}
+
+#[tokio::test]
+async fn tx_31_a_marker_without_offsets_proves_by_a_write_that_there_are_none_and_its_repeat_need_not() {
+    let bed = start().await;
+    bed.client().await.commit(commit("g", &[("in", 0, 0)])).await;
+    let syncs_of = async |number| {
+        bed.disk.take_calls();
+        let transaction = Transaction::new("kafka-txn.p", 7, 0, number);
+        let ended = bed.session.end_pending("kafka.g", &transaction, Outcome::Commit).await;
+        ended.map(|()| bed.disk.count_on(CallKind::SyncData, TABLES)).ok()
+    };
+
+    assert_eq!([syncs_of(1).await, syncs_of(1).await], [Some(1), Some(0)]);
+    bed.disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named(TABLES));
+    assert_eq!(syncs_of(2).await, None);
+    bed.disk.clear_faults();
+    assert_eq!(syncs_of(2).await, Some(1));
 }
 
 #[tokio::test]
