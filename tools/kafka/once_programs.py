@@ -1,8 +1,10 @@
 """The transactional programs, and how each is installed. `target` is the folder that has `kafka` and `kafka-tools`."""
 
 import dataclasses
+import functools
 import os
 import pathlib
+import signal
 import subprocess
 from collections.abc import Callable
 
@@ -17,8 +19,8 @@ class Program:
     env: dict[str, str] = dataclasses.field(default_factory=dict)
     # It counts words, instead of copying lines.
     counts: bool = False
-    # Its client does not repeat each request of a transaction. So it may end when a broker fails, and is then started again.
-    gives_up: bool = False
+    # The exit status with which it may end, because its client does not get over each failure of a broker. It is then started again.
+    gives_up_with: int | None = None
 
 
 def python(target: pathlib.Path, program: str) -> list[str]:
@@ -28,7 +30,7 @@ def python(target: pathlib.Path, program: str) -> list[str]:
 
 
 def confluent(target: pathlib.Path) -> Program:
-    return Program("confluent", python(target, "loop_confluent.py"))
+    return Program("confluent", python(target, "loop_confluent.py"), gives_up_with=-signal.SIGALRM)
 
 
 def aiokafka(target: pathlib.Path) -> Program:
@@ -40,7 +42,7 @@ def kafkajs(target: pathlib.Path) -> Program:
     need("node")
     if not (modules / "kafkajs").exists():
         raise Missing("npm has not installed kafkajs")
-    return Program("kafkajs", ["node", str(PROGRAMS / "loop_kafkajs.cjs")], {"NODE_PATH": str(modules)}, gives_up=True)
+    return Program("kafkajs", ["node", str(PROGRAMS / "loop_kafkajs.cjs")], {"NODE_PATH": str(modules)}, gives_up_with=1)
 
 
 def franz(target: pathlib.Path) -> Program:
@@ -54,14 +56,20 @@ def franz(target: pathlib.Path) -> Program:
     return Program("franz", [str(home / "loop")])
 
 
+@functools.cache
+def jvm(target: pathlib.Path) -> list[str]:
+    """Compiles the Java programs. Returns the command that takes a class."""
+    return tool_installs.mirror(target / "kafka-tools").command
+
+
 def java(target: pathlib.Path) -> Program:
-    return Program("java", [*tool_installs.mirror(target / "kafka-tools").command, "Loop"])
+    return Program("java", [*jvm(target), "Loop"])
 
 
 def streams(target: pathlib.Path) -> Program:
     # RocksDB unpacks its library into the temporary folder, and a killed program leaves it there.
-    jvm, *options = tool_installs.mirror(target / "kafka-tools").command
-    return Program("streams", [jvm, "-Djava.io.tmpdir=.", *options, "WordCount"], counts=True)
+    program, *options = jvm(target)
+    return Program("streams", [program, "-Djava.io.tmpdir=.", *options, "WordCount"], counts=True)
 
 
 ALL: dict[str, Callable[[pathlib.Path], Program]] = {one.__name__: one for one in (java, streams, confluent, franz, aiokafka, kafkajs)}

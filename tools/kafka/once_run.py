@@ -49,7 +49,7 @@ class Application:
 
     def supervise(self) -> None:
         if self.process.child and self.process.child.poll() is not None:
-            if not self.program.gives_up:
+            if self.process.child.returncode != self.program.gives_up_with:
                 raise RuntimeError(f"{self.name} has ended with status {self.process.child.returncode}")
             self.restarts += 1
             self.process.start()

@@ -74,8 +74,9 @@ class Cluster(Site):
             yield self.hand_shards_back
 
     def kill_a_node(self) -> None:
-        node = self.cluster.owner_of(min(self.spared))
-        self.spared -= {shard for shard, owner in enumerate(self.cluster.owners()) if owner == node.name}
+        owners = self.cluster.owners()
+        node = max(self.cluster.nodes, key=lambda node: sum(owners[shard] == node.name for shard in self.spared))
+        self.spared = {shard for shard in self.spared if owners[shard] != node.name}
         node.is_up = False
         node.end()
         shutil.rmtree(node.dir)

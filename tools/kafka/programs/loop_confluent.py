@@ -1,6 +1,7 @@
 """Consumes, transforms and produces with confluent-kafka. `once_run.py` says what such a program does."""
 
 import pathlib
+import signal
 import sys
 import time
 from typing import Any
@@ -21,7 +22,8 @@ def poll(consumer: Any) -> list[Any]:
 
 
 def loop() -> None:
-    producer = Producer({**COMMON, "transactional.id": NAME})
+    # By default, it drops all brokers when none answers. See below for what follows.
+    producer = Producer({**COMMON, "transactional.id": NAME, "metadata.recovery.strategy": "none"})
     producer.init_transactions()
     consumer = Consumer({**READER, "group.instance.id": NAME})
     consumer.subscribe(["words"])
@@ -31,7 +33,10 @@ def loop() -> None:
         for partition, value in records:
             producer.produce(NAME, value, partition=partition)
         positions = [TopicPartition("words", *one) for one in offsets.items()]
+        # Once librdkafka 2.16 has dropped the broker that coordinated the group, this call hangs, also with a timeout.
+        signal.alarm(15)
         producer.send_offsets_to_transaction(positions, consumer.consumer_group_metadata())
+        signal.alarm(0)
         producer.flush()
 
     while True:
