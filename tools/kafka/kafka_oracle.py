@@ -22,9 +22,9 @@ import oracle_topics
 import oracle_transactions
 import tool_installs
 from kafka_apache import SMALL, apache_kafka
-from kafka_broker import free_port, running
+from kafka_broker import free_port, running, wait_until
 from kafka_messages import Connection, descriptions
-from oracle_answers import differences
+from oracle_answers import differences, errors_in
 from oracle_asker import Asker, Versions
 
 Script = Callable[[Asker], None]
@@ -48,6 +48,12 @@ def served(connection: Connection) -> Versions:
         oldest = int(request["validVersions"].partition("-")[0])
         versions[request["name"].removesuffix("Request")] = range(max(oldest, listed["min_version"]), listed["max_version"] + 1)
     return versions
+
+
+def has_coordinators(kafka: Connection) -> bool:
+    """Kafka creates the topics of groups, transactions and shares only when a client looks for their coordinators."""
+    keys = ["group", "transaction", "group:b2xkLWthZmthLWNsdXN0ZQ:0"]
+    return not errors_in([kafka.call("FindCoordinator", 6, key_type=kind, coordinator_keys=[key]) for kind, key in enumerate(keys)])
 
 
 def known() -> dict[str, str]:
@@ -107,10 +113,13 @@ def main() -> None:
     # The brokers are then still ended.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     port = free_port()
-    with running(options.narad) as narad, apache_kafka(narad, installed, port, SMALL | AT_ONCE):
+    # The scripts mostly wait for Kafka's controller. The brokers end before the pool, so that an interrupt waits for no script.
+    with concurrent.futures.ThreadPoolExecutor(12) as pool, running(options.narad) as narad, apache_kafka(narad, installed, port, SMALL | AT_ONCE):
         connect = {True: partial(Connection, port, messages), False: partial(Connection, narad.kafka_port, messages)}
         with contextlib.closing(connect[False]()) as connection:
             versions = served(connection)
+        with contextlib.closing(connect[True]()) as connection:
+            wait_until("Kafka has its coordinators", partial(has_coordinators, connection))
         oldest = max(map(len, versions.values())) - 1
         runs = [(name, age) for age in (range(oldest + 1) if options.all_versions else (0, oldest)) for name in options.scripts or SCRIPTS]
 
@@ -118,10 +127,8 @@ def main() -> None:
             prefix = f"case-{name.replace('_', '-')}-{age}"
             return run(SCRIPTS[name], partial(Asker, connect[is_kafka], prefix, versions, age, is_kafka=is_kafka))
 
-        # The scripts mostly wait for Kafka's controller.
-        with concurrent.futures.ThreadPoolExecutor(12) as pool:
-            futures = [[pool.submit(at, is_kafka, *one) for is_kafka in (True, False)] for one in runs]
-            pairs = [[future.result() for future in pair] for pair in futures]
+        futures = [[pool.submit(at, is_kafka, *one) for is_kafka in (True, False)] for one in runs]
+        pairs = [[future.result() for future in pair] for pair in futures]
 
     found: dict[str, list[int]] = {}
     cases = set()
