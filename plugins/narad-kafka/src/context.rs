@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -73,6 +73,8 @@ pub(crate) struct Context {
     pub(crate) held: Arc<Held>,
     /// True once the request has waited for memory in vain.
     pub(crate) is_starved: AtomicBool,
+    /// The bytes that its batches have taken without counting: see [`is_spare`](Self::is_spare).
+    pub(crate) uncounted: AtomicUsize,
 }
 
 impl Shared {
@@ -153,6 +155,13 @@ impl Context {
     /// Returns the caller's access to the budget of members.
     pub(crate) fn payer(&self) -> Payer {
         self.shared.payer_of(self.session.identity())
+    }
+
+    /// Returns true if a batch may take `bytes` without counting them. Like a body, the batches of a request have a
+    /// little memory for free: counting a small one costs more than reading it.
+    pub(crate) fn is_spare(&self, bytes: usize) -> bool {
+        let add = |taken: usize| taken.checked_add(bytes).filter(|&taken| taken <= Memory::FREE);
+        self.uncounted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// Counts `bytes` against the memory budget of requests, until the result is dropped.

@@ -64,9 +64,14 @@ pub(crate) async fn read(context: &Context, most: usize, batch: Bytes) -> Result
         }
     };
     let count = records::at_most(header.count, &bytes);
-    let held = reserve(context, new_bytes + count * RECORD_BYTES).await?;
-    let is_quick = new_bytes <= super::MAX_BATCH_BYTES && count <= QUICK_RECORDS;
-    let records = run(context, is_quick, move || records::read(&header, &bytes)).await??;
+    let needed = new_bytes + count * RECORD_BYTES;
+    let read = move || records::read(&header, &bytes);
+    let (held, records) = if context.is_spare(needed) {
+        (Held::default(), read()?)
+    } else {
+        let is_quick = new_bytes <= super::MAX_BATCH_BYTES && count <= QUICK_RECORDS;
+        (reserve(context, needed).await?, run(context, is_quick, read).await??)
+    };
     Ok(Batch { records, compression: header.compression, is_transactional: header.is_transactional, held })
 }
 

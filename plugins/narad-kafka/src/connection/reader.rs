@@ -174,6 +174,7 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
             client_id: header.client_id.unwrap_or_default(),
             held: Arc::clone(held),
             is_starved: false.into(),
+            uncounted: 0.into(),
         })
     }
 }

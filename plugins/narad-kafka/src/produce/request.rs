@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::poll_immediate;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -51,6 +52,13 @@ struct Request {
     held: Arc<Held>,
 }
 
+/// A topic of a request.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    name: &'a str,
+    rules: RecordRules,
+}
+
 /// A batch that has its place.
 struct Placed {
     appending: Appending,
@@ -84,17 +92,21 @@ pub(crate) async fn produce(context: &Context, sent: ProduceRequest) -> Later<Pr
     };
     let mut topics = Vec::with_capacity(sent.topic_data.len());
     for topic in sent.topic_data {
+        tokio::task::coop::consume_budget().await;
+        let name = short_name(&topic.name);
+        // The append says why a topic is not found.
+        let found = context.session.shared_topic(name).await;
+        let to = Target { name, rules: found.map(|topic| RecordRules::of(&topic)).unwrap_or_default() };
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for partition in topic.partition_data {
             // A batch that is refused waits for nothing.
             tokio::task::coop::consume_budget().await;
             let index = partition.index;
-            let name = short_name(&topic.name);
             // Before any refusal, so that the producer's next batch knows of this one.
             let arrival = request.arrive(name, &partition);
             let placed = match transactions.next().unwrap_or(Ok(None)) {
                 Ok(transaction) => {
-                    request.place(context, &appender, name, partition, arrival, transaction).await
+                    request.place(context, &appender, to, partition, arrival, transaction).await
                 }
                 Err(fault) => Err(Refusal { fault, record: None }),
             };
@@ -150,15 +162,12 @@ impl Request {
         &mut self,
         context: &Context,
         appender: &Result<Appender<'_>, Fault>,
-        topic: &str,
+        Target { name, rules }: Target<'_>,
         sent: PartitionProduceData,
         arrival: Option<Arrival>,
         transaction: Option<Transaction>,
     ) -> Result<Placed, Refusal> {
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
-        // The append says why a topic is not found.
-        let found = context.session.shared_topic(topic).await;
-        let rules = found.map(|topic| RecordRules::of(&topic)).unwrap_or_default();
         let mut read = batch::read(context, rules.max_batch_bytes, sent.records.unwrap_or_default()).await?;
         if read.is_transactional && transaction.is_none() {
             let reason = "the batch is transactional, and its request has no transactional id";
@@ -171,7 +180,7 @@ impl Request {
         batch.transaction = transaction;
         batch.compression = read.compression.map(|compression| compression as u8);
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
-        let appending = appender.begin(topic, batch).await.map_err(|error| self.refusal(error))?;
+        let appending = appender.begin(name, batch).await.map_err(|error| self.refusal(error))?;
         self.throttled += appending.throttled();
         let is_behind = arrival.is_some_and(|arrival| arrival.is_behind);
         Ok(Placed { appending, is_behind, append_time, held: read.held })
@@ -180,7 +189,12 @@ impl Request {
     async fn outcome(&mut self, placed: Placed, until: Instant) -> Result<Appended, Refusal> {
         let Placed { appending, is_behind, held, .. } = placed;
         let mut commit = Box::pin(appending.stored());
-        let Ok(stored) = timeout_at(until, &mut commit).await else {
+        // The batches of a request mostly share a commit, so only the first needs a timer.
+        let stored = match poll_immediate(&mut commit).await {
+            Some(stored) => Ok(stored),
+            None => timeout_at(until, &mut commit).await,
+        };
+        let Ok(stored) = stored else {
             // The records stay in their partition's line, so their memory counts until the commit ends.
             let buffer = Arc::clone(&self.held);
             self.shared.spawn(async move {
