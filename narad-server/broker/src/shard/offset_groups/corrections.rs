@@ -34,9 +34,14 @@ impl Tables {
         let mut groups = self.positions(None).await?;
         groups
             .retain(|(_, other, positions)| other == scope && (cut.has_lost || positions.cut(cut).is_some()));
+        let pending = self.pending_beyond(cut).await?;
+        let names = groups.iter().map(|(name, ..)| name).chain(pending.iter().map(|(name, _)| name));
         // This comes first, so that no member stores its old position after the cut.
-        self.mark_rewound(groups.iter().map(|(name, ..)| name.as_str()).collect()).await?;
+        self.mark_rewound(names.map(String::as_str).collect()).await?;
         let mut changes = Vec::new();
+        for (name, change) in &pending {
+            changes.push(self.change(name, scope.of_pending(), change.clone()));
+        }
         for (name, ..) in &groups {
             if let Some(change) = Positions(self.get(name, scope.clone()).await?).cut(cut) {
                 let topic = scope.topic().unwrap_or_default();

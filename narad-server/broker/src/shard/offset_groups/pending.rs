@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Position,
+    corrections::Cut,
     positions::{change_of, stored_as},
 };
 use crate::{
@@ -206,6 +207,25 @@ impl Tables {
             Ok(())
         };
         self.queue_work(work).await?.await
+    }
+
+    /// Returns each group with pending positions that `cut` moves back, and the change of its table of them.
+    pub(super) async fn pending_beyond(&self, cut: &Cut) -> Result<Vec<(String, TableChange)>, BrokerError> {
+        let wanted = cut.scope.of_pending();
+        let all = self.all().await?.lock();
+        let changes =
+            all.iter().filter(|((_, scope), _)| *scope == wanted).filter_map(|((name, _), table)| {
+                let before = table.get(&cut.partition.to_string())?;
+                let mut list = parse(Some(before));
+                for pending in list.iter_mut().filter(|pending| pending.at_ms <= cut.until_ms) {
+                    pending.position.iter_mut().for_each(|(offset, _)| *offset = cut.end.min(*offset));
+                }
+                let (key, after) = entry_of(cut.partition, &list);
+                let mut change = TableChange::default();
+                change.only_if(&key, Some(before.clone())).set(&key, after.clone());
+                (after.as_ref() != Some(before)).then(|| (name.clone(), change))
+            });
+        Ok(changes.collect())
     }
 
     /// Returns the partitions of a topic in which a group has pending positions.

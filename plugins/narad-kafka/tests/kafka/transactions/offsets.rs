@@ -9,7 +9,7 @@ use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate};
 use super::producer::{Producer, Step::*, TABLES, Version, start, with_topics, write};
 use crate::{
     groups::requests::{commit, enter, error, join},
-    rig::{Bed, text, until},
+    rig::{Batch, Bed, text, until},
 };
 
 #[tokio::test]
@@ -194,4 +194,25 @@ async fn tx_32_a_group_with_pending_offsets_does_not_expire_and_cannot_be_delete
     assert!(matches!(bed.session.seek("in", seek).await, Err(BrokerError::GroupHasMembers(_))));
     producer.run(client, &[Abort]).await;
     assert_eq!(client.delete_group("p").await, None);
+}
+
+#[tokio::test]
+async fn a_pending_offset_beyond_a_lost_end_goes_back_to_that_end() {
+    const SEGMENT: &str = "/data/topics/in/p00000/00000000000000000000.log";
+    let bed = start().await;
+    bed.client().await.put("in", Batch::of_values(&["kept"])).await.unwrap();
+    let bed = bed.restart().await;
+    let disk = bed.disk.clone();
+    let shorter = disk.contents(SEGMENT).unwrap();
+    let client = &mut bed.client().await;
+    client.put("in", Batch::of_values(&["lost"])).await.unwrap();
+    let mut producer = Producer::start(client, "p", Version::Two).await;
+    producer.run(client, &[Offset(2)]).await;
+
+    let bed = bed.restart_after(|| disk.plant(SEGMENT, shorter)).await;
+
+    let client = &mut bed.client().await;
+    assert_eq!(client.put("in", Batch::of_values(&["new"])).await, Ok(1));
+    producer.run(client, &[Commit]).await;
+    assert_eq!(client.stable_offset("p").await, Ok(1));
 }
