@@ -27,8 +27,10 @@ pub(crate) fn transactions_of<'a>(
     request: &'a ProduceRequest,
 ) -> BoxFuture<'a, Vec<Found>> {
     Box::pin(async move {
-        let mut search =
-            Search { context, id: Id::anywhere(context, id), sender: None, wanted: Participants::default() };
+        let id = Id::anywhere(context, id);
+        let user = id.as_ref().ok().map(|id| (context.session.identity(), id.name.clone()));
+        let is_allowed = *context.connection.allowed_id.lock() == user;
+        let mut search = Search { context, id, is_allowed, sender: None, wanted: Participants::default() };
         let mut known = Vec::new();
         for topic in &request.topic_data {
             for sent in &topic.partition_data {
@@ -43,6 +45,9 @@ pub(crate) fn transactions_of<'a>(
             }
         }
         let open = search.at_coordinator().await;
+        if matches!(open, Ok(Some(_))) {
+            *context.connection.allowed_id.lock() = user;
+        }
         let found = known.into_iter().map(|known| match (known?, &open) {
             (Known::Plain, _) => Ok(None),
             (Known::Open(transaction), _) => Ok(Some(transaction)),
@@ -70,6 +75,8 @@ enum Known {
 struct Search<'a> {
     context: &'a Context,
     id: Result<Id<'a>, ResponseError>,
+    /// False until the coordinator has said that the caller may use the id (TX-25). A partition cannot tell.
+    is_allowed: bool,
     /// The producer of the first transactional batch.
     sender: Option<Producer>,
     wanted: Participants,
@@ -95,7 +102,11 @@ impl Search<'_> {
         let open =
             context.session.open_transaction_here(&topic.name, partition, sender.0.cast_unsigned()).await;
         match open.map_err(failed)? {
-            Some(open) if open.epoch == sender.1.cast_unsigned() && *open.coordinator == **name => {
+            Some(open)
+                if self.is_allowed
+                    && open.epoch == sender.1.cast_unsigned()
+                    && *open.coordinator == **name =>
+            {
                 Ok(Known::Open(open))
             }
             _ => {

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
-use narad_broker::{BrokerError, Coordinator, Session, TableRefusal, Transaction, security::Caller};
+use narad_broker::{Action, BrokerError, Coordinator, Session, TableRefusal, Transaction, security::Caller};
 
 use super::{
     markers::settle,
@@ -41,7 +41,7 @@ pub(crate) fn name_of(id: &str) -> Result<String, ResponseError> {
 
 /// Returns true if `caller` may use and see an id. Admins may, so that they can end its transaction.
 pub(super) fn may_use(caller: &Caller, state: &State) -> bool {
-    caller.is_admin() || state.user().is_none_or(|user| caller.is(user))
+    caller.is_admin() || (caller.may_some(Action::Produce) && state.user().is_none_or(|user| caller.is(user)))
 }
 
 /// Clients try again after all of these but the first, which is right for a write in doubt too.

@@ -207,6 +207,8 @@ async fn tx_25_an_id_belongs_to_its_first_user_and_participants_need_grants() {
         [OperationNotAttempted, UnknownTopicOrPartition, TopicAuthorizationFailed]
     );
     assert!(ann.describe_transaction("p").await.topics.is_empty());
+    producer.run(ann, &[write(0, "a"), write(0, "b")]).await;
+    assert_eq!(producer.take(bob, &write(0, "c")).await, Some(TransactionalIdAuthorizationFailed));
 }
 
 #[tokio::test]
