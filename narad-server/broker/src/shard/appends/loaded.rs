@@ -129,6 +129,8 @@ impl Loaded {
         let mut records = self.log.records(self.through);
         let outcome = records.by_ref().try_for_each(|record| {
             let record = match record {
+                // These records come back with their codec, and may be aborted ones.
+                Err(error @ Error::UnknownCodec { .. }) if self.has_transactions => return Err(error),
                 Err(error) if is_gone(&error) => {
                     is_behind_loss = true;
                     return Ok(());
