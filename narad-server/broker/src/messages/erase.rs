@@ -19,7 +19,7 @@ use super::{
 use crate::{
     BrokerError,
     routing::calls::{
-        reads::EndOf,
+        compaction::EndAfterTransactions,
         {self},
     },
     shard::ReadRun,
@@ -105,7 +105,7 @@ impl Messages {
         calls::compaction::finish_topic(&self.shards, hosted).await?;
         let mut origins = BTreeSet::new();
         for partition in hosted.partitions() {
-            let end = self.shards.at_partition(&hosted.topic, partition, EndOf).await?;
+            let end = self.shards.at_partition(&hosted.topic, partition, EndAfterTransactions).await?;
             let mut from = Offset::ZERO;
             while from < end {
                 let request =

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use narad_core::{identity::PartitionId, log::Compacted};
+use narad_core::{format::Offset, identity::PartitionId, log::Compacted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -88,6 +88,20 @@ impl PartitionCall for Finish {
     }
 }
 
+/// Waits for the open transactions of a partition, since readers cannot see what lies behind them. Returns its end.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EndAfterTransactions;
+
+impl PartitionCall for EndAfterTransactions {
+    const NAME: &'static str = "end_after_transactions";
+    type Answer = Offset;
+
+    async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<Offset, BrokerError> {
+        at.shard().until_stable(topic, partition).await?;
+        Ok(at.shard().bounds(topic, partition).await?.stable)
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Compact;
 
@@ -113,4 +127,4 @@ impl PartitionCall for Compact {
     }
 }
 
-answered!(CheckCompaction, ForPartition<Finish>, ForPartition<Compact>);
+answered!(CheckCompaction, ForPartition<Finish>, ForPartition<EndAfterTransactions>, ForPartition<Compact>);

@@ -152,7 +152,7 @@ impl Shard {
     ///
     /// # Errors
     /// `Waiting` if a transaction stays open for 10 s.
-    pub(in crate::shard) async fn until_stable(
+    pub(crate) async fn until_stable(
         self: &Arc<Self>,
         hosted: &Hosted,
         partition: PartitionId,

@@ -258,6 +258,25 @@ async fn tx_16_an_erase_waits_for_earlier_transactions_or_asks_for_a_retry() {
 }
 
 #[tokio::test]
+async fn tx_16_an_erase_does_not_overlook_dead_letters_behind_an_open_transaction() {
+    let bed = start().await;
+    let settings = serde_json::from_value(json!({"partitions": 1, "dead_letter": "t"})).unwrap();
+    let mut source = NewTopic { name: "source".into(), settings, ..NewTopic::default() };
+    source.table.set_compaction(Some(&json!("latest")));
+    let source = bed.session.create_topic(source).await.unwrap();
+    write(&bed, &transaction(1, 1), 0, &["open"]).await;
+
+    let refusal = tokio::select! {
+        refused = bed.session.erase(&source, "a".into()) => refused.unwrap_err(),
+        () = async { loop { skip(Duration::from_secs(1)).await } } => unreachable!(),
+    };
+
+    assert!(refusal.to_string().contains("still open in partition 0 of topic t"), "{refusal}");
+    end(&bed, &transaction(1, 1), Commit).await;
+    bed.session.erase(&source, "a".into()).await.unwrap();
+}
+
+#[tokio::test]
 async fn tx_17_a_trim_deletes_open_records_and_the_transaction_ends_as_usual() {
     for (outcome, expected) in [(Commit, &["second", "plain"][..]), (Abort, &["plain"])] {
         let bed = start().await;
