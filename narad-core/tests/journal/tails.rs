@@ -33,10 +33,10 @@ fn jn_20_reads_searches_and_sizes_include_the_tail() {
 }
 
 #[test]
-fn jn_21_a_tail_is_flushed_at_512_kib_with_one_fsync() {
+fn jn_21_a_tail_is_flushed_at_448_kib_with_one_fsync() {
     let rig = Rig::new(1);
     let (_journal, a, _b) = rig.used();
-    (0..8).for_each(|_| _ = a.commit(padded("x", 60 << 10)).unwrap());
+    (0..7).for_each(|_| _ = a.commit(padded("x", 60 << 10)).unwrap());
     rig.pass(1);
     assert_eq!(rig.stored("a").len(), 0);
     rig.disk.take_calls();
@@ -44,7 +44,8 @@ fn jn_21_a_tail_is_flushed_at_512_kib_with_one_fsync() {
     a.commit(padded("x", 60 << 10)).unwrap();
     rig.pass(1);
 
-    assert_eq!((rig.stored("a").len(), rig.disk.count_on(CallKind::SyncData, "a/*.log")), (10, 1));
+    assert_eq!((rig.stored("a").len(), rig.disk.count_on(CallKind::SyncData, "a/*.log")), (8, 1));
+    assert_eq!(texts(&a).len(), 9, "the commit that does not fit into the frame stays in the tail");
 }
 
 #[test]

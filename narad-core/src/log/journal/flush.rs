@@ -23,8 +23,10 @@ use crate::{
     sync::atomic::Ordering,
 };
 
-/// A tail is flushed at this size.
-const FLUSH_BYTES: u64 = 512 << 10;
+/// A tail is flushed at this size, and no frame is larger, unless one entry is. So a search reads two within 1 MiB.
+const FLUSH_BYTES: u64 = 448 << 10;
+/// A frame consists of whole pieces. With so many, it is nearly full.
+const PIECES: usize = 8;
 /// A log is stuck once its files have not answered for this long.
 pub(super) const HANGS_AFTER: Duration = Duration::from_secs(10);
 
@@ -87,7 +89,7 @@ impl Inner {
     ) {
         let codecs = self.codecs();
         let mut records = tail.records.lock();
-        records.push(entry, position, encrypted_by.unwrap_or(&codecs.writing), self.flush_bytes());
+        records.push(entry, position, encrypted_by.unwrap_or(&codecs.writing), self.flush_bytes() / PIECES);
         self.high_watermark.store(entry.end().get(), Ordering::Release);
     }
 
@@ -127,22 +129,22 @@ impl Inner {
         Some(self.runtime.clock().monotonic().saturating_sub(since))
     }
 
-    /// Starts a flush on a worker if the tail is large.
+    /// Makes a worker flush one frame if the tail fills it.
     pub(in crate::log) fn flush_if_full(self: &Arc<Self>) {
         if self.member.as_ref().is_some_and(|member| member.tail.records.lock().bytes() >= self.flush_bytes())
         {
-            self.flush_on_worker();
+            self.flush_on_worker(self.stored_end().saturating_add(1));
         }
     }
 
-    pub(super) fn flush_on_worker(self: &Arc<Self>) {
+    pub(super) fn flush_on_worker(self: &Arc<Self>, end: Offset) {
         let Some(Member { journal, tail }) = &self.member else { return };
         if tail.has_flusher.swap(true, Ordering::SeqCst) {
             return;
         }
         let (log, tail) = (Arc::clone(self), Arc::clone(tail));
         self.runtime.spawn(&journal.flushers, move || {
-            let outcome = log.tend(log.high_watermark());
+            let outcome = log.tend(end);
             tail.has_flusher.store(false, Ordering::SeqCst);
             if outcome.is_ok() {
                 log.flush_if_full();
@@ -209,7 +211,7 @@ impl Inner {
     pub(in crate::log) fn flush_with(&self, writer: &mut Writer, end: Offset) -> Result<()> {
         let Some(Member { tail, .. }) = &self.member else { return Ok(()) };
         loop {
-            let next = tail.records.lock().next_frame(end, 2 * self.flush_bytes());
+            let next = tail.records.lock().next_frame(end, self.flush_bytes());
             let Some(NextFrame { pieces, times, codec }) = next else { return Ok(()) };
             let mut batch = Batch::with_capacity(pieces.iter().map(|piece| piece.len()).sum());
             for piece in pieces {

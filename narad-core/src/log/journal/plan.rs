@@ -92,7 +92,7 @@ impl Due for Shared {
         if !stuck.is_empty() {
             self.watch();
         }
-        stuck.iter().filter(|log| !log.hangs()).for_each(|log| log.flush_on_worker());
+        stuck.iter().filter(|log| !log.hangs()).for_each(|log| log.flush_on_worker(log.high_watermark()));
         round.inspect(|round| self.replace_those_that_hang(round));
         self.checkpoint_if_due();
         self.release();

@@ -111,7 +111,7 @@ impl Records {
         shared.chain(self.growing.as_ref().map(|piece| piece.records.len() as u64)).sum()
     }
 
-    /// Adds the records of an entry at `position`. A piece stops growing at `limit` bytes.
+    /// Adds the records of an entry at `position`. A piece has at most `limit` bytes, or one entry.
     pub(super) fn push(
         &mut self,
         entry: &Entry<&[u8]>,
@@ -121,7 +121,7 @@ impl Records {
     ) {
         let time = entry.committed_at_ms;
         let is_done = |piece: &Piece<Batch>| {
-            piece.records.size() >= limit
+            piece.records.size() + entry.stored.len() > limit
                 || !is_near(*piece.times.start(), time)
                 || !Arc::ptr_eq(&piece.codec, codec)
         };

@@ -19,7 +19,7 @@ const ENTRY_BYTES: usize = 36;
 const MIB: u64 = 1 << 20;
 const LATEST_TIME: i64 = -3;
 
-/// Returns a record of 100 kB. Two fill a span.
+/// Returns a record of 100 kB, which is a span of its own.
 fn record(key: &str, timestamp: i64) -> Batch {
     Batch::of(&[Rec { timestamp, value: Some(vec![b'x'; 100_000].into()), ..keyed(key, "") }])
 }
@@ -104,6 +104,23 @@ async fn ka_33_batches_that_wait_together_are_searched_within_a_mebibyte() {
         until(async || indexed_end(&bed, "t") >= 8).await;
 
         assert_finds_cheaply(&bed.restart().await, "t", 5, 5).await;
+    }
+}
+
+#[tokio::test]
+async fn ka_33_small_batches_are_searched_within_a_mebibyte_where_frames_meet() {
+    let mut bed = with_topic().await;
+    let mut client = bed.client().await;
+    for timestamp in 0..150 {
+        let small = Rec { timestamp, value: Some(vec![b'x'; 15_000].into()), ..keyed("k", "") };
+        client.put("t", Batch::of(&[small])).await.unwrap();
+    }
+    until(async || indexed_end(&bed, "t") >= 100).await;
+
+    for unix_ms in (20..100).step_by(2) {
+        bed = bed.restart().await;
+
+        assert_finds_cheaply(&bed, "t", unix_ms, unix_ms).await;
     }
 }
 

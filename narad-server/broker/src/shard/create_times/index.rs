@@ -21,8 +21,10 @@ use crate::{
     tasks::blocking,
 };
 
-/// A span has at most so many bytes, unless it is one commit or one record.
-const SPAN_BYTES: usize = 256 << 10;
+/// A span has at most so many bytes, unless it is one commit or one record. It can reach into a full frame at each end.
+const SPAN_BYTES: usize = 64 << 10;
+/// Spans of so many bytes are worth a write.
+const WRITE_BYTES: usize = 256 << 10;
 /// What the fields of a stored record take, in bytes.
 const RECORD_BYTES: usize = 24;
 /// If a larger log has no spans, as that of an earlier release, only a search reads it.
@@ -138,7 +140,7 @@ impl CreateTimes {
         let span = Span { offsets, latest_ms: latest_ms.unwrap_or(i64::MIN) };
         push(&mut notes.spans, Noted { span, bytes: times.bytes });
         notes.bytes += times.bytes;
-        (is_resumed || notes.bytes >= SPAN_BYTES) && !std::mem::replace(&mut notes.is_queued, true)
+        (is_resumed || notes.bytes >= WRITE_BYTES) && !std::mem::replace(&mut notes.is_queued, true)
     }
 
     async fn store(self: Arc<Self>, runtime: Runtime, log: Log) {
@@ -195,7 +197,7 @@ impl CreateTimes {
 
         let Joined { mut spans, end, .. } = joined;
         let bytes = spans.iter().map(|one| one.bytes).sum();
-        if bytes >= SPAN_BYTES
+        if bytes >= WRITE_BYTES
             && let Err(error) = file.append(spans.iter().map(|one| one.span.clone()))
         {
             report(log, &error);
@@ -203,7 +205,7 @@ impl CreateTimes {
         spans.retain(|one| Some(one.span.offsets.end) > file.end());
         let lacking = spans.iter().map(|one| one.span.clone()).collect();
         let mut notes = self.notes.lock();
-        notes.bytes += if bytes < SPAN_BYTES { bytes } else { 0 };
+        notes.bytes += if bytes < WRITE_BYTES { bytes } else { 0 };
         // A failed read has not reached them.
         spans.extend(noted.into_iter().filter(|one| one.span.offsets.end > end));
         notes.spans.splice(..0, spans);
