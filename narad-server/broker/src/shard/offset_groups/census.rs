@@ -17,7 +17,7 @@ use crate::{
 pub(crate) struct Reach {
     /// The lowest position in each partition in which all groups have one. `None` if all groups have expired.
     lowest: Option<BTreeMap<PartitionId, Offset>>,
-    /// The highest position in each partition, also of expired groups.
+    /// The highest position in each partition, also of expired groups and of open transactions.
     highest: BTreeMap<PartitionId, Offset>,
 }
 
@@ -77,6 +77,9 @@ impl Tables {
         for (name, scope, positions) in self.positions(None).await? {
             let is_reader = self.is_reader(&name, &scope, &positions);
             reaches.entry(scope).or_default().add(positions.offsets(), is_reader);
+        }
+        for (scope, partition, offset) in self.all_pending().await? {
+            reaches.entry(scope).or_default().add([(partition, offset)].into(), false);
         }
         Ok(reaches)
     }

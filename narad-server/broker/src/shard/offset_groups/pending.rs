@@ -19,9 +19,9 @@ use super::{
     positions::{change_of, stored_as},
 };
 use crate::{
-    BrokerError, Outcome, Transaction,
+    BrokerError,
     shard::{
-        Scope, Tables,
+        Outcome, Scope, Tables, Transaction,
         table_draft::{Draft, Values},
         tables::pending_keys,
     },
@@ -207,6 +207,19 @@ impl Tables {
             Ok(())
         };
         self.queue_work(work).await?.await
+    }
+
+    /// Returns each pending position, with the scope of its topic.
+    pub(super) async fn all_pending(&self) -> Result<Vec<(Scope, PartitionId, Offset)>, BrokerError> {
+        let mut found = Vec::new();
+        for ((_, scope), table) in self.all().await?.lock().iter() {
+            let Some(scope) = scope.pending_for() else { continue };
+            for (partition, list) in entries(table) {
+                let offsets = list.into_iter().filter_map(|pending| pending.position);
+                found.extend(offsets.map(|(offset, _)| (scope.clone(), partition, offset)));
+            }
+        }
+        Ok(found)
     }
 
     /// Returns each group with pending positions that `cut` moves back, and the change of its table of them.
