@@ -7,12 +7,12 @@ use narad_core::identity::PartitionId;
 
 use super::{Coordinator, Session};
 use crate::{
-    BrokerError, Outcome, Transaction,
+    BrokerError,
     routing::{
         HAND_OVER,
         calls::offset_groups::{markers::EndPending, upkeep::used_tables_here},
     },
-    shard::{Fence, Position},
+    shard::{Fence, Outcome, Position, Transaction},
 };
 
 /// Pending positions. A group that has some does not expire, and operators cannot move it in their topics.

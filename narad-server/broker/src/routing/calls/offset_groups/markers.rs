@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BrokerError, Outcome,
+    BrokerError,
     routing::{At, Call, answered},
+    shard::Outcome,
 };
 
 /// Applies or drops the pending positions of a transaction.
