@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use narad_core::{internal::time, units::duration};
+use serde_json::Value;
 
 use crate::{
     client::{Client, cursor::MAX_RUN, model::PartitionStats},
@@ -12,13 +13,14 @@ use crate::{
     output::Output,
     retry::Retry,
     style::Style,
+    topic_text::transaction_text,
 };
 
 /// What to read.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Ends at --to or at the end of the partition. Records that aged out or cannot be read are reported \
-        on standard error, each run of them on a line, and passed over, and make the exit status 1. So does a --from \
+    after_help = "Ends at --to, at an open transaction, or at the end of the partition. Records that aged out or cannot be read \
+        are reported on standard error, each run of them on a line, and passed over, and make the exit status 1. So does a --from \
         beyond the end. Output is as with `narad sub`."
 )]
 pub struct ReplayArgs {
@@ -30,7 +32,7 @@ pub struct ReplayArgs {
     /// Begin with this offset; by default with the oldest one
     #[arg(long, value_name = "N", requires = "partition")]
     from: Option<u64>,
-    /// Begin with the first message at or after a time: an age such as 2h, or a time such as 2026-01-31T10:00:00+01:00
+    /// Begin with the first message stored at or after a time: an age such as 2h, or a time such as 2026-01-31T10:00:00+01:00
     #[arg(long, value_name = "TIME", value_parser = unix_ms, conflicts_with = "from")]
     from_time: Option<u64>,
     /// End with this offset, inclusive
@@ -74,6 +76,11 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
             style.write(&message, out)?;
         }
         complete &= !cursor.has_skipped();
+        if let Some(open) = stats.rest.get("open_transaction")
+            && open.get("stable_offset").and_then(Value::as_u64) <= Some(to)
+        {
+            out.remark(format_args!("partition {}: {}", stats.index, transaction_text(open)));
+        }
     }
     Ok(Outcome::of(complete))
 }

@@ -176,7 +176,7 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
 }
 
 /// Describes the transaction that holds the readers of a partition.
-fn transaction_text(open: &Value) -> String {
+pub(super) fn transaction_text(open: &Value) -> String {
     let offset = or_dash(open.get("stable_offset").and_then(Value::as_u64));
     let producer = escaped(open.get("producer").and_then(Value::as_str).unwrap_or_default());
     let since = or_dash(open.get("began_at").and_then(Value::as_number).map(time_text));
