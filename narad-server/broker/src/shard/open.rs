@@ -26,6 +26,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::{
     Metadata, Shard, ThreadLender,
+    appends::sum_up_transactions,
     bucket::Bucket,
     files::{
         directories,
@@ -197,7 +198,7 @@ impl Shard {
             Ok(stored) => groups.load(stored, &**runtime.clock()),
             Err(error) => {
                 warn_if_unclean(catalog.old.close().await);
-                warn_if_unclean(close_files(metastore.as_deref(), store).await);
+                warn_if_unclean(close_files(metastore.as_deref(), move || store.close()).await);
                 return Err(error.into());
             }
         }
@@ -291,7 +292,14 @@ impl Shard {
         let close = async {
             self.stop_deliveries().await;
             group_expiry::store_uses(self).await;
-            close_files(metastore, self.store.clone()).await
+            // A bucket repairs damaged files, and each summary would wait for it.
+            let catalog = (!self.has_bucket()).then(|| Arc::clone(&self.catalog));
+            let store = self.store.clone();
+            let close_store = move || {
+                catalog.iter().for_each(|catalog| sum_up_transactions(catalog));
+                store.close()
+            };
+            close_files(metastore, close_store).await
         };
         self.in_a_hurry(pin!(close)).await
     }
@@ -303,17 +311,20 @@ impl Shard {
 }
 
 /// Closes the metadata, then the store. After that, the next process can use the directory.
-async fn close_files(metastore: Option<&RedbMetaStore>, store: Store) -> Result<(), BrokerError> {
+async fn close_files(
+    metastore: Option<&RedbMetaStore>,
+    close_store: impl Fn() -> Result<(), narad_core::Error> + Clone + Send + 'static,
+) -> Result<(), BrokerError> {
     if let Some(metastore) = metastore {
         metastore.close().await;
     }
     let (done, closed) = tokio::sync::oneshot::channel();
     // Runs on a thread of its own: a disk that hangs must not keep the process alive after the shutdown grace period.
-    let closing = store.clone();
-    if std::thread::Builder::new().spawn(move || done.send(closing.close())).is_err() {
-        return Ok(blocking(move || store.close()).await??);
+    let closing = close_store.clone();
+    if std::thread::Builder::new().spawn(move || done.send(closing())).is_err() {
+        return Ok(blocking(close_store).await??);
     }
-    drop(store);
+    drop(close_store);
     Ok(closed.await.map_err(|_| BrokerError::Stopped)??)
 }
 

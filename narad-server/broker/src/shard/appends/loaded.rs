@@ -162,6 +162,12 @@ impl Loaded {
     pub(super) fn take(&mut self, note: &Note, first: Offset, at_ms: i64) {
         self.has_transactions |= note.is_transactional();
         let open = &mut self.producers.open;
+        if let Some(lost) = note.number().and_then(|number| open.before(note.producer(), number)) {
+            tracing::error!(
+                log = %self.log.identity(), producer = note.producer(), first = %lost.first(),
+                "the marker of a transaction is lost, so it counts as aborted; read_uncommitted still shows its records"
+            );
+        }
         let hidden = match note {
             Note::Batch(_, None) => Vec::new(),
             Note::Batch(_, Some(transaction)) => {

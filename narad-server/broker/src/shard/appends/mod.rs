@@ -10,7 +10,7 @@
 //! | `sequences.rs` | keeps the producers of a partition equal to what its log says, and holds its readers back |
 //! | `loaded.rs` | reads the producers from the log |
 //! | `summary.rs` | the files that save a start from reading the whole log |
-//! | `upkeep.rs` | writes these files after a roll, and before records are deleted |
+//! | `upkeep.rs` | writes these files after a roll, before records are deleted, and at a stop |
 //! | `transaction.rs`, `transactions.rs` | the types and the calls of transactions |
 
 mod line;
@@ -35,5 +35,5 @@ pub(super) use self::{
     line::Line,
     sequences::Sequences,
     transactions::screen,
-    upkeep::{before_deleting, sum_up_periodically},
+    upkeep::{before_deleting, sum_up_periodically, sum_up_transactions},
 };

@@ -42,6 +42,14 @@ impl Note {
         }
     }
 
+    /// Returns the number of its transaction.
+    pub(super) fn number(&self) -> Option<u64> {
+        match self {
+            Self::Batch(_, transaction) => transaction.as_ref().map(|transaction| transaction.number),
+            Self::Marker(marker) => Some(marker.number),
+        }
+    }
+
     /// Returns how many offsets it takes.
     pub(super) fn count(&self) -> u64 {
         match self {
@@ -51,7 +59,7 @@ impl Note {
     }
 
     pub(super) fn is_transactional(&self) -> bool {
-        !matches!(self, Self::Batch(_, None))
+        self.number().is_some()
     }
 
     /// Returns true if this is the batch after `last`, in the same transaction or in none.

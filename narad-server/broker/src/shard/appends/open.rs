@@ -33,6 +33,11 @@ impl Opens {
         self.0.get(&producer)
     }
 
+    /// Returns the open transaction of a producer, if it is earlier than that with `number`.
+    pub(super) fn before(&self, producer: u64, number: u64) -> Option<&Open> {
+        self.of(producer).filter(|open| open.transaction.number < number)
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &Open> {
         self.0.values()
     }

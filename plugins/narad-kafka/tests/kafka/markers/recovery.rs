@@ -5,6 +5,7 @@ use std::{path::Path, time::Duration};
 use narad_broker::{
     BrokerError, GivenSettings,
     Outcome::{Abort, Commit},
+    Replayed,
 };
 use narad_core::{
     disk::Disk,
@@ -84,6 +85,26 @@ async fn tx_06_the_log_is_read_again_if_a_file_is_damaged_missing_or_old() {
         assert_eq!(committed(&bed).await, ["plain"]);
         assert_eq!(stable(&bed).await, 3);
     }
+}
+
+#[tokio::test]
+async fn tx_06_after_a_stop_a_damaged_marker_changes_no_outcome() {
+    const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
+    let bed = start().await;
+    write(&bed, &transaction(1, 1), 0, &["committed"]).await;
+    let bed = bed.restart().await;
+    end(&bed, &transaction(1, 1), Commit).await;
+    let bed = bed.restart().await;
+    let disk = bed.disk.clone();
+    let marker_end = disk.contents(SEGMENT).unwrap().len();
+    plain(&bed, "plain").await;
+
+    let bed = bed.restart_after(|| disk.alter(SEGMENT, |bytes| bytes[marker_end - 1] ^= 1)).await;
+
+    assert_eq!(stable(&bed).await, 3);
+    end(&bed, &transaction(1, 2), Abort).await;
+    let first = bed.session.consumer("t").unwrap().replay(PARTITION, 0.into()).await.unwrap();
+    assert!(matches!(first, Replayed::Record(_)), "{first:?}");
 }
 
 #[tokio::test]
