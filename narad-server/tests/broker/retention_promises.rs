@@ -471,7 +471,10 @@ async fn ms_40_what_has_waited_keeps_its_hour_if_an_older_segment_expires_after_
     narad.create("t", json!({"ordered": true, "retention_ms": 36_000_000})).await;
     for pause in [590, 11] {
         narad.put("t", message("old")).await;
-        narad.clock.advance(minutes(pause));
+        // A flush after the 600th minute would begin a new segment.
+        narad.clock.advance(minutes(1));
+        until(async || narad.broker.gauges().await.tail_bytes == 0).await;
+        narad.clock.advance(minutes(pause - 1));
     }
     for one in [after(minutes(570), "late"), message("behind")] {
         narad.put("t", Message { key: "k".into(), ..one }).await;
