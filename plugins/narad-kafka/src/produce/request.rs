@@ -62,8 +62,8 @@ struct Target<'a> {
 /// A batch that has its place.
 struct Placed {
     appending: Appending,
-    /// See [`Arrival::is_behind`].
-    is_behind: bool,
+    /// True if an earlier batch of its producer may be unconfirmed, here or at another node.
+    may_overtake: bool,
     /// See [`timestamps::settle`].
     append_time: i64,
     held: Held,
@@ -182,12 +182,13 @@ impl Request {
         batch.max_throttle = self.timeout.saturating_sub(self.throttled);
         let appending = appender.begin(name, batch).await.map_err(|error| self.refusal(error))?;
         self.throttled += appending.throttled();
-        let is_behind = arrival.is_some_and(|arrival| arrival.is_behind);
-        Ok(Placed { appending, is_behind, append_time, held: read.held })
+        let may_overtake =
+            arrival.is_some_and(|one| one.is_behind || (self.is_node && !one.sequence.is_oldest));
+        Ok(Placed { appending, may_overtake, append_time, held: read.held })
     }
 
     async fn outcome(&mut self, placed: Placed, until: Instant) -> Result<Appended, Refusal> {
-        let Placed { appending, is_behind, held, .. } = placed;
+        let Placed { appending, may_overtake, held, .. } = placed;
         let mut commit = Box::pin(appending.stored());
         // The batches of a request mostly share a commit, so only the first needs a timer.
         let stored = match poll_immediate(&mut commit).await {
@@ -208,7 +209,7 @@ impl Request {
         stored.map_err(|error| match error {
             // The client must only go back to its oldest batch. After `OUT_OF_ORDER_SEQUENCE_NUMBER` librdkafka stops if
             // this is that batch. Otherwise it raises its epoch, and stores the batches in doubt a second time.
-            BrokerError::OutOfSequence { expected, .. } if expected.is_none() || is_behind => {
+            BrokerError::OutOfSequence { expected, .. } if expected.is_none() || may_overtake => {
                 let reason = format!("{error}; send the unconfirmed batches again");
                 Refusal { fault: Fault::new(ResponseError::NotLeaderOrFollower, reason), record: None }
             }

@@ -66,15 +66,17 @@ impl Unconfirmed {
         if all.len() >= MAX_ENTRIES {
             *all = HashMap::new();
         }
+        let mut is_behind = false;
         if let Some(awaited) = all.get_mut(&key) {
             sequence.is_oldest = !sequence.is_after(awaited.oldest);
-            if !sequence.is_oldest && new.since.duration_since(awaited.since) < AWAITED_FOR {
+            is_behind = !sequence.is_oldest;
+            if is_behind && new.since.duration_since(awaited.since) < AWAITED_FOR {
                 awaited.last = first;
-                return Arrival { key, sequence, is_behind: true };
+                return Arrival { key, sequence, is_behind };
             }
         }
         all.insert(key, new);
-        Arrival { key, sequence, is_behind: false }
+        Arrival { key, sequence, is_behind }
     }
 
     /// Notes that a batch of `count` records is stored.
@@ -151,7 +153,7 @@ mod tests {
 
         tokio::time::advance(AWAITED_FOR).await;
 
-        assert_eq!(place(arrive(&all, 90)), Place::Unknown);
+        assert_eq!(place(arrive(&all, 90)), Place::Behind);
         assert_eq!(place(arrive(&all, 90)), Place::Oldest);
     }
 

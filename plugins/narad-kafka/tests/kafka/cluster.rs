@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kafka_protocol::{
-    ResponseError::{LeaderNotAvailable, NotLeaderOrFollower},
+    ResponseError::{LeaderNotAvailable, NotLeaderOrFollower, OutOfOrderSequenceNumber},
     messages::{
         CreateTopicsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, ListOffsetsRequest,
         MetadataRequest, MetadataResponse,
@@ -200,4 +200,23 @@ async fn ka_81_each_node_names_all_nodes_and_the_owners_and_follows_a_hand_over(
     a.broker.close(PATIENCE).await.unwrap();
     a.node.end().await;
     assert_eq!(b.until_leaders(&[b.number()]).await.cluster_id, of_a.cluster_id);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ka_24_a_node_reports_a_gap_only_after_the_producer_has_gone_back_to_its_oldest_batch() {
+    let cluster = Surroundings::new();
+    let a = cluster.join("a").await;
+    a.advertise();
+    let mut client = Client::connect(a.kafka.addr).await;
+    let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(1);
+    let create = CreateTopicsRequest::default().with_topics(vec![topic]);
+    until(async || client.call(7, create.clone()).await.topics[0].error_code == 0).await;
+    let batch = |first| Batch::of_values(&["x"]).by(7, 0, first);
+    until(async || client.put("t", batch(0)).await == Ok(0)).await;
+
+    // The batch before it may still wait at the partition's last owner.
+    assert_eq!(client.put("t", batch(2)).await, Err(NotLeaderOrFollower.code()));
+
+    assert_eq!(client.put("t", batch(2)).await, Err(OutOfOrderSequenceNumber.code()));
+    assert_eq!(client.put("t", batch(1)).await, Ok(1));
 }
