@@ -32,6 +32,7 @@ async fn tx_18_a_replay_has_committed_messages_and_the_info_names_what_holds_it(
     let info = narad(&broker, "topic info t").await.text();
 
     assert_eq!(Vec::from_iter(replayed.objects().iter().map(|one| one["payload"].clone())), ["of 2"]);
+    assert_eq!(replayed.stderr, "");
     let remark = narad(&broker, "replay t").await.stderr;
     assert!(remark.contains("partition 0: readers wait at offset 4"), "{remark}");
     assert_eq!(narad(&broker, "replay t --partition 0 --to 3").await.stderr, "");
