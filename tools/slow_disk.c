@@ -13,31 +13,33 @@
 #include <time.h>
 #include <unistd.h>
 
+constexpr int64_t SECOND_NS = 1'000'000'000;
+
 static int (*real_fsync)(int), (*real_fdatasync)(int), (*real_syncfs)(int);
-static int64_t delay_ns = 1000000, gap_ns = 1000000000 / 3000;
+static int64_t delay_ns = SECOND_NS / 1000, gap_ns = SECOND_NS / 3000;
 static _Atomic int64_t next_turn, unseen, *count = &unseen;
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start() {
     real_fsync = dlsym(RTLD_NEXT, "fsync");
     real_fdatasync = dlsym(RTLD_NEXT, "fdatasync");
     real_syncfs = dlsym(RTLD_NEXT, "syncfs");
     if (getenv("SYNC_US")) delay_ns = 1000 * atoll(getenv("SYNC_US"));
-    if (getenv("SYNCS_A_SECOND")) gap_ns = 1000000000 / atoll(getenv("SYNCS_A_SECOND"));
+    if (getenv("SYNCS_A_SECOND")) gap_ns = SECOND_NS / atoll(getenv("SYNCS_A_SECOND"));
     int fd = getenv("SYNC_COUNT") ? open(getenv("SYNC_COUNT"), O_RDWR | O_CREAT, 0600) : -1;
-    if (fd >= 0 && ftruncate(fd, 8) == 0) count = mmap(0, 8, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (fd >= 0 && ftruncate(fd, 8) == 0) count = mmap(nullptr, 8, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (fd >= 0) close(fd);
 }
 
-static void wait_for_the_disk(void) {
+static void wait_for_the_disk() {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
-    int64_t now = t.tv_sec * 1000000000LL + t.tv_nsec, free_at = next_turn, turn;
+    int64_t now = t.tv_sec * SECOND_NS + t.tv_nsec, free_at = next_turn, turn;
     do turn = free_at > now ? free_at : now;
     while (!atomic_compare_exchange_weak(&next_turn, &free_at, turn + gap_ns));
     ++*count;
     if (turn + delay_ns == now) return;
-    t = (struct timespec){(turn + delay_ns) / 1000000000, (turn + delay_ns) % 1000000000};
-    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &t, 0)) {}
+    t = (struct timespec){(turn + delay_ns) / SECOND_NS, (turn + delay_ns) % SECOND_NS};
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &t, nullptr)) {}
 }
 
 int fsync(int fd) { wait_for_the_disk(); return real_fsync(fd); }
