@@ -3,7 +3,7 @@
 import contextlib
 import gzip
 import http.server
-import pathlib
+import os
 import socket
 import subprocess
 import sys
@@ -12,13 +12,12 @@ import threading
 import time
 import urllib.request
 
-import rotel
 from opentelemetry.proto.logs.v1.logs_pb2 import LogsData
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, TracesData
 
 NARAD = sys.argv[1]
-ROTEL = pathlib.Path(rotel.__file__).with_name("rotel-agent")
+ROTEL = os.environ["NARAD_ROTEL"]
 
 
 class Backend(http.server.BaseHTTPRequestHandler):

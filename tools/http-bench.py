@@ -1,7 +1,7 @@
 """Measures what TLS and tracing cost a broker: `python3 tools/http-bench.py target/dist/narad tls|handshakes|tracing`.
 
-Build first: `cargo build --profile dist --bin narad --example produce_load`. It also needs openssl; nginx for `handshakes`, and the
-Python package rotel for `tracing`. The servers run in turns, and each is compared with the first.
+Build first: `cargo build --profile dist --bin narad --example produce_load`. It also needs openssl; nginx for `handshakes`, and rotel
+for `tracing`: `source .ci/common && install_rotel`. The servers run in turns, and each is compared with the first.
 Their data is in the temporary directory: set TMPDIR to choose the disk. PRODUCE_LOAD sets the path of `produce_load`.
 """
 
@@ -102,9 +102,7 @@ with contextlib.ExitStack() as cleanup:
     elif JOB == "handshakes":
         compare("handshakes", handshakes, {"nginx": nginx(17940), "narad": broker(17941, TLS)}, rounds=9)
     elif JOB == "tracing":
-        import rotel
-
-        agent = pathlib.Path(rotel.__file__).with_name("rotel-agent")
+        agent = os.environ["NARAD_ROTEL"]
         start(f"{agent} start --exporter blackhole --otlp-grpc-endpoint 127.0.0.1:17948 --otlp-http-endpoint 127.0.0.1:17949", 17948)
         every = {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:17948", "OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}
         some = every | {"OTEL_TRACES_SAMPLER": "parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG": "0.01"}
