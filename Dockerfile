@@ -1,6 +1,6 @@
 # `docker build -t narad .` builds an image of the broker. docs/operate/install.md says how to run it.
 # The build needs BuildKit, the default since Docker 23, or Podman.
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 # `--build-arg PROFILE=quick` builds a slower broker in less time.
 ARG PROFILE=dist
 WORKDIR /narad

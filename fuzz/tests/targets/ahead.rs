@@ -103,7 +103,7 @@ fn check_record(slot: &[u8], record: &AheadRecord) {
 
 /// Checks that any ascending set is encoded with its lowest offsets, as many as fit.
 fn check_encoding(input: &[u8]) {
-    let mut words = input.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().unwrap()));
+    let mut words = input.as_chunks().0.iter().copied().map(u64::from_le_bytes);
     let sequence = words.next().unwrap_or(0);
     let first = words.next().unwrap_or(0);
     let frontier = Offset::new(first).filter(|frontier| *frontier < Offset::MAX);

@@ -105,7 +105,7 @@ impl Sound {
         }
         for (at, record) in &self.records {
             let is_lost = before.lost.iter().any(|lost| lost.contains(at));
-            assert_eq!(before.records.get(at), Some(record).filter(|_| !is_lost), "{at}");
+            assert_eq!(before.records.get(at), (!is_lost).then_some(record), "{at}");
         }
         assert!(before.records.keys().all(|at| self.records.contains_key(at)), "a removed record is back");
         if found.is_sorted_by(|one, next| one.header.base < next.header.base) {

@@ -37,16 +37,16 @@ pub(super) struct Committed {
     /// One for each member.
     pub(super) outcomes: Outcomes,
     /// The logs whose high watermark has moved.
-    pub(super) advanced: SmallVec<[Arc<Inner>; 1]>,
+    pub(super) advanced: SmallVec<Arc<Inner>, 1>,
 }
 
-pub(super) type Outcomes = SmallVec<[Outcome; 1]>;
+pub(super) type Outcomes = SmallVec<Outcome, 1>;
 
 /// A finished cycle whose members have not received their outcome yet.
 struct Cycle {
     members: Vec<Queued>,
     outcomes: Outcomes,
-    advanced: SmallVec<[Arc<Inner>; 1]>,
+    advanced: SmallVec<Arc<Inner>, 1>,
     span: Span,
 }
 
@@ -353,7 +353,7 @@ impl Inner {
 }
 
 /// Takes the batches out of `members`, and returns their offsets from `next` on. Leaves out a batch that expects another.
-fn place(mut next: Offset, members: &mut [Queued]) -> (SmallVec<[Batch; 1]>, Outcomes) {
+fn place(mut next: Offset, members: &mut [Queued]) -> (SmallVec<Batch, 1>, Outcomes) {
     let mut batches = SmallVec::new();
     let place = |member: &mut Queued| {
         let Some(part) = member.work.parts.first_mut() else { return Ok(Offsets::new()) };

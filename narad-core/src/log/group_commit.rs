@@ -19,7 +19,7 @@ use crate::{
 const CYCLE_BYTES: usize = 8 << 20;
 
 /// The offsets of each part of a commit.
-pub type Offsets = SmallVec<[Range<Offset>; 1]>;
+pub type Offsets = SmallVec<Range<Offset>, 1>;
 
 /// The outcome of a commit.
 pub(super) type Outcome = Result<Offsets>;

@@ -28,10 +28,10 @@ pub(super) type Queued = QueuedCommit<Commit>;
 /// Batches that are stored all or none. Several need a journal that their logs share.
 #[derive(Default)]
 pub struct Commit {
-    pub(super) parts: SmallVec<[Part; 1]>,
+    pub(super) parts: SmallVec<Part, 1>,
     /// Makes the batch of the last part.
     pub(super) note: Option<MakeNote>,
-    claims: SmallVec<[Arc<Claim>; 1]>,
+    claims: SmallVec<Arc<Claim>, 1>,
     guard: Option<Box<dyn Send>>,
 }
 

@@ -75,7 +75,7 @@ impl PrefixCrcs {
         let mut prefixes = vec![0];
         for range in bytes.chunks() {
             bytes.with(range.clone(), |chunk| {
-                for block in chunk.chunks_exact(STEP) {
+                for block in chunk.as_chunks::<STEP>().0 {
                     crc = crc32c_append(crc, block);
                     prefixes.push(crc);
                 }

@@ -58,8 +58,7 @@ impl<T: Sync> Crew<'_, T> {
     }
 
     fn add_thread<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>) {
-        if self.spare.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| spare.checked_sub(1)).is_ok()
-        {
+        if self.spare.try_update(Ordering::Relaxed, Ordering::Relaxed, |spare| spare.checked_sub(1)).is_ok() {
             // If the system cannot create a thread, the others do its work.
             _ = Builder::new().spawn_scoped(scope, move || self.run(scope));
         }

@@ -12,7 +12,7 @@ use narad_tls::{
     read_pem,
 };
 use parking_lot::Mutex;
-use rustls::{ServerConfig, crypto::ring};
+use rustls::ServerConfig;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The PEM files of a node.
@@ -35,7 +35,7 @@ fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Resul
 impl TlsFiles {
     /// Returns an acceptor that lets only clients with a certificate in. Blocking.
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, String> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = narad_tls::provider();
         let clients = read(&self.ca, client_verifier)?;
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

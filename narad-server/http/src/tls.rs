@@ -15,7 +15,7 @@ use narad_broker::{
 use narad_core::units::secret::Secret;
 use narad_tls::{Validity, certificates, client_verifier, private_key};
 use parking_lot::RwLock;
-use rustls::{ServerConfig, crypto::ring};
+use rustls::ServerConfig;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -269,7 +269,7 @@ impl Files {
         let validity = chain.first().and_then(|own| Validity::of(own));
         let key =
             private_key(contents.key.expose()).map_err(|error| refuse(self.key_setting, &self.key, error))?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = narad_tls::provider();
         let builder = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| of_cert(error.to_string()))?;

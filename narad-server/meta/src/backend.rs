@@ -10,7 +10,7 @@ use std::{
 };
 
 use narad_core::{disk::File, internal::FileExt};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// The size of redb's pages in bytes.
 pub(super) const PAGE_BYTES: u64 = 4096;
@@ -32,33 +32,33 @@ impl DiskBackend {
     }
 
     /// Adds the file's name to an error and keeps its kind, so that a full disk is still recognized.
-    fn named(&self, op: &str, error: &io::Error) -> io::Error {
-        io::Error::new(error.kind(), format!("{op} {}: {error}", self.path.display()))
+    fn named(&self, op: &str, error: &io::Error) -> BackendError {
+        io::Error::new(error.kind(), format!("{op} {}: {error}", self.path.display())).into()
     }
 }
 
 impl StorageBackend for DiskBackend {
     /// Returns the file's length, rounded down to whole pages. A power loss while the file grows may leave part of a
     /// page. It holds no data, because redb syncs the new length before it uses it.
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let len = self.file.len().map_err(|error| self.named("stat", &error))?;
         Ok(len - len % PAGE_BYTES)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read_exact_at(out, offset).map_err(|error| self.named("read", &error))
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len).map_err(|error| self.named("resize", &error))
     }
 
     /// # Errors
     /// After one failure, every call fails until the file is opened again.
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.sync_failed.load(Ordering::Acquire) {
             let refused = format!("sync {}: an earlier sync failed, open the file anew", self.path.display());
-            return Err(io::Error::other(refused));
+            return Err(io::Error::other(refused).into());
         }
         self.file.sync_data().map_err(|error| {
             self.sync_failed.store(true, Ordering::Release);
@@ -66,14 +66,14 @@ impl StorageBackend for DiskBackend {
         })
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.file.write_all_at(data, offset).map_err(|(_, error)| self.named("write", &error))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{io::ErrorKind, path::Path};
+    use std::{assert_matches, io::ErrorKind, path::Path};
 
     use narad_core::{
         disk::{Disk, OpenMode},
@@ -95,7 +95,7 @@ mod tests {
         backend.write(0, &[1; 600]).unwrap();
         disk.inject(Fault::fail(CallKind::SyncData, Failure::NoSpace));
         let first = backend.sync_data().unwrap_err();
-        assert_eq!(first.kind(), ErrorKind::StorageFull);
+        assert_matches!(&first, BackendError::Io(error) if error.kind() == ErrorKind::StorageFull);
         for error in [first, backend.sync_data().unwrap_err()] {
             assert!(error.to_string().contains("/meta.redb"), "{error}");
         }
@@ -108,6 +108,6 @@ mod tests {
         backend.set_len(PAGE_BYTES + 512).unwrap();
         assert_eq!(backend.len().unwrap(), PAGE_BYTES);
         let error = backend.read(PAGE_BYTES, &mut [0; 1024]).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::UnexpectedEof);
+        assert_matches!(error, BackendError::Io(error) if error.kind() == ErrorKind::UnexpectedEof);
     }
 }

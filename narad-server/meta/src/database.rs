@@ -312,6 +312,5 @@ fn read<T>(
 }
 
 pub(super) fn stored_version(transaction: &ReadTransaction) -> Result<u64, Failure> {
-    let stored = transaction.open_table(NUMBERS)?.get("version")?;
-    Ok(stored.map_or(0, |stored| stored.value()))
+    Ok(transaction.open_table(NUMBERS)?.get("version")?.map_or(0, |stored| stored.value()))
 }

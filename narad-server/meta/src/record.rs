@@ -75,7 +75,7 @@ pub(super) fn scan(
     topics: &impl ReadableTable<&'static str, &'static [u8]>,
     after: Option<&str>,
 ) -> Result<impl Iterator<Item = Result<Topic, Failure>>, Failure> {
-    Ok(topics.range::<&str>((after.map_or(Unbounded, Excluded), Unbounded))?.map(|entry| {
+    Ok(topics.range((after.map_or(Unbounded, Excluded), Unbounded))?.map(|entry| {
         let (name, bytes) = entry?;
         Ok(decode(name.value(), bytes.value())?)
     }))

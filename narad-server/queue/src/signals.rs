@@ -50,7 +50,7 @@ impl Signals {
     }
 
     /// Returns the partitions that may have records, sorted by topic.
-    pub(crate) fn take_ready(&self) -> SmallVec<[Ready; 4]> {
+    pub(crate) fn take_ready(&self) -> SmallVec<Ready, 4> {
         let mut ready = self.ready.lock();
         // Unlike `mem::take`, this keeps the set's memory, so the next commit need not allocate.
         iter::from_fn(|| ready.pop_first()).collect()

@@ -43,10 +43,10 @@ pub(super) fn tree<T: Serialize + DeserializeOwned>(
 fn over<'a, T: Serialize + DeserializeOwned>(
     defaults: T,
     settings: impl IntoIterator<Item = (&'a str, &'a Value)>,
-) -> Result<T, Box<figment::Error>> {
+) -> Result<T, figment::Error> {
     let mut dict = Dict::new();
     for (key, value) in settings {
-        check_json(&serde_json::to_vec(value).unwrap_or_default()).map_err(figment::Error::from)?;
+        check_json(&serde_json::to_vec(value).unwrap_or_default())?;
         let (section, name) = key.split_once('.').unwrap_or((key, ""));
         let body = dict.entry(section.to_owned()).or_insert_with(|| Value::from(Dict::new()));
         if let Value::Dict(_, body) = body {
@@ -54,7 +54,7 @@ fn over<'a, T: Serialize + DeserializeOwned>(
         }
     }
     let defaults = Figment::from(Serialized::defaults(defaults));
-    defaults.merge(Serialized::defaults(dict)).extract().map_err(Box::new)
+    defaults.merge(Serialized::defaults(dict)).extract()
 }
 
 /// Describes a type error without Rust's type names.

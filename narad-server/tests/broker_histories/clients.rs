@@ -61,7 +61,7 @@ impl History {
         let message = Message {
             key: self.pick(["", "a", "a", "b"]).into(),
             payload: if self.rng.random_bool(0.2) { format!("text-{id}") } else { id.to_string() }.into(),
-            deliver: Some(deliver).filter(|_| !delay.is_zero()),
+            deliver: (!delay.is_zero()).then_some(deliver),
             ..Message::default()
         };
         self.sent.push(Sent { message, due_ms, is_idempotent });

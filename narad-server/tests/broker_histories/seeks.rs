@@ -19,7 +19,7 @@ impl History {
         let to = self.pick([SeekTo::Earliest, SeekTo::Latest]);
         self.before_leases_end(name).await;
         let session = self.machine.session();
-        let named = Some(group.to_owned()).filter(|_| group != DEFAULT);
+        let named = (group != DEFAULT).then(|| group.to_owned());
         let request = Seek { group: named, partition: None, to, is_dry_run: false };
         let sought = match until_answered(async || session.seek(name, request.clone()).await).await {
             // Retention would wait for a default group that was never used.

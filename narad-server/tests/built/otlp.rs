@@ -424,7 +424,7 @@ async fn behind_tls(dir: &std::path::Path, plain: std::net::SocketAddr) -> std::
     std::fs::write(dir.join("client.key"), client.signing_key.serialize_pem()).unwrap();
     let clients = narad_tls::authorities(client.cert.pem().as_bytes()).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+    let provider = narad_tls::provider();
     let verifier =
         rustls::server::WebPkiClientVerifier::builder_with_provider(clients.into(), provider.clone());
     let mut config = rustls::ServerConfig::builder_with_provider(provider)

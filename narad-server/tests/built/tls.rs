@@ -69,7 +69,7 @@ fn ask_in_clear(addr: &str) -> String {
 /// Sends a request to a broker whose certificate the authority in `ca` has signed.
 fn ask_over_tls(addr: &str, ca: &Path, path: &str) -> String {
     let roots = narad_tls::authorities(&fs::read(ca).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = narad_tls::provider();
     let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = Arc::new(config.unwrap().with_root_certificates(roots).with_no_client_auth());
     let client = rustls::ClientConnection::new(config, "127.0.0.1".try_into().unwrap()).unwrap();

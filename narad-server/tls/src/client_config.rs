@@ -2,9 +2,7 @@
 
 use std::{env, fmt::Display, path::Path, sync::Arc};
 
-use rustls::{
-    ClientConfig, RootCertStore, client::danger::ServerCertVerifier, crypto::ring, pki_types::CertificateDer,
-};
+use rustls::{ClientConfig, RootCertStore, client::danger::ServerCertVerifier, pki_types::CertificateDer};
 
 use crate::{
     certificates, private_key, read_pem,
@@ -68,7 +66,7 @@ fn build(
     verifier: Option<Arc<dyn ServerCertVerifier>>,
     identity: Option<(&Path, &Path)>,
 ) -> Result<ClientConfig, String> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(crate::provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
     let builder = match verifier {

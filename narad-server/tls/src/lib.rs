@@ -5,6 +5,7 @@
 mod cause;
 mod client_config;
 mod pem;
+mod provider;
 mod validity;
 mod verifier;
 
@@ -12,6 +13,7 @@ pub use self::{
     cause::innermost,
     client_config::{Trust, client, client_with_key, client_with_system_trust},
     pem::{authorities, certificates, private_key, read_pem},
+    provider::provider,
     validity::Validity,
     verifier::{client_verifier, server_verifier},
 };

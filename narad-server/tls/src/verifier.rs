@@ -12,7 +12,6 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::ring,
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         ParsedCertificate, WebPkiClientVerifier,
@@ -20,7 +19,7 @@ use rustls::{
     },
 };
 
-use crate::{authorities, certificates};
+use crate::{authorities, certificates, provider};
 
 const MARKED_AS_AUTHORITY: &str = "its certificate is marked as an authority (CA:TRUE); trust that very certificate, \
     or make one with `-addext basicConstraints=critical,CA:FALSE`";
@@ -37,7 +36,7 @@ pub(crate) fn of_servers(
     roots: rustls::RootCertStore,
     trusted: Vec<CertificateDer<'static>>,
 ) -> Result<Arc<dyn ServerCertVerifier>, String> {
-    let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
+    let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), provider());
     Ok(Arc::new(Verifier { usual: usual.build().map_err(|error| error.to_string())?, trusted }))
 }
 
@@ -46,10 +45,7 @@ pub(crate) fn of_servers(
 /// # Errors
 /// Says what is wrong with `pem`.
 pub fn client_verifier(pem: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let usual = WebPkiClientVerifier::builder_with_provider(
-        authorities(pem)?.into(),
-        ring::default_provider().into(),
-    );
+    let usual = WebPkiClientVerifier::builder_with_provider(authorities(pem)?.into(), provider());
     Ok(Arc::new(Verifier {
         usual: usual.build().map_err(|error| error.to_string())?,
         trusted: certificates(pem)?,

@@ -28,7 +28,10 @@ use object_store::{
     },
 };
 use parking_lot::Mutex;
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::{CryptoProvider, ring},
+};
 use tokio::time::Instant;
 
 use crate::addresses::Addresses;
@@ -98,8 +101,13 @@ impl tower_service::Service<connect::dns::Name> for Resolver {
     }
 }
 
+#[expect(deprecated, reason = "the broker uses ring")]
+fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 fn trusting_none() -> Result<ClientConfig, Error> {
-    let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+    let config = ClientConfig::builder_with_provider(provider().into())
         .with_safe_default_protocol_versions()
         .map_err(|source| Error::Generic { store: "certificates", source: source.into() })?;
     Ok(config.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
@@ -107,8 +115,7 @@ fn trusting_none() -> Result<ClientConfig, Error> {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient, Error> {
-        let tls = match HttpsConnectorBuilder::new().with_provider_and_native_roots(ring::default_provider())
-        {
+        let tls = match HttpsConnectorBuilder::new().with_provider_and_native_roots(provider()) {
             Ok(tls) => tls,
             // An endpoint with `http://` needs no certificates. Any other one is refused at its first request.
             Err(_) => HttpsConnectorBuilder::new().with_tls_config(trusting_none()?),

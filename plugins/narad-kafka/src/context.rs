@@ -164,7 +164,7 @@ impl Context {
     /// little memory for free: counting a small one costs more than reading it.
     pub(crate) fn is_spare(&self, bytes: usize) -> bool {
         let add = |taken: usize| taken.checked_add(bytes).filter(|&taken| taken <= Memory::FREE);
-        self.uncounted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        self.uncounted.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// Counts `bytes` against the memory budget of requests, until the result is dropped.

@@ -39,7 +39,7 @@ impl Poster {
     /// Creates a poster for `url`. Each step of a request, such as connecting, takes at most `timeout`.
     pub(crate) fn new(url: String, token: Option<Secret>, timeout: Duration) -> Self {
         // With a timeout for name lookup or for the whole request, ureq starts a thread for each lookup.
-        let agent = Agent::config_builder()
+        let config = Agent::config_builder()
             .timeout_connect(Some(timeout))
             .timeout_send_request(Some(timeout))
             .timeout_send_body(Some(timeout))
@@ -49,10 +49,16 @@ impl Poster {
             .max_redirects(0)
             .max_idle_connections(1)
             .proxy(None)
-            .user_agent(concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION")))
-            .build()
-            .new_agent();
-        Self { agent, url, token }
+            .user_agent(concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION")));
+        // ureq's own choice would be a second library of cryptography in a broker.
+        #[cfg(feature = "https")]
+        #[expect(deprecated, reason = "the broker uses ring")]
+        let config = config.tls_config(
+            ureq::tls::TlsConfig::builder()
+                .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into())
+                .build(),
+        );
+        Self { agent: config.build().new_agent(), url, token }
     }
 
     /// Returns the URL up to its port, for the log. The path and the query may have a secret.
@@ -106,6 +112,21 @@ fn said(error: &Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(feature = "https")]
+    #[test]
+    fn a_post_to_https_begins_a_handshake() {
+        use std::{io::Read, net::TcpListener, thread};
+
+        const HANDSHAKE: u8 = 22;
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}/wake", listener.local_addr().unwrap());
+        let posting = thread::spawn(|| Poster::new(url, None, Duration::from_secs(60)).post(b"{}"));
+        let mut first = [0];
+        listener.accept().unwrap().0.read_exact(&mut first).unwrap();
+        assert_eq!(first, [HANDSHAKE]);
+        std::assert_matches!(posting.join().unwrap(), Outcome::Failed(_));
+    }
 
     #[test]
     fn only_what_may_pass_is_tried_again() {

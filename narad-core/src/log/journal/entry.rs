@@ -71,7 +71,7 @@ fn read(rest: &mut Bytes) -> Option<JournalEntry> {
     let len = rest.try_get_u16().ok()?;
     let name = str::from_utf8(&take(rest, len.into())?).ok()?.into();
     let has_incarnation = rest.try_get_u8().ok()? != 0;
-    let incarnation = Some(Incarnation::new(rest.try_get_u64().ok()?)).filter(|_| has_incarnation);
+    let incarnation = has_incarnation.then_some(Incarnation::new(rest.try_get_u64().ok()?));
     let log = LogIdentity { name, incarnation, partition: PartitionId(rest.try_get_u32().ok()?) };
     if kind == RESET {
         return Some((log, None));

@@ -271,7 +271,10 @@ impl TrackedPosition {
                 Some(guarded) if !is_retired() => guarded.try_claim(store, self.incarnation)?,
                 _ => None,
             },
-            Effort::Everything => Some(directory.lock_partition(self.partition)).filter(|_| !is_retired()),
+            Effort::Everything => {
+                let lock = directory.lock_partition(self.partition);
+                (!is_retired()).then_some(lock)
+            }
         };
         let Some(mut guarded) = guarded else { return Ok(None) };
         let paths = guarded.prepare(store, self.incarnation)?;

@@ -252,8 +252,7 @@ pub(super) async fn write<T, F: Future<Output = Result<T, BrokerError>>>(
     call: impl FnOnce(Vec<Staged>) -> F,
     is_new: fn(&T) -> bool,
 ) -> Result<T, BrokerError> {
-    let sizes: SmallVec<[_; 1]> =
-        staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
+    let sizes: SmallVec<_, 1> = staged.iter().map(|one| (one.partition, one.payload.len() as u64)).collect();
     let span = traced::sending(&entry.topic.name, staged.iter().map(|one| &one.headers), lead);
     spans::messages(&span, staged.iter().map(|one| (one.partition.0, one.payload.len())));
     let written = Scope::of_request(span.clone()).run(pin!(call(staged))).await.inspect_err(|error| {

@@ -32,7 +32,7 @@ impl Messages {
     /// Waits for the dead letters that come to a topic, and for those that hold up their keys in it.
     async fn dead_letters_moved(&self, entry: &TopicEntry) -> Result<(), BrokerError> {
         let (name, settings) = (&entry.topic.name, &entry.topic.settings);
-        let own = Some(name).filter(|_| settings.ordered && settings.dead_letter.is_some());
+        let own = (settings.ordered && settings.dead_letter.is_some()).then_some(name);
         let senders = self.topics.dead_letter_senders(name).await?;
         let moves = senders.iter().chain(own).map(|sender| async {
             if let Ok(sender) = self.topics.get(sender).await {

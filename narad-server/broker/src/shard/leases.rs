@@ -107,7 +107,7 @@ impl Shard {
         while let Some((_, how)) = rest.first() {
             // The leases of a run share a lock, and rejected ones a commit.
             let (run, later) = rest.split_at(rest.iter().take_while(|(_, next)| next == how).count());
-            let receipts: SmallVec<[Receipt; 1]> = run.iter().map(|(receipt, _)| *receipt).collect();
+            let receipts: SmallVec<Receipt, 1> = run.iter().map(|(receipt, _)| *receipt).collect();
             match how {
                 LeaseChange::Settle(how) => {
                     self.queues

@@ -120,7 +120,7 @@ impl Load<'_> {
         }
         let most = self.batch.as_ref().map_or(1, |batch| batch.messages);
         let take = |left: u64| (left > 0).then(|| left.saturating_sub(most));
-        let left = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        let left = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         Some(left.min(most))
     }
 }

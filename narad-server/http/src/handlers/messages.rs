@@ -161,7 +161,7 @@ fn give_back_if_it_breaks(
     if deliveries.is_empty() {
         return;
     }
-    let receipts: SmallVec<[_; 1]> = deliveries.iter().map(|delivery| delivery.receipt).collect();
+    let receipts: SmallVec<_, 1> = deliveries.iter().map(|delivery| delivery.receipt).collect();
     let (session, topic) = (session.clone(), topic.to_owned());
     let group = group.map(|(name, start)| (name.to_owned(), start));
     link.hand_over(move || {

@@ -170,7 +170,7 @@ struct Reader<'a> {
     max_bytes: usize,
     /// Bytes of keys and payloads in `read`.
     bytes: usize,
-    read: SmallVec<[(Receipt, Record); 1]>,
+    read: SmallVec<(Receipt, Record), 1>,
 }
 
 impl Reader<'_> {
@@ -347,7 +347,7 @@ pub(super) fn detach(record: &mut Record) {
 
 /// Rotates sorted leases so that a random partition comes first. Otherwise a limit would always cut off the same ones.
 fn from_any_partition(sorted: &[Receipt]) -> Grants {
-    let mut grants = Grants::from_slice(sorted);
+    let mut grants = Grants::from(sorted);
     let firsts = sorted.chunk_by(|one, next| one.partition == next.partition).filter_map(<[_]>::first);
     // Nonces are random.
     if let Some(first) = firsts.min_by_key(|grant| grant.nonce) {

@@ -6,7 +6,7 @@ use narad_core::{format::Offset, identity::PartitionId};
 use smallvec::SmallVec;
 
 /// The leases assigned to one consumer. Most consumers take one, which then needs no allocation.
-pub(super) type Grants = SmallVec<[Receipt; 1]>;
+pub(super) type Grants = SmallVec<Receipt, 1>;
 
 /// Identifies one lease: `partition:offset:nonce`, three decimal numbers.
 ///

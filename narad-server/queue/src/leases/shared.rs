@@ -132,7 +132,7 @@ impl Shared {
     }
 
     /// Returns the queues of all groups of a topic.
-    pub(super) fn queues_of(&self, topic: Incarnation) -> SmallVec<[Arc<TopicQueue>; 2]> {
+    pub(super) fn queues_of(&self, topic: Incarnation) -> SmallVec<Arc<TopicQueue>, 2> {
         self.topics.read().of(topic).cloned().collect()
     }
 

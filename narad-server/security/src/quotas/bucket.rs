@@ -43,7 +43,7 @@ impl Bucket {
         let (now, time) = (nanos(now), self.time_of(units));
         let taken = |full_at: u64| Some(full_at.max(now).saturating_add(time));
         // It always succeeds.
-        _ = self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken);
+        _ = self.full_at.try_update(Ordering::Relaxed, Ordering::Relaxed, taken);
     }
 
     /// Returns how long it takes to refill `units`.

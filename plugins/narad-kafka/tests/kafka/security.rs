@@ -15,7 +15,7 @@ use narad_kafka::Settings;
 use tokio::{net::TcpStream, time::Instant};
 use tokio_rustls::{
     TlsConnector,
-    rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::CertificateDer},
+    rustls::{ClientConfig, RootCertStore, pki_types::CertificateDer},
 };
 use tracing::{Dispatch, instrument::WithSubscriber, subscriber::NoSubscriber};
 
@@ -270,7 +270,7 @@ async fn ka_01_ka_72_with_a_certificate_only_tls_is_spoken_and_a_new_certificate
     let connect = async |trusted: &CertificateDer<'static>| {
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = ClientConfig::builder_with_provider(narad_tls::provider());
         let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
         let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
         let stream = TcpStream::connect(kafka.addr).await.unwrap();

@@ -94,7 +94,9 @@ pub(super) fn still_parked(parked: &Log) -> Result<BTreeMap<Offset, (LogIdentity
     scan(parked, parked.oldest_offset(), |record| {
         let copy = record.offset;
         if record.key.is_empty() {
-            for released in record.payload.chunks_exact(OFFSET_LEN).filter_map(offset_in) {
+            for released in
+                record.payload.as_chunks::<OFFSET_LEN>().0.iter().filter_map(|bytes| offset_in(bytes))
+            {
                 found.remove(&released);
             }
         } else if let Some(logged) = Logged::of_copy(record) {

@@ -7,12 +7,12 @@ use narad_core::{
     identity::PartitionId,
 };
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::shard::Staged;
 
 /// A value for each part or each message. A single one needs no allocation.
-pub(in crate::shard) type Each<T> = SmallVec<[T; 1]>;
+pub(in crate::shard) type Each<T> = SmallVec<T, 1>;
 
 /// Where a message is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,10 @@ impl Layout {
         let part = |asked| LaidOut { asked, partition: asked };
         let Some(first) = staged.first().map(|first| first.partition) else { return Self::default() };
         if staged.iter().all(|one| one.partition == first) {
-            return Self { parts: smallvec![part(first)], part_of: smallvec![0; staged.len()] };
+            return Self {
+                parts: [part(first)].into(),
+                part_of: std::iter::repeat_n(0, staged.len()).collect(),
+            };
         }
         let mut parts = Each::new();
         let mut indexes = foldhash::HashMap::default();
@@ -81,7 +84,7 @@ impl Layout {
     /// Returns the records of each part.
     pub(super) fn batches(&self, staged: &[Staged]) -> Each<Batch> {
         if self.parts.len() == 1 {
-            return smallvec![batch_of(staged)];
+            return [batch_of(staged)].into();
         }
         let mut sizes = vec![(0, 0); self.parts.len()];
         for (one, &part) in staged.iter().zip(&self.part_of) {

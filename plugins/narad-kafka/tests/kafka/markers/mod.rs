@@ -1,6 +1,7 @@
 //! Transactions in a partition, without a coordinator: TX-01 to TX-18, and TX-40 to TX-42.
 
 mod backups;
+mod codecs;
 mod histories;
 mod readers;
 mod recovery;
