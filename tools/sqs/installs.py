@@ -11,8 +11,7 @@ from collections.abc import Callable
 HERE = pathlib.Path(__file__).resolve().parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parent.parent / "target")).resolve() / "sqs"
 MOTO, KOMBU = "5.2.7", "5.7.0"
-# sqs-consumer 15 needs Node.js 22.
-NODE_CLIENTS = ["@aws-sdk/client-sqs@3.1193.0", "sqs-consumer@14.2.8"]
+NODE_CLIENTS = ["@aws-sdk/client-sqs@3.1197.0", "sqs-consumer@15.0.5"]
 LOCKS: dict[str, threading.Lock] = {}
 
 
@@ -113,14 +112,14 @@ def node_version() -> int:
 
 def npm(name: str, packages: list[str], script: str) -> pathlib.Path:
     """Returns a copy of `script` that lies beside the packages. Node.js looks for them only there."""
+    if node_version() < 26:
+        raise Missing("there is no Node.js of version 26 or later")
     flags = ["--no-audit", "--no-fund", "--ignore-scripts", "--save-exact"]
     directory = once(name, " ".join(packages), lambda directory: run("npm", "install", "--prefix", directory, *flags, *packages))
     return pathlib.Path(shutil.copy(HERE / script, directory))
 
 
 def node_tests() -> pathlib.Path:
-    if node_version() < 20:
-        raise Missing("there is no Node.js of version 20 or later")
     return npm("node", NODE_CLIENTS, "clients.test.mjs")
 
 
@@ -130,6 +129,5 @@ def moto_server() -> list[str]:
 
 
 def fauxqs() -> list[str]:
-    """Returns the command of fauxqs. It needs Node.js 22, which comes from conda-forge if the machine has an older one."""
-    node = "node" if node_version() >= 22 else str(conda("node22", "nodejs=22.22.3") / "node")
-    return [node, str(npm("fauxqs", ["fauxqs@2.8.0"], "fauxqs.mjs"))]
+    """Returns the command of fauxqs."""
+    return ["node", str(npm("fauxqs", ["fauxqs@2.8.0"], "fauxqs.mjs"))]
