@@ -21,6 +21,8 @@ class Group:
         self.assignor = assignor
         self.members: list[Any] = []
         self.owners: dict[int, Any] = {}
+        # The codes of the errors that a member may get.
+        self.harmless: set[int] = set()
 
     def start(self, kind: type[Confluent]) -> None:
         def assigned(member: Any, partitions: list[Any]) -> None:
@@ -38,7 +40,8 @@ class Group:
         self.members.append(member)
 
     def poll(self) -> list[Any]:
-        return [one for member in self.members for one in messages_of(member.consume(100, 0.05))]
+        polled = [one for member in self.members for one in member.consume(100, 0.05)]
+        return messages_of([one for one in polled if not (one.error() and one.error().code() in self.harmless)])
 
     def until_shared(self) -> None:
         for _ in while_waiting(f"the {len(self.members)} members of {self.name} share the partitions evenly"):
@@ -81,6 +84,8 @@ def upgrades(broker: Broker) -> None:
     """Three members change to KIP-848 and back, one at a time. No partition ever has two owners."""
     for assignor in ("range", "cooperative-sticky"):
         with contextlib.closing(Group(broker, assignor, assignor)) as group:
+            # As in Kafka, a JoinGroup that waits while the group changes to KIP-848 gets this. librdkafka reports it, and joins again.
+            group.harmless.add(confluent_kafka.KafkaError.REBALANCE_IN_PROGRESS)
             for _ in range(3):
                 group.start(Confluent)
             group.until_shared()
