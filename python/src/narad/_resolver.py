@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import socket
 import threading
 
@@ -15,13 +16,14 @@ class Resolver(AbstractResolver):
                 found.set_result(_addresses(host, port, family))
             except Exception as error:  # noqa: BLE001 - The caller gets it.
                 found.set_exception(error)
+            # With gevent this is a greenlet on the loop's own thread, and `wrap_future` then does not wake the loop.
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(lambda: None)
 
+        loop = asyncio.get_running_loop()
         found = concurrent.futures.Future[list[ResolveResult]]()
         found.set_running_or_notify_cancel()
-        try:
-            threading.Thread(target=look_up, name="narad-resolver", daemon=True).start()
-        except RuntimeError:  # Python 3.12 starts no thread at exit.
-            look_up()
+        threading.Thread(target=look_up, name="narad-resolver", daemon=True).start()
         return await asyncio.wrap_future(found)
 
     async def close(self) -> None:
