@@ -14,6 +14,7 @@ import narad
 FOREIGN = "not an answer of a Narad broker"
 PAGES = [Answer(200, b"<html>Welcome</html>"), Answer(200), Answer(200, b'{"status":"maintenance"}'), Answer(202)]
 ALMOST = [b'{"accepted":0}', b'{"accepted":1,"stored":[]}', b'{"accepted":1,"stored":[1]}']
+ALMOST += [b'{"accepted":10,"stored":[{"partition":0,"offset":0,"count":10}]}', b'{"accepted":1,"stored":[{"partition":0,"offset":0']
 
 
 @pytest.mark.parametrize("page", [*PAGES, Answer(204), Answer(200, b'{"accepted":1}'), *(Answer(202, body) for body in ALMOST)])

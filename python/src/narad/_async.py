@@ -15,7 +15,7 @@ from ._message import Message, Stored
 from ._new_message import write_message
 from ._pools import Tasks
 from ._replay import Replay
-from ._sent import Awaited
+from ._sent import AsyncSent, Awaited
 from ._work import Options, Start, Work
 
 
@@ -42,7 +42,7 @@ class AsyncProducer:
         """
         headers = _trace.with_current(headers)
         written = write_message(payload, key, headers, delay, deliver_at, partition, tombstone)
-        entry = Awaited(written, _trace.parent_of(headers) if headers else None, asyncio.get_running_loop().create_future())
+        entry = Awaited(written, _trace.parent_of(headers) if headers else None, AsyncSent())
         while not self._batcher.offer(entry, len(written), asyncio.get_running_loop):
             await self._batcher.room()
         return entry.future

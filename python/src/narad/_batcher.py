@@ -10,14 +10,14 @@ import itertools
 import re
 import time
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 from . import _fork, _trace
 from ._binary import write_batch
 from ._errors import NaradError, OutcomeUnknown, Refused, Unavailable, check_range
 from ._http import Http, log, topic_path
 from ._sent import Entry, Outcome, is_seen
-from ._wire import read_places
+from ._wire import Places
 
 BATCH_MESSAGES = 1000
 # Below the 1 MiB that nginx takes by default.
@@ -37,7 +37,7 @@ class Batcher:
     There is no lock, because the handler of a signal may flush while its thread is inside `offer`.
     """
 
-    def __init__(self, http: Http, topic: str, buffer_bytes: int, on_failure: Callable[["Batcher"], None]) -> None:
+    def __init__(self, http: Http, topic: str, buffer_bytes: int, on_failure: Callable[[Batcher], None]) -> None:
         check_range("buffer_bytes", buffer_bytes, 1, 1 << 40)
         self._http, self._topic, self._path = http, topic, topic_path(topic, "produce/batch")
         self._buffer_bytes, self._on_failure = buffer_bytes, on_failure
@@ -168,7 +168,7 @@ class Batcher:
             body = write_batch([entry.written for entry in part])
             with _trace.sending(self._topic, [entry.parent for entry in part]):
                 answer = await self._http.request("POST", self._path, None, body, success=(202,), with_key=True)
-            places = read_places(answer, len(part))
+            places = Places(answer, len(part))
         except Refused as refusal:
             self._parts.popleft()
             if refusal.status in _SPLITS and len(part) > 1:
@@ -204,14 +204,15 @@ class Batcher:
             try:
                 log.error("%d messages for %s have failed: %s", len(entries), self._topic, failure)
             finally:
-                self._decide(entries, [failure] * len(entries))
+                self._decide(entries, failure)
 
-    def _decide(self, entries: list[Entry], outcomes: Iterable[Outcome]) -> None:
+    def _decide(self, entries: list[Entry], outcome: Outcome) -> None:
         freed = len(entries) * OVERHEAD_BYTES
-        for entry, outcome in zip(entries, outcomes, strict=True):
+        for index, entry in enumerate(entries):
             freed += len(entry.written)
             # The program may keep the future for long.
             entry.written = b""
+            entry.index = index
             entry.outcome = outcome
             if notify := entry.notify:
                 notify()

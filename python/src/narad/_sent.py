@@ -5,17 +5,20 @@ import concurrent.futures
 import contextlib
 import functools
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Any, Self
 
 from . import _threads
 from ._loop import LoopThread
 from ._message import Stored
 from ._trace import Parent
-from ._wire import Place
+from ._wire import Places
 
-Outcome = Place | Exception
+# All messages of a batch share it.
+type Outcome = Places | Exception
 _SEEN = "_narad_is_seen"
+# What the base class of an `AsyncSent` holds in place of its result.
+_ACCEPTED: Any = "accepted"
 
 
 def is_seen(failure: Exception) -> bool:
@@ -24,23 +27,39 @@ def is_seen(failure: Exception) -> bool:
 
 
 class Entry:
-    """The batcher sets `outcome`, and then calls `notify`, on the event loop."""
+    """The batcher sets `index`, then `outcome`, and then calls `notify`, on the event loop."""
 
-    __slots__ = ("notify", "offered_at", "outcome", "parent", "written")
+    __slots__ = ("index", "notify", "offered_at", "outcome", "parent", "written")
     written: bytes
     parent: Parent | None
     offered_at: float
+    # The position in the batch.
+    index: int
     outcome: Outcome | None
     notify: Callable[[], object] | None
 
 
-def _complete(future: asyncio.Future[Stored] | concurrent.futures.Future[Stored], outcome: Outcome | None) -> None:
-    if isinstance(outcome, Exception):
-        future.set_exception(outcome)
-        # The batcher has logged it, so asyncio need not log it for each message.
-        future.exception()
-    elif outcome:
-        future.set_result(Stored(*outcome))
+class AsyncSent(asyncio.Future[Stored]):
+    """The future of the async form. Its base class only knows that the batch was accepted, and `result` looks up the place."""
+
+    __slots__ = ("index", "places")
+    index: int
+    places: Places
+
+    def result(self) -> Stored:
+        super().result()
+        return self.places.of(self.index)
+
+    def exception(self) -> BaseException | None:
+        return super().exception() or self.places.failure()
+
+    def __await__(self) -> Generator[Any, None, Stored]:
+        # The base class does not call `result`.
+        if not self.done():
+            yield from super().__await__()
+        return self.result()
+
+    __iter__ = __await__
 
 
 class Awaited(Entry):
@@ -48,7 +67,7 @@ class Awaited(Entry):
 
     __slots__ = ("future",)
 
-    def __init__(self, written: bytes, parent: Parent | None, future: asyncio.Future[Stored]) -> None:
+    def __init__(self, written: bytes, parent: Parent | None, future: AsyncSent) -> None:
         self.written = written
         self.parent = parent
         self.offered_at = time.monotonic()
@@ -56,9 +75,18 @@ class Awaited(Entry):
         self.future = future
 
     def notify(self) -> None:
+        future = self.future
         # The sender may have cancelled its future. The message is sent all the same.
-        if not self.future.done():
-            _complete(self.future, self.outcome)
+        if future.done():
+            return
+        if isinstance(self.outcome, Places):
+            future.places = self.outcome
+            future.index = self.index
+            future.set_result(_ACCEPTED)
+        elif self.outcome:
+            future.set_exception(self.outcome)
+            # The batcher has logged it, so asyncio need not log it for each message.
+            future.exception()
 
 
 class Sent(Entry, concurrent.futures.Future[Stored]):
@@ -96,8 +124,14 @@ class Sent(Entry, concurrent.futures.Future[Stored]):
     def _publish(self) -> None:
         # Both the batcher and `__getattr__` may have seen that the other was first.
         with contextlib.suppress(concurrent.futures.InvalidStateError):
-            _complete(self, self.outcome)
+            if failure := self._failure():
+                self.set_exception(failure)
+            else:
+                self.set_result(self.result())
         self.notify = None
+
+    def _failure(self) -> Exception | None:
+        return self.outcome.failure() if isinstance(self.outcome, Places) else self.outcome
 
     def done(self) -> bool:
         return self.outcome is not None
@@ -109,16 +143,15 @@ class Sent(Entry, concurrent.futures.Future[Stored]):
         if not self.outcome:
             self._thread.check_may_wait()
             super().exception(timeout)
-        if not isinstance(self.outcome, Exception):
-            return None
-        vars(self.outcome)[_SEEN] = True
-        return self.outcome
+        if failure := self._failure():
+            vars(failure)[_SEEN] = True
+        return failure
 
     def result(self, timeout: float | None = None) -> Stored:
         if error := self.exception(timeout):
             raise error
-        assert isinstance(self.outcome, tuple)
-        return Stored(*self.outcome)
+        assert isinstance(self.outcome, Places)
+        return self.outcome.of(self.index)
 
     def add_done_callback(self, fn: Callable[[Self], object]) -> None:
         if self.outcome:

@@ -1,6 +1,7 @@
 """Reads the answers of the broker. It never changes a byte of a payload."""
 
 import datetime
+import functools
 import itertools
 import json
 import struct
@@ -8,7 +9,7 @@ from typing import Any
 
 from . import _binary
 from ._errors import NaradError
-from ._message import Message
+from ._message import Message, Stored
 
 # A partition and an offset.
 Place = tuple[int, int]
@@ -37,6 +38,36 @@ def read_object(body: bytes, *fields: str) -> dict[str, Any]:
     if not isinstance(answer, dict) or not all(field in answer for field in fields):
         raise not_a_broker(body)
     return answer
+
+
+class Places:
+    """The answer to a batch. With keys it has an entry for almost each message, so they are read only when a sender asks for one."""
+
+    def __init__(self, body: bytes, messages: int) -> None:
+        """Raises an error unless the answer says that all `messages` were accepted."""
+        self._body = body
+        self._messages = messages
+        # An answer that does not begin and end exactly as the broker's may be foreign, so all of it is checked at once.
+        if not (body.startswith(b'{"accepted":%d,"stored":[{"partition":' % messages) and body.endswith(b"}]}")):
+            self._all = read_places(body, messages)
+
+    @functools.cached_property
+    def _all(self) -> list[Place] | NaradError:
+        try:
+            return read_places(self._body, self._messages)
+        except NaradError as error:
+            return error
+
+    def failure(self) -> NaradError | None:
+        """Returns the error of all messages, if the entries do not fit the batch."""
+        return self._all if isinstance(self._all, NaradError) else None
+
+    def of(self, index: int) -> Stored:
+        """Returns where the batch's message `index` is, or raises `failure()`."""
+        places = self._all
+        if isinstance(places, NaradError):
+            raise places
+        return Stored._make(places[index])
 
 
 def read_places(body: bytes, messages: int) -> list[Place]:
