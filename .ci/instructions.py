@@ -56,7 +56,7 @@ def cheapest(runs: list[Costs]) -> int:
 class Broker:
     """A broker under callgrind, with a producer and a consumer."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]", scratch: pathlib.Path) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], scratch: pathlib.Path) -> None:
         self.process, self.scratch = process, scratch
         self.deadline = time.monotonic() + SECONDS_AT_MOST
         while not (found := re.search(r"127\.0\.0\.1:([1-9]\d*)", self.output())):

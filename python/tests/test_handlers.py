@@ -26,7 +26,7 @@ class Awaitable:
     def __init__(self, _: narad.Message) -> None:
         pass
 
-    def __await__(self) -> Generator[None, None, None]:
+    def __await__(self) -> Generator[None]:
         yield
 
 

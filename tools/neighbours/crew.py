@@ -7,14 +7,12 @@ import itertools
 import secrets
 import threading
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from callers import V1, Caller, Job, LeaseGone, Retry, Sqs
 from deployment import Deployment
 from proxies import Route
 from rig import Failure, wait_until
 
-Answer = TypeVar("Answer")
 CALLERS: dict[str, Callable[[Deployment, Route, str], Caller]] = {"plain": V1, "ordered": V1, "standard": Sqs, "fifo.fifo": Sqs}
 DEAD_LETTER_TOPICS = ("dead", "dead.fifo")
 WORK_SECONDS = 0.3
@@ -63,7 +61,7 @@ class Crew:
             self.faults.append(f"{self.queue}, {route.name}: {what}: {error if isinstance(error, Failure) else repr(error)}")
             self.is_stopped.wait(0.5)
 
-    def insist(self, route: Route, request: Callable[[], Answer]) -> Answer:
+    def insist[Answer](self, route: Route, request: Callable[[], Answer]) -> Answer:
         """Repeats a request until it gets an answer."""
         while True:
             try:

@@ -5,11 +5,8 @@ import contextlib
 import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from rig import Failure
-
-Item = TypeVar("Item")
 
 
 class Verdicts:
@@ -53,7 +50,7 @@ def say(text: str) -> None:
     print(text + "\n", end="", flush=True)
 
 
-def side_by_side(work: Callable[[Item], object], items: Iterable[Item]) -> None:
+def side_by_side[Item](work: Callable[[Item], object], items: Iterable[Item]) -> None:
     """Does `work` for all items at once, and then raises the first exception. Unlike a pool, it does not delay Ctrl-C."""
 
     def run(item: Item, outcome: concurrent.futures.Future[object]) -> None:

@@ -20,7 +20,7 @@ finishers = dict[Callable[[], bool], None]()
 LAST_WAIT = 1.0
 _exit_at_once = os._exit
 _is_forked = False
-_termination: "Termination | None" = None
+_termination: Termination | None = None
 
 
 def prepare() -> None:

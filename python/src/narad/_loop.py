@@ -4,13 +4,11 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _exit, _fork, _threads
 from ._callbacks import Callbacks
 from ._http import now
-
-Result = TypeVar("Result")
 
 
 class LoopThread:
@@ -72,7 +70,7 @@ class LoopThread:
         if self._loop and asyncio._get_running_loop() is self._loop:
             raise RuntimeError("a handler of the logger `narad` must not wait for the client that logs")
 
-    def run(self, work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    def run[Result](self, work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         def start() -> None:
             tasks.append(loop.create_task(work()))
             tasks[0].add_done_callback(lambda _: hand_over(is_done.set))

@@ -68,7 +68,7 @@ def continued(messages: list[Message]) -> contextlib.AbstractContextManager[None
     return _UNCHANGED
 
 
-def _extract(parent: Parent) -> "context.Context":
+def _extract(parent: Parent) -> context.Context:
     return TraceContextTextMapPropagator().extract({"traceparent": parent[0], "tracestate": parent[1]})
 
 
