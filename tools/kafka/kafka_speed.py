@@ -116,7 +116,7 @@ def own(narad: str, rounds: int, inputs: pathlib.Path) -> None:
 
 
 def against_apache(options: argparse.Namespace, jobs: set[str], inputs: pathlib.Path) -> None:
-    installed = tool_installs.mirror(options.home)
+    installed = tool_installs.programs(options.home)
     messages = descriptions(tool_installs.jars(options.home))
     # In place of the flags for short runs.
     jvm = ["java", "-XX:-UsePerfData", *installed.command[len(tool_installs.JVM) :]]

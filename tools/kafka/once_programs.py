@@ -59,7 +59,7 @@ def franz(target: pathlib.Path) -> Program:
 @functools.cache
 def jvm(target: pathlib.Path) -> list[str]:
     """Compiles the Java programs. Returns the command that takes a class."""
-    return tool_installs.mirror(target / "kafka-tools").command
+    return tool_installs.programs(target / "kafka-tools").command
 
 
 def java(target: pathlib.Path) -> Program:

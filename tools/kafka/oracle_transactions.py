@@ -211,11 +211,11 @@ def mistakes(ask: Asker, version: int) -> None:
     ask(named("a group"), "AddOffsetsToTxn", group_id=group, **one.me)
     one.offset("an unknown topic", group, none, 1)
     one.begin(topic, ask.name("h"))
-    one.offset("a member of an unknown group", ask.name("h"), topic, 1, since=3, member_id="m", generation_id=1)
+    one.offset("a member of an unknown group", ask.name("h"), topic, 1, since=3, member_id="m", generation_id_or_member_epoch=1)
     member = join(ask, "", joining(group, topic))["member_id"]
     sync(ask, "", group_id=group, member_id=member, generation_id=1)
     for case, name, generation in [("a member", member, 1), ("an old generation", member, 0), ("an unknown member", "m", 1), ("no member", "", -1)]:
-        one.offset(case, group, topic, 1, since=3, member_id=name, generation_id=generation)
+        one.offset(case, group, topic, 1, since=3, member_id=name, generation_id_or_member_epoch=generation)
     ask("", "LeaveGroup", group_id=group, member_id=member, members=[{"member_id": member}])
     delete_offset(ask, named("a pending offset"), group, topic)
     ask(named("a group with a pending offset"), "DeleteGroups", groups_names=[group])

@@ -9,9 +9,11 @@ import tempfile
 from collections.abc import Callable
 
 PROGRAMS = pathlib.Path(__file__).resolve().with_name("programs")
-KAFKA = "4.3.0"
+KAFKA = "4.4.0"
+# The latest `connect-mirror` that Maven could fetch. It does not run with the jars of 4.4, so its check has a Kafka of its own.
+MIRROR = "4.3.2"
 # Writes each jar that `pom.xml` needs into one folder.
-COPY_JARS = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+COPY_JARS = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 # Short runs need no optimizing compiler, and the last flag leaves no file in /tmp.
 JVM = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-XX:-UsePerfData"]
 
@@ -75,23 +77,24 @@ def kaskade(home: pathlib.Path) -> Installed:
     return python(home, "kaskade", "kaskade", "kaskade_screens.py")
 
 
-def fetch_jars(folder: pathlib.Path) -> None:
+def fetch_jars(folder: pathlib.Path, *choices: str) -> None:
     need("mvn")
     with tempfile.TemporaryDirectory(dir=folder) as scratch:
         shutil.copy(PROGRAMS / "pom.xml", scratch)
-        options = [f"-Dkafka={KAFKA}", f"-Dmaven.repo.local={scratch}/repository", f"-DoutputDirectory={folder}"]
+        options = [*choices, f"-Dmaven.repo.local={scratch}/repository", f"-DoutputDirectory={folder}"]
         run("mvn", "--batch-mode", "--quiet", "--strict-checksums", *options, COPY_JARS, cwd=pathlib.Path(scratch))
 
 
-def jars(home: pathlib.Path) -> str:
-    """Returns the class path of Kafka's jars."""
+def jars(home: pathlib.Path, version: str = KAFKA, *profiles: str) -> str:
+    """Returns the class path of Kafka's jars, with those of the `profiles` of `pom.xml`."""
     need("java")
     # Java 8 and older do not know this option.
     release = run("java", "--version").split()[1]
-    if int(release.replace("-", ".").partition(".")[0]) < 17:
-        raise Missing(f"Java {release} is older than 17")
-    pins = KAFKA + (PROGRAMS / "pom.xml").read_text()
-    return f"{once(home / 'jars', pins, fetch_jars)}/*"
+    if int(release.replace("-", ".").partition(".")[0]) < 25:
+        raise Missing(f"Java {release} is older than 25")
+    choices = [f"-Dkafka={version}", *(f"-P{profile}" for profile in profiles)]
+    pins = "\n".join([*choices, (PROGRAMS / "pom.xml").read_text()])
+    return f"{once(home / 'jars', pins, lambda folder: fetch_jars(folder, *choices))}/*"
 
 
 def scripts(home: pathlib.Path) -> Installed:
@@ -99,18 +102,28 @@ def scripts(home: pathlib.Path) -> Installed:
     return Installed(KAFKA, [*JVM, "-Dlog4j2.level=WARN", "-cp", jars(home)])
 
 
-def mirror(home: pathlib.Path) -> Installed:
-    """Its first argument is a class of Kafka, or one in `programs/`."""
+def compiled(kafka: str, classes: pathlib.Path, *sources: pathlib.Path) -> list[str]:
+    """Compiles `sources` into `classes`, with the class path `kafka`. Returns the command that takes a class of either."""
     need("javac")
-    kafka, classes = jars(home), home / "classes"
     # An error here is ours, and no reason to skip.
-    options = [f"-J{flag}" for flag in JVM[1:]] + ["-proc:none", "-cp", kafka, "-d", str(classes)]
-    subprocess.run(["javac", *options, *PROGRAMS.glob("*.java")], check=True)
-    return Installed(KAFKA, [*JVM, "-Dlog4j2.level=WARN", "-cp", f"{kafka}:{classes}"])
+    options = [f"-J{flag}" for flag in JVM[1:]] + ["--release", "25", "-proc:none", "-cp", kafka, "-d", str(classes)]
+    subprocess.run(["javac", *options, *sources], check=True)
+    return [*JVM, "-Dlog4j2.level=WARN", "-cp", f"{kafka}:{classes}"]
+
+
+def programs(home: pathlib.Path) -> Installed:
+    """Its first argument is a class of Kafka, or one in `programs/`."""
+    return Installed(KAFKA, compiled(jars(home), home / "classes", *PROGRAMS.glob("*.java")))
+
+
+def mirror(home: pathlib.Path) -> Installed:
+    """Its first argument is a class of Kafka or of MirrorMaker, or `Move`."""
+    own = home / "mirror"
+    return Installed(MIRROR, compiled(jars(own, MIRROR, "mirror"), own / "classes", PROGRAMS / "Move.java", PROGRAMS / "Checks.java"))
 
 
 def java(home: pathlib.Path) -> Installed:
-    return Installed(KAFKA, [*mirror(home).command, "Clients"])
+    return Installed(KAFKA, [*programs(home).command, "Clients"])
 
 
 def connect(home: pathlib.Path) -> Installed:

@@ -19,7 +19,7 @@ final class Checks {
 
     /** Ends the program when any thread fails. The threads of the clients would keep it running. */
     static void haltAtFailure() {
-        Thread.setDefaultUncaughtExceptionHandler((thread, failure) -> {
+        Thread.setDefaultUncaughtExceptionHandler((_, failure) -> {
             failure.printStackTrace();
             Runtime.getRuntime().halt(1);
         });

@@ -76,7 +76,7 @@ final class Loop {
             consumer.assign(partitions);
             var ends = consumer.endOffsets(partitions);
             while (partitions.stream().anyMatch(one -> consumer.position(one) != ends.get(one))) {
-                consumer.poll(POLL).forEach(one -> System.out.println("read " + one.partition() + " " + one.offset() + " " + one.value()));
+                consumer.poll(POLL).forEach(one -> IO.println("read " + one.partition() + " " + one.offset() + " " + one.value()));
             }
         }
     }

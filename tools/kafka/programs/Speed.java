@@ -1,5 +1,3 @@
-import java.io.BufferedReader;
-import java.io.InputStreamReader;
 import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.Callable;
@@ -13,15 +11,14 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 
 /** Runs each line of its input, and then prints `done`. One process serves all turns of a measurement, so that the clients are warm. */
 final class Speed {
     /** A line is a class of Kafka's tools with its arguments, or `transactions ADDRESS TOPIC PARTITIONS PRODUCERS MILLISECONDS`. */
-    public static void main(String[] none) throws Exception {
-        Exit.setExitProcedure((status, message) -> { });
-        var input = new BufferedReader(new InputStreamReader(System.in));
-        for (var line = input.readLine(); line != null; line = input.readLine()) {
+    static void main() throws Exception {
+        Exit.setExitProcedure((_, _) -> { });
+        for (var line = IO.readln(); line != null; line = IO.readln()) {
             var words = line.split(" ");
             if (words[0].equals("transactions")) {
                 Checks.address = words[1];
@@ -30,7 +27,7 @@ final class Speed {
                 Object arguments = Arrays.copyOfRange(words, 1, words.length);
                 Class.forName("org.apache.kafka.tools." + words[0]).getMethod("main", String[].class).invoke(null, arguments);
             }
-            System.out.println("done");
+            IO.println("done");
         }
     }
 
@@ -43,7 +40,7 @@ final class Speed {
             for (var rate : pool.invokeAll(jobs.toList())) {
                 sum += rate.get();
             }
-            System.out.println("rate " + sum);
+            IO.println("rate " + sum);
         } finally {
             pool.shutdownNow();
         }

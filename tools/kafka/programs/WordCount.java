@@ -25,7 +25,7 @@ final class WordCount {
         var builder = new StreamsBuilder();
         builder.<String, String>stream("words")
             .flatMapValues(line -> List.of(line.replaceAll("[^a-z]+", " ").strip().split(" ")))
-            .groupBy((key, word) -> word)
+            .groupBy((_, word) -> word)
             .count()
             .toStream()
             .mapValues((word, count) -> word + " " + count)
@@ -41,7 +41,7 @@ final class WordCount {
             "session.timeout.ms", 6000,
             "heartbeat.interval.ms", 1000));
         var streams = new KafkaStreams(builder.build(), new StreamsConfig(settings), new HoldingClients());
-        streams.setStateListener((state, before) -> {
+        streams.setStateListener((state, _) -> {
             if (state == KafkaStreams.State.PENDING_ERROR) {
                 Runtime.getRuntime().halt(1);
             }
