@@ -83,7 +83,7 @@ def kcat_to_narad(what: str, lines: pathlib.Path, narad: str, partitions: int, *
         return {what: kcat_rate(broker.target.address, broker.create("kcat", partitions=partitions), lines, *more)}
 
 
-def with_client(narad: str, client: type[Kafka] | type[V1]) -> Figures:
+def with_client(narad: str, client: type[Kafka | V1]) -> Figures:
     figures = {}
     with running(narad) as broker:
         bulk = client(broker, broker.create("bulk", partitions=PARTITIONS))

@@ -46,7 +46,7 @@ class Queue:
     url: str
 
     @staticmethod
-    def create(sqs: Any, **attributes: str) -> "Queue":
+    def create(sqs: Any, **attributes: str) -> Queue:
         name = f"q-{uuid.uuid4().hex}{'.fifo' if 'FifoQueue' in attributes else ''}"
         return Queue(sqs, sqs.create_queue(QueueName=name, Attributes=attributes)["QueueUrl"])
 

@@ -50,7 +50,7 @@ class Result:
     # What the part has to say: all of its output if it has failed.
     text: str = ""
 
-    def __add__(self, other: "Result") -> "Result":
+    def __add__(self, other: Result) -> Result:
         return Result(*(one + two for one, two in zip(dataclasses.astuple(self), dataclasses.astuple(other), strict=True)))
 
 
