@@ -1,14 +1,13 @@
 //! Transactions in a broker that lacks one of their codecs.
 
-use std::{path::Path, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use narad_broker::{
-    Broker, NewTopic, Outcome, Readiness, TopicEdit,
+    Broker, GivenSettings, NewTopic, Outcome, Readiness, TopicEdit,
     security::{Access, Caller},
     settings::BrokerSettings,
 };
 use narad_core::{
-    disk::Disk,
     internal::testkit::seed,
     runtime::{Runtime, RuntimeOptions},
     testkit::SimDisk,
@@ -51,18 +50,25 @@ async fn tx_06_a_partition_stays_closed_while_the_codec_of_a_marker_is_unknown()
     let topic = session.create_topic(NewTopic { name: "t".into(), settings, ..NewTopic::default() }).await;
     let one = transaction(1, 1);
     store(&session, batch(&one, 0, &["committed"])).await.unwrap();
-    set_codec(&broker, json!({ "name": "aead", "keys": { "file": keys.path() } })).await;
+    let aead = json!({ "name": "aead", "keys": { "file": keys.path() } });
+    set_codec(&broker, aead.clone()).await;
     session.end_transaction("t", topic.unwrap().id, PARTITION, &one, Outcome::Commit).await.unwrap();
-    set_codec(&broker, json!("none")).await;
     broker.close(PATIENCE).await.unwrap();
-    disk.remove_file(Path::new(SUMMARY)).unwrap();
-
+    // An adopted topic does not know which codecs it has had.
+    let (source, disk) = (disk, SimDisk::new(seed()));
     let broker = start(&disk, false).await;
+    let is_copied = |path: &PathBuf| path.starts_with("/data/topics/t") && !path.ends_with(SUMMARY);
+    for path in source.paths().into_iter().filter(is_copied) {
+        source.contents(&path).into_iter().for_each(|bytes| disk.plant(&path, bytes));
+    }
+    let session = broker.session(Caller::anybody());
 
-    let refused = broker.session(Caller::anybody()).stable_offset_here("t", PARTITION).await.unwrap_err();
+    session.adopt_topic("t", GivenSettings::default()).await.unwrap();
+
+    let refused = session.stable_offset_here("t", PARTITION).await.unwrap_err();
     assert!(format!("{refused:?}").contains("UnknownCodec"), "{refused:?}");
     broker.close(PATIENCE).await.unwrap();
     let broker = start(&disk, true).await;
-    set_codec(&broker, json!({ "name": "aead", "keys": { "file": keys.path() } })).await;
+    set_codec(&broker, aead).await;
     assert_eq!(drain(&broker.session(Caller::anybody()), "g").await.unwrap(), ["committed"]);
 }
