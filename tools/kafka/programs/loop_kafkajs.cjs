@@ -5,7 +5,8 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const { Kafka, Partitioners, logLevel } = require("kafkajs");
 
 const [job, addresses, name] = process.argv.slice(2);
-const kafka = new Kafka({ brokers: addresses.split(","), logLevel: logLevel.WARN });
+// The producer and the consumer each get their own. In a shared one, the consumer would take the offsets of an aborted transaction.
+const kafka = () => new Kafka({ brokers: addresses.split(","), logLevel: logLevel.WARN });
 
 function fail(error) {
   console.error(error);
@@ -14,7 +15,7 @@ function fail(error) {
 
 async function consumerOf(topic, groupId) {
   // kafkajs has no static members, so a new start waits for the end of the old session.
-  const consumer = kafka.consumer({ groupId, maxWaitTimeInMs: 200, sessionTimeout: 6000, heartbeatInterval: 1000 });
+  const consumer = kafka().consumer({ groupId, maxWaitTimeInMs: 200, sessionTimeout: 6000, heartbeatInterval: 1000 });
   consumer.on(consumer.events.CRASH, (event) => fail(event.payload.error));
   await consumer.connect();
   await consumer.subscribe({ topics: [topic], fromBeginning: true });
@@ -22,7 +23,7 @@ async function consumerOf(topic, groupId) {
 }
 
 async function loop() {
-  const producer = kafka.producer({ transactionalId: name, idempotent: true, createPartitioner: Partitioners.DefaultPartitioner });
+  const producer = kafka().producer({ transactionalId: name, idempotent: true, createPartitioner: Partitioners.DefaultPartitioner });
   await producer.connect();
   // kafkajs cannot wait for pending offsets. This ends the transaction of an earlier run before the consumer asks.
   await (await producer.transaction()).abort();
@@ -47,6 +48,9 @@ async function loop() {
   }
 
   const consumer = await consumerOf("words", name);
+  // kafkajs joins again while a transaction runs, and would then go on from the offset before it.
+  let joins = 0;
+  consumer.on(consumer.events.GROUP_JOIN, () => ++joins > 1 && fail("the consumer has joined again"));
   // After an error, kafkajs would give the batch again, although its commit may have succeeded.
   await consumer.run({ autoCommit: false, eachBatch: ({ batch }) => transform(batch).catch(fail) });
 }
