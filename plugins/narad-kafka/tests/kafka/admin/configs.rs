@@ -216,22 +216,23 @@ async fn ka_43_max_message_bytes_limits_a_batch_as_it_is_sent() {
 }
 
 #[tokio::test]
-async fn ka_43_all_33_settings_of_kafka_are_taken_with_its_defaults() {
+async fn ka_43_all_settings_of_kafka_are_taken_with_its_defaults() {
     let defaults = "cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 compression.type=producer \
         compression.zstd.level=3 delete.retention.ms=86400000 file.delete.delay.ms=60000 flush.messages=MAX flush.ms=MAX \
         follower.replication.throttled.replicas= index.interval.bytes=4096 leader.replication.throttled.replicas= \
         local.retention.bytes=-2 local.retention.ms=-2 max.compaction.lag.ms=MAX max.message.bytes=1048588 \
         message.timestamp.after.max.ms=3600000 message.timestamp.before.max.ms=MAX message.timestamp.type=CreateTime \
         min.cleanable.dirty.ratio=0.5 min.compaction.lag.ms=0 min.insync.replicas=1 preallocate=false \
-        remote.log.copy.disable=false remote.log.delete.on.disable=false remote.storage.enable=false retention.bytes=-1 \
-        retention.ms=604800000 segment.bytes=1073741824 segment.index.bytes=10485760 segment.jitter.ms=0 \
+        errors.deadletterqueue.group.enable=false max.decompressed.message.bytes=2147483639 remote.copy.lag.bytes=-1 \
+        remote.copy.lag.ms=0 remote.log.copy.disable=false remote.log.delete.on.disable=false remote.storage.enable=false \
+        retention.bytes=-1 retention.ms=604800000 segment.bytes=1073741824 segment.index.bytes=10485760 segment.jitter.ms=0 \
         segment.ms=604800000 unclean.leader.election.enable=false"
         .replace("MAX", &i64::MAX.to_string());
     let defaults = Vec::from_iter(defaults.split(' ').map(|one| one.split_once('=').unwrap()));
 
     let (bed, mut client) = start(&defaults).await;
 
-    assert_eq!(defaults.len(), 33);
+    assert_eq!(defaults.len(), 37);
     assert_eq!(given(&mut client).await, json!(BTreeMap::from_iter(defaults)));
     assert_eq!(policies(&bed).await, json!([WEEK, null, null]));
 }
