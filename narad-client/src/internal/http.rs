@@ -163,7 +163,7 @@ impl Request {
     }
 
     pub(super) fn header(mut self, name: &str, value: &str) -> Self {
-        match (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) {
+        match (name.parse::<HeaderName>(), HeaderValue::from_bytes(value.as_bytes())) {
             (Ok(name), Ok(value)) => drop(self.headers.append(name, value)),
             _ => self.body = Err(format!("the header {name:?} is not valid")),
         }

@@ -142,6 +142,8 @@ impl Serialize for Message {
         let (payload_type, payload) = match str::from_utf8(&self.payload) {
             _ if self.is_tombstone => ("null", to_raw_value(&Value::Null)),
             Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => {
+                // `RawValue` refuses this field name, but not its escaped form.
+                let text = text.replace(r#""$serde_json::private::"#, r#""\u0024serde_json::private::"#);
                 ("json", RawValue::from_string(text.replace(['\n', '\r'], " ")))
             }
             Ok(text) => ("text", to_raw_value(text)),
