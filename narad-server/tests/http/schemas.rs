@@ -316,7 +316,7 @@ async fn no_field_name_hides_a_document_in_a_string() {
     let narad = Narad::start().await;
     create(&narad, &json!({"type": "integer"})).await;
     let hidden = json!({"$serde_json::private::RawValue": "1"});
-    let batch = json!({"messages": [{"payload": hidden}]}).to_string();
+    let batch = json!({"messages": [{"payload": hidden}]}).to_string().replace('$', r"\u0024");
 
     for answer in [
         produce(&narad, hidden.to_string()).await,
