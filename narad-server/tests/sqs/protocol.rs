@@ -41,7 +41,7 @@ async fn sq_01_a_form_sends_a_batch_and_xml_returns_it_unchanged() {
     let received = get("Action=ReceiveMessage&MessageAttributeName.1=All").await;
 
     assert_eq!(sent.text().await.unwrap().matches("<SendMessageBatchResultEntry>").count(), 2);
-    assert!(received.contains("<Body>&lt;a &amp;&#xD;</Body>"), "{received}");
+    assert!(received.contains("<Body>&lt;a &amp;&#13;</Body>"), "{received}");
     assert!(
         received
             .contains("<Name>n</Name><Value><DataType>Number</DataType><StringValue>7</StringValue></Value>"),
