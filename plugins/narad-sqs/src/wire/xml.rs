@@ -35,13 +35,8 @@ fn content(out: &mut String, action: &str, value: &Value) {
 }
 
 fn text(out: &mut String, text: &str) {
-    for character in escape(text).chars() {
-        match character {
-            // A parser would read it as a line feed.
-            '\r' => *out += "&#xD;",
-            _ => out.push(if is_text(character) { character } else { char::REPLACEMENT_CHARACTER }),
-        }
-    }
+    let carried = |character| if is_text(character) { character } else { char::REPLACEMENT_CHARACTER };
+    out.extend(escape(text).chars().map(carried));
 }
 
 /// Writes a list or a map as one element for each of its items.
