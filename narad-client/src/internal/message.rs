@@ -3,7 +3,7 @@
 //! A JSON payload is never parsed and written again, because that would change white space and number formats.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use serde::{Serialize, de::IgnoredAny};
+use serde::Serialize;
 use serde_json::{
     Map, Number, Value, json,
     value::{RawValue, to_raw_value},
@@ -141,10 +141,8 @@ impl Serialize for Message {
         };
         let (payload_type, payload) = match str::from_utf8(&self.payload) {
             _ if self.is_tombstone => ("null", to_raw_value(&Value::Null)),
-            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => {
-                // `RawValue` refuses this field name, but not its escaped form.
-                let text = text.replace(r#""$serde_json::private::"#, r#""\u0024serde_json::private::"#);
-                ("json", RawValue::from_string(text.replace(['\n', '\r'], " ")))
+            Ok(text) if let Ok(json) = serde_json::from_str::<&RawValue>(text) => {
+                ("json", RawValue::from_string(json.get().replace(['\n', '\r'], " ")))
             }
             Ok(text) => ("text", to_raw_value(text)),
             Err(_) => ("binary", to_raw_value(&BASE64_STANDARD.encode(&self.payload))),

@@ -2,7 +2,7 @@
 
 mod binary;
 
-use std::{borrow::Cow, fmt, time::Duration};
+use std::{borrow::Cow, fmt, marker::PhantomData, time::Duration};
 
 use axum::{
     Extension,
@@ -19,7 +19,7 @@ use narad_core::identity::PartitionId;
 use schemars::JsonSchema;
 use serde::{
     Deserialize, Deserializer,
-    de::{SeqAccess, Visitor},
+    de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor, value::MapAccessDeserializer},
 };
 use serde_json::value::RawValue;
 
@@ -41,13 +41,12 @@ use crate::{
 type Millis = UpTo<{ i64::MAX as u64 }>;
 
 /// The body of a batch.
-// It is read message by message, so that an error can say which one is wrong.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Batch<'a> {
     #[serde(borrow, deserialize_with = "first_messages")]
     #[schemars(with = "Vec<MessageBody<'a>>", length(min = 1, max = MAX_BATCH_MESSAGES))]
-    messages: FirstMessages<'a>,
+    messages: FirstMessages<Checked<'a>>,
     /// Store the messages only if the first gets this offset. They go to the one partition that they name.
     expected_offset: Option<GivenOffset>,
 }
@@ -60,9 +59,16 @@ struct Parsed {
 }
 
 /// The first messages of a batch, up to the limit, and the number of all. Messages beyond the limit take no memory.
-struct FirstMessages<'a> {
-    first: Vec<&'a RawValue>,
+struct FirstMessages<T> {
+    first: Vec<T>,
     count: usize,
+}
+
+/// A valid message of a JSON batch.
+struct Checked<'a> {
+    message: Message,
+    /// The part of the body that the message still lacks as its payload.
+    payload: Option<&'a str>,
 }
 
 // Rare fields are in boxes, because each message of a batch is moved several times.
@@ -130,7 +136,7 @@ pub(crate) async fn produce(
     Ok(stored::of_batch(accepted, &producer.send(messages).await?))
 }
 
-/// Reads the messages one by one, and returns an error for the first that is refused.
+/// Returns an error for the first message that is refused.
 fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
     if body.starts_with(binary::MAGIC) {
         return Err(ApiError::bad_request(format!(
@@ -141,16 +147,35 @@ fn parse_json(body: &Bytes) -> Result<Parsed, ApiError> {
         Cow::Borrowed(part) => body.slice_ref(part.as_bytes()),
         Cow::Owned(converted) => converted.into(),
     };
-    let Batch { messages: FirstMessages { first, count }, expected_offset } = json_object(&body)?;
+    let Batch { messages: FirstMessages { first, count }, expected_offset } =
+        json_object(&body).map_err(|error| first_refusal(&body).unwrap_or(error))?;
     if count > MAX_BATCH_MESSAGES {
         return Err(too_many(count));
     }
-    let messages = first.iter().enumerate().map(|(index, raw)| {
-        let refused = |reason| ApiError::bad_request(format!("message {index}: {reason}"));
-        message(&body, raw.get()).map_err(refused)
-    });
-    let messages = messages.collect::<Result<_, _>>()?;
+    let whole = |Checked { message, payload }| match payload {
+        Some(payload) => Message { payload: body.slice_ref(payload.as_bytes()), ..message },
+        None => message,
+    };
+    let messages = first.into_iter().map(whole).collect();
     Ok(Parsed { messages, expected: expected_offset.map(offset_of) }.detached_from(&body))
+}
+
+/// Reads the messages of a refused batch one by one, to say which is wrong. That takes twice as long as one pass.
+fn first_refusal(body: &[u8]) -> Option<ApiError> {
+    #[derive(Deserialize)]
+    struct Unread<'a> {
+        #[serde(borrow, deserialize_with = "first_messages")]
+        messages: FirstMessages<&'a RawValue>,
+    }
+
+    let Unread { messages } = is_object(body).then(|| serde_json::from_slice(body).ok())??;
+    messages.first.iter().enumerate().find_map(|(index, raw)| {
+        let reason = match raw.get().as_bytes() {
+            raw if is_object(raw) => strict(raw).and_then(check).err()?,
+            _ => "a JSON object is expected".to_owned(),
+        };
+        Some(ApiError::bad_request(format!("message {index}: {reason}")))
+    })
 }
 
 fn parse_binary(body: &Bytes) -> Result<Parsed, ApiError> {
@@ -175,18 +200,34 @@ fn too_many(count: usize) -> ApiError {
     ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}"))
 }
 
-/// Makes a message of `raw`, which is a part of `within`.
-fn message(within: &Bytes, raw: &str) -> Result<Message, String> {
-    if !is_object(raw.as_bytes()) {
-        return Err("a JSON object is expected".to_owned());
+impl<'a> Deserialize<'a> for Checked<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        /// By itself, `MessageBody` would also take an array.
+        struct Object;
+
+        impl<'a> Visitor<'a> for Object {
+            type Value = Checked<'a>;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a JSON object")
+            }
+
+            fn visit_map<A: MapAccess<'a>>(self, map: A) -> Result<Self::Value, A::Error> {
+                check(MessageBody::deserialize(MapAccessDeserializer::new(map))?).map_err(A::Error::custom)
+            }
+        }
+
+        deserializer.deserialize_map(Object)
     }
-    let body: MessageBody<'_> = strict(raw.as_bytes())?;
-    let payload = if is_base64("payload_encoding", body.payload_encoding.as_deref())? {
+}
+
+fn check(body: MessageBody<'_>) -> Result<Checked<'_>, String> {
+    let (payload, written) = if is_base64("payload_encoding", body.payload_encoding.as_deref())? {
         let text: String = serde_json::from_str(body.payload.get())
             .map_err(|_| "payload: base64 needs a string".to_owned())?;
-        decode("payload", &text)?
+        (decode("payload", &text)?, None)
     } else {
-        within.slice_ref(body.payload.get().as_bytes())
+        (Bytes::new(), Some(body.payload.get()))
     };
     let key = key_of(body.key.unwrap_or_default(), body.key_encoding.as_deref())?;
     let partition = body.partition.map(|partition| PartitionId(partition.into()));
@@ -197,10 +238,10 @@ fn message(within: &Bytes, raw: &str) -> Result<Message, String> {
     let message = Message { key, payload, partition, deliver, headers, ..Message::default() };
     match body.tombstone {
         Some(true) if body.payload.get() == "null" => {
-            Ok(Message { payload: Bytes::new(), is_tombstone: true, ..message })
+            Ok(Checked { message: Message { is_tombstone: true, ..message }, payload: None })
         }
         Some(true) => Err("payload: that of a tombstone is null".to_owned()),
-        Some(false) | None => Ok(message),
+        Some(false) | None => Ok(Checked { message, payload: written }),
     }
 }
 
@@ -209,29 +250,35 @@ pub(super) fn key_of(key: String, encoding: Option<&str>) -> Result<Bytes, Strin
     if is_base64("key_encoding", encoding)? { decode("key", &key) } else { Ok(Bytes::from(key)) }
 }
 
-fn first_messages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FirstMessages<'de>, D::Error> {
-    struct Each;
+fn first_messages<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<FirstMessages<T>, D::Error> {
+    struct Each<T>(PhantomData<T>);
 
-    impl<'de> Visitor<'de> for Each {
-        type Value = FirstMessages<'de>;
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for Each<T> {
+        type Value = FirstMessages<T>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str("a sequence")
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-            let mut found = FirstMessages { first: Vec::new(), count: 0 };
-            while let Some(message) = seq.next_element()? {
-                if found.count < MAX_BATCH_MESSAGES {
-                    found.first.push(message);
-                }
-                found.count += 1;
+            let mut first = Vec::new();
+            while first.len() < MAX_BATCH_MESSAGES {
+                let Some(message) = seq.next_element()? else {
+                    return Ok(FirstMessages { count: first.len(), first });
+                };
+                first.push(message);
             }
-            Ok(found)
+            let mut count = first.len();
+            while let Some(IgnoredAny) = seq.next_element()? {
+                count += 1;
+            }
+            Ok(FirstMessages { first, count })
         }
     }
 
-    deserializer.deserialize_seq(Each)
+    deserializer.deserialize_seq(Each(PhantomData))
 }
 
 fn is_base64(name: &str, encoding: Option<&str>) -> Result<bool, String> {
@@ -319,6 +366,8 @@ mod tests {
         ] {
             let error = message(raw).unwrap_err();
             assert!(error.contains(name), "{raw}: {error}");
+            let is_json = serde_json::from_str::<IgnoredAny>(raw).is_ok();
+            assert_eq!(error.starts_with("message 0: "), is_json, "{raw}: {error}");
         }
     }
 }

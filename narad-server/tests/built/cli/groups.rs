@@ -85,15 +85,13 @@ async fn the_name_that_the_json_parser_reserves_is_shown_in_a_header_and_in_a_pa
     narad(&broker, "topic add t --partitions 1").await;
     let headers = r#""headers":{"$serde_json::private::RawValue":"x"}"#;
     let batch = format!(r#"{{"messages":[{{"payload":1,{headers}}}]}}"#);
-    let refused = broker.post("/v1/topics/t/produce/batch", batch.clone()).await;
-    assert!(refused.is(400).text.contains("$serde_json::private::RawValue"));
-    broker.post("/v1/topics/t/produce/batch", batch.replace('$', r"\u0024")).await.is(202);
+    broker.post("/v1/topics/t/produce/batch", batch).await.is(202);
     broker.post("/v1/topics/t/produce", r#"{"$serde_json::private::RawValue":"y"}"#).await.is(202);
 
     let lines = narad(&broker, "--json sub t --max 2").await.text();
 
     assert!(lines.contains(headers), "{lines}");
-    assert!(lines.contains(r#""payload":{"\u0024serde_json::private::RawValue":"y"}"#), "{lines}");
+    assert!(lines.contains(r#""payload":"{\"$serde_json::private::RawValue\":\"y\"}""#), "{lines}");
     broker.stop().await;
 }
 
