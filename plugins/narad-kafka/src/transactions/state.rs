@@ -247,3 +247,24 @@ impl State {
         change
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tx_24_an_id_that_is_used_while_it_is_being_forgotten_stays() {
+        let now = Now { unix_ms: 5, restores: 0, new_id: 7 };
+        let after = |state: &State, step: Step| {
+            State::parse(step.unwrap().unwrap().applied_to(&state.table).unwrap()).unwrap()
+        };
+        let unknown = State::parse(Table::default()).unwrap();
+        let idle = after(&unknown, unknown.init(None, 1000, None, now));
+        let open = after(&idle, idle.add(idle.head.producer, &Participants::of_group("g"), now));
+
+        assert!(idle.forget(4).is_none());
+        let forget = idle.forget(5).unwrap();
+        assert!(forget.applied_to(&idle.table).unwrap().is_empty());
+        assert!(forget.applied_to(&open.table).is_err());
+    }
+}

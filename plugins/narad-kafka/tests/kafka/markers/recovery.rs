@@ -21,6 +21,7 @@ use crate::rig::{Bed, until};
 
 pub(super) const SUMMARY: &str = "/data/topics/t/p00000/producers";
 pub(super) const ABORTED: &str = "/data/topics/t/p00000/aborted";
+const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
 
 /// Makes the files cover all that was written.
 async fn sum_up(bed: &Bed) {
@@ -89,7 +90,6 @@ async fn tx_06_the_log_is_read_again_if_a_file_is_damaged_missing_or_old() {
 
 #[tokio::test]
 async fn tx_06_after_a_stop_a_damaged_marker_changes_no_outcome() {
-    const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
     let bed = start().await;
     write(&bed, &transaction(1, 1), 0, &["committed"]).await;
     let bed = bed.restart().await;
@@ -105,6 +105,31 @@ async fn tx_06_after_a_stop_a_damaged_marker_changes_no_outcome() {
     end(&bed, &transaction(1, 2), Abort).await;
     let first = bed.session.consumer("t").unwrap().replay(PARTITION, 0.into()).await.unwrap();
     assert!(matches!(first, Replayed::Record(_)), "{first:?}");
+}
+
+#[tokio::test]
+async fn tx_06_a_lost_marker_takes_nothing_from_the_next_transaction_of_its_producer() {
+    let bed = start().await;
+    write(&bed, &transaction(1, 1), 0, &["aborted"]).await;
+    let bed = bed.restart().await;
+    end(&bed, &transaction(1, 1), Abort).await;
+    let bed = bed.restart().await;
+    let disk = bed.disk.clone();
+    let marker_end = disk.contents(SEGMENT).unwrap().len();
+    write(&bed, &transaction(1, 2), 1, &["committed"]).await;
+    end(&bed, &transaction(1, 2), Commit).await;
+
+    let damage = || {
+        disk.alter(SEGMENT, |bytes| bytes[marker_end - 1] ^= 1);
+        [SUMMARY, ABORTED].into_iter().for_each(|path| remove(&disk, path));
+    };
+    let bed = bed.restart_after(damage).await;
+
+    let consumer = bed.session.consumer("t").unwrap();
+    for (offset, is_shown) in [(0, false), (2, true)] {
+        let read = consumer.replay(PARTITION, offset.into()).await;
+        assert_eq!(matches!(read, Ok(Replayed::Record(_))), is_shown, "{offset}: {read:?}");
+    }
 }
 
 #[tokio::test]

@@ -212,6 +212,48 @@ async fn tx_25_an_id_belongs_to_its_first_user_and_participants_need_grants() {
 }
 
 #[tokio::test]
+async fn tx_25_each_step_needs_the_grant_of_its_own_action() {
+    let bed = with_topics(Bed::start_secure().await).await;
+    let writer = &mut bed.user("writer", &[(Action::Produce, "t")]).await;
+    let both = &mut bed.user("both", &[(Action::Produce, "t"), (Action::Consume, "in")]).await;
+    let reader = &mut bed.user("reader", &[(Action::Consume, "t")]).await;
+
+    let mut producer = Producer::start(writer, "w", Version::One).await;
+    assert_eq!(producer.take(writer, &AddGroup).await, Some(GroupAuthorizationFailed));
+    let producer = Producer::start(both, "b", Version::One).await;
+    let added = both.call(3, producer.add_request(&[("in", 0)])).await;
+    let code = added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
+    assert_eq!(error(code), Some(TopicAuthorizationFailed));
+    let invalid = reader.call(4, producer.init_request().with_transaction_timeout_ms(0)).await;
+    assert_eq!(error(invalid.error_code), Some(TransactionalIdAuthorizationFailed));
+}
+
+#[tokio::test]
+async fn tx_25_the_user_of_one_id_cannot_write_into_the_transaction_of_another() {
+    let bed = with_topics(Bed::start_secure().await).await;
+    let ann = &mut bed.user("ann", &[(Action::Produce, "t")]).await;
+    let bob = &mut bed.user("bob", &[(Action::Produce, "t")]).await;
+    let mut of_ann = Producer::start(ann, "a", Version::Two).await;
+    of_ann.run(ann, &[write(0, "of ann")]).await;
+    Producer::start(bob, "b", Version::Two).await.run(bob, &[write(1, "of bob")]).await;
+    let mut forged = of_ann.clone();
+    forged.name = "b".to_owned();
+
+    assert_eq!(forged.take(bob, &write(0, "forged")).await, Some(InvalidProducerIdMapping));
+}
+
+#[tokio::test]
+async fn tx_26_an_addition_on_a_new_connection_gives_up_the_old_one() {
+    let bed = start().await;
+    let old = &mut bed.client().await;
+    let mut producer = Producer::start(old, "p", Version::One).await;
+    producer.run(old, &[write(0, "a"), Commit]).await;
+    producer.run(&mut bed.client().await, &[write(0, "half")]).await;
+
+    assert_eq!(producer.take(old, &Commit).await, Some(NetworkException));
+}
+
+#[tokio::test]
 async fn tx_26_an_end_on_a_connection_that_was_given_up_only_closes_it() {
     let bed = start().await;
     let old = &mut bed.client().await;

@@ -133,9 +133,12 @@ async fn tx_08_a_participant_aborts_an_old_transaction_only_if_its_coordinator_d
     let mut known = Producer::start(client, "known", Version::Two).await;
     known.run(client, &[write(0, "known")]).await;
     Producer::start(client, "lost", Version::Two).await.run(client, &[write(1, "lost"), Offset(1)]).await;
-    let mut loss = TableChange::default();
-    bed.session.own_table("kafka-txn.lost").await.unwrap().keys().for_each(|key| _ = loss.set(key, None));
-    bed.session.update_own_table("kafka-txn.lost", loss).await.unwrap();
+    let lose = async |name| {
+        let mut loss = TableChange::default();
+        bed.session.own_table(name).await.unwrap().keys().for_each(|key| _ = loss.set(key, None));
+        bed.session.update_own_table(name, loss).await.unwrap();
+    };
+    lose("kafka-txn.lost").await;
     // As if the longest timeout had been higher when it began.
     let head =
         bed.session.own_table("kafka-txn.known").await.unwrap()["head"].replace(":10000,", ":3600000,");
@@ -143,10 +146,14 @@ async fn tx_08_a_participant_aborts_an_old_transaction_only_if_its_coordinator_d
         .update_own_table("kafka-txn.known", TableChange::default().set("head", Some(head)).clone())
         .await
         .unwrap();
+    bed.clock.advance(Duration::from_secs(10 * 60));
+    Producer::start(client, "young", Version::Two).await.run(client, &[write(2, "young")]).await;
+    lose("kafka-txn.young").await;
 
-    pass(&bed, Duration::from_secs(17 * 60)).await;
+    pass(&bed, Duration::from_secs(7 * 60)).await;
     until(async || client.is_stable(1).await && client.stable_offset("lost").await == Ok(-1)).await;
 
+    assert!(!client.is_stable(2).await);
     known.run(client, &[Commit]).await;
     assert_eq!(client.committed_values(0).await, ["known"]);
     assert!(client.committed_values(1).await.is_empty());

@@ -103,6 +103,22 @@ async fn tx_30_offsets_that_come_after_their_marker_are_refused() {
 }
 
 #[tokio::test]
+async fn tx_31_an_earlier_marker_leaves_a_pending_offset_and_a_later_one_drops_it() {
+    let bed = start().await;
+    let client = &mut bed.client().await;
+    let coordinator = bed.session.coordinate("kafka.g").await.unwrap();
+    let transaction = |number| Transaction::new("kafka-txn.p", 7, 0, number);
+    let positions = vec![(PartitionId(0), Some(Position::new(narad_broker::Offset::ZERO, "")))];
+    let queued = coordinator.queue_pending("in", positions, &transaction(2), coordinator.fence()).await;
+    queued.unwrap().await.unwrap();
+
+    bed.session.end_pending("kafka.g", &transaction(1), Outcome::Commit).await.unwrap();
+    assert_eq!(client.stable_offset("g").await, Err(UnstableOffsetCommit));
+    bed.session.end_pending("kafka.g", &transaction(3), Outcome::Commit).await.unwrap();
+    assert_eq!(client.stable_offset("g").await, Ok(-1));
+}
+
+#[tokio::test]
 async fn tx_31_a_marker_without_offsets_proves_by_a_write_that_there_are_none_and_its_repeat_need_not() {
     let bed = start().await;
     bed.client().await.commit(commit("g", &[("in", 0, 0)])).await;
