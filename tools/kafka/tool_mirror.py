@@ -22,7 +22,7 @@ def settings_of_guide() -> dict[str, str]:
 
 
 def mirror(broker: Broker, installed: Installed) -> None:
-    """MirrorMaker 2 brings records, partitions, settings, a later change of them, and a group's offsets from a real Kafka."""
+    """MirrorMaker 2 brings records, partitions, settings, a later change of them, and a group's offsets from a real Kafka, and no aborted record."""
     port = free_port()
     old, new = f"127.0.0.1:{port}", broker.target.address
     addresses = {"old.bootstrap.servers": old, "new.bootstrap.servers": new}

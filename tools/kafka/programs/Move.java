@@ -27,11 +27,13 @@ final class Move {
         topic("requests", 5, Map.of("retention.ms", "1800000", "message.timestamp.after.max.ms", "60000")),
         topic("ledger", 2, Map.of("cleanup.policy", "")));
     private static final TopicPartition READ = new TopicPartition("orders", 0);
+    private static final TopicPartition TRANSACTED = new TopicPartition("payments", 0);
 
     public static void main(String[] addresses) throws Exception {
         try (var old = Admin.create(at(addresses[0])); var moved = Admin.create(at(addresses[1]))) {
             old.createTopics(TOPICS).all().get();
             fill(addresses[0]);
+            transact(addresses[0]);
             old.alterConsumerGroupOffsets("billing", Map.of(READ, new OffsetAndMetadata(300))).all().get();
             Files.createFile(Path.of("ready"));
 
@@ -43,6 +45,7 @@ final class Move {
                 Checks.same(topic.configs(), settings(moved, name), "the settings of " + name);
                 Checks.same(records(addresses[0], topic), records(addresses[1], topic), "the records of " + name);
             }
+            Checks.same(List.of("committed"), valuesUpTo("committed", addresses[1]), "the records of transactions");
             Checks.await(true, () -> {
                 var offset = moved.listConsumerGroupOffsets("billing").partitionsToOffsetAndMetadata().get().get(READ);
                 return offset != null && offset.offset() > 0 && offset.offset() <= 300;
@@ -73,6 +76,36 @@ final class Move {
                 }
             }
         }
+    }
+
+    /** Aborts a transaction, and then commits one. */
+    private static void transact(String address) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", address, "transactional.id", "payments");
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            producer.initTransactions();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>(TRANSACTED.topic(), "aborted"));
+            producer.flush();
+            producer.abortTransaction();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>(TRANSACTED.topic(), "committed"));
+            producer.commitTransaction();
+        }
+    }
+
+    /** Waits for the value `last` in the topic of the transactions, and returns all values up to it. */
+    private static List<String> valuesUpTo(String last, String address) throws Exception {
+        var values = new ArrayList<String>();
+        Map<String, Object> settings = Map.of("bootstrap.servers", address, "allow.auto.create.topics", false);
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.assign(List.of(TRANSACTED));
+            consumer.seek(TRANSACTED, 0);
+            Checks.await(true, () -> {
+                consumer.poll(Duration.ofMillis(200)).forEach(one -> values.add(one.value()));
+                return values.contains(last);
+            }, "the committed record has arrived");
+        }
+        return values;
     }
 
     /** Returns the settings of a topic that are not defaults. */
