@@ -20,7 +20,7 @@ from tool_connect import connect
 from tool_counters import faust, quix
 from tool_installs import Installed, Missing
 from tool_mirror import mirror
-from tool_programs import java, kaskade
+from tool_programs import java, kaskade, sarama
 from tool_scripts import scripts
 
 Check = Callable[[Broker, Installed], None]
@@ -33,6 +33,7 @@ ALL: dict[Check, Callable[[pathlib.Path], Installed]] = {
     faust: tool_installs.faust,
     quix: tool_installs.quix,
     kaskade: tool_installs.kaskade,
+    sarama: tool_installs.sarama,
 }
 CHECKS = {check.__name__: check for check in ALL}
 

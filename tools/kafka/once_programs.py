@@ -2,10 +2,8 @@
 
 import dataclasses
 import functools
-import os
 import pathlib
 import signal
-import subprocess
 from collections.abc import Callable
 
 import tool_installs
@@ -46,14 +44,7 @@ def kafkajs(target: pathlib.Path) -> Program:
 
 
 def franz(target: pathlib.Path) -> Program:
-    need("go")
-    home = target / "kafka-tools/franz"
-    env = {**os.environ, "GOMODCACHE": str(home / "modules"), "GOCACHE": str(home / "cache"), "GOFLAGS": "-modcacherw -buildvcs=false"}
-    if subprocess.run(["go", "mod", "download"], cwd=PROGRAMS / "franz", env=env, check=False).returncode:
-        raise Missing("Go cannot download franz-go")
-    # An error here is ours, and no reason to skip.
-    subprocess.run(["go", "build", "-o", home / "loop"], cwd=PROGRAMS / "franz", env=env, check=True)
-    return Program("franz", [str(home / "loop")])
+    return Program("franz", tool_installs.go(target / "kafka-tools", "franz", "franz-go").command)
 
 
 @functools.cache

@@ -1,6 +1,7 @@
-"""Installs the tools of KA-48 from PyPI and Maven Central. Each part has a folder of its own, and nothing outside it changes."""
+"""Installs the tools of KA-48 from PyPI, Maven Central and the Go proxy. Each part has a folder of its own, and nothing outside it changes."""
 
 import dataclasses
+import os
 import pathlib
 import shutil
 import subprocess
@@ -75,6 +76,22 @@ def faust(home: pathlib.Path) -> Installed:
 
 def kaskade(home: pathlib.Path) -> Installed:
     return python(home, "kaskade", "kaskade", "kaskade_screens.py")
+
+
+def go(home: pathlib.Path, program: str, client: str) -> Installed:
+    """Builds a folder of `programs/`, which uses the module `client`."""
+    need("go")
+    source, folder = PROGRAMS / program, home / "go"
+    env = {**os.environ, "GOMODCACHE": str(folder / "modules"), "GOCACHE": str(folder / "cache"), "GOFLAGS": "-modcacherw -buildvcs=false"}
+    if subprocess.run(["go", "mod", "download"], cwd=source, env=env, check=False).returncode:
+        raise Missing(f"Go cannot download {client}")
+    # An error here is ours, and no reason to skip.
+    subprocess.run(["go", "build", "-o", folder / program], cwd=source, env=env, check=True)
+    return Installed((source / "go.mod").read_text().partition(f"{client} v")[2].split()[0], [str(folder / program)])
+
+
+def sarama(home: pathlib.Path) -> Installed:
+    return go(home, "sarama", "sarama")
 
 
 def fetch_jars(folder: pathlib.Path, *choices: str) -> None:

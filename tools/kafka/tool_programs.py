@@ -1,4 +1,4 @@
-"""Checks of Java's client and kaskade. Each is a program in `programs/` that judges what it sees, and asks for one restart.
+"""Checks of Java's client, sarama and kaskade. Each is a program in `programs/` that judges what it sees, and asks for one restart.
 
 The program makes the file `ready` when the broker may compact `prices` and restart. It goes on when there is a file `restarted`.
 """
@@ -18,6 +18,11 @@ def succeeds(broker: Broker, installed: Installed) -> None:
 
 def java(broker: Broker, installed: Installed) -> None:
     """Java's producer, admin client and three kinds of group go through a restart, and read a compacted topic."""
+    succeeds(broker, installed)
+
+
+def sarama(broker: Broker, installed: Installed) -> None:
+    """sarama writes in each compression and in transactions. Its groups read the committed records, before and after a restart."""
     succeeds(broker, installed)
 
 
