@@ -205,7 +205,11 @@ impl Shard {
 
         let partitions: Arc<dyn Partitions> = Arc::<Catalog>::clone(&catalog);
         let fanout = Fanout::new(&runtime, store.clone(), partitions, signals, settings.fanout.clone());
-        let needs = Needs { children: fanout.followers(), catalog: Arc::downgrade(&catalog) };
+        let needs = Needs {
+            children: fanout.followers(),
+            catalog: Arc::downgrade(&catalog),
+            tokio: tokio::runtime::Handle::current(),
+        };
         store.set_followers(Arc::new(needs));
 
         Ok(Self {

@@ -102,6 +102,8 @@ pub(in crate::shard) struct PartitionState {
     pub(super) readers_cut: tokio::sync::OnceCell<()>,
     /// Set once that holds for the offset groups, or their coordinators will be told.
     pub(super) offset_groups_cut: tokio::sync::OnceCell<()>,
+    /// The groups have had the chance to pass the hidden offsets below this one.
+    pub(super) hidden_passed: AtomicU64,
     pub(in crate::shard) health: Health,
     pub(in crate::shard) line: Mutex<Line>,
     /// Held across file I/O, so a task of tokio only tries it.

@@ -13,6 +13,7 @@ use narad_core::{
 };
 use narad_meta::{Topic, expects_default_group};
 use narad_queue::{fanout::Linking, leases::KEPT_AFTER_DUE};
+use tokio::runtime::Handle;
 
 use super::{catalog::Catalog, groups::KnownGroup};
 use crate::shard::{Hosted, Shard, appends};
@@ -22,6 +23,7 @@ use crate::shard::{Hosted, Shard, appends};
 pub(in crate::shard) struct Needs {
     pub(in crate::shard) children: Arc<dyn Followers>,
     pub(in crate::shard) catalog: Weak<Catalog>,
+    pub(in crate::shard) tokio: Handle,
 }
 
 impl Needs {
@@ -105,7 +107,8 @@ impl Followers for Needs {
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
-        [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min()
+        let held = [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min();
+        catalog.hold_hidden(&entry, expired, held, &self.tokio).into_iter().chain(held).min()
     }
 
     fn opened(&self, log: &Log) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use narad_broker::{
     BrokerError, ChildOf, Consume, Created, DeliverTime, GroupStart, Message, NewTopic, Offset,
     Outcome::{Abort, Commit},
-    ReadFrom, ReadLimits, ReadRun, Redrive, Replayed, Seek, SeekTo,
+    ReadFrom, ReadLimits, ReadRun, Redrive, Replayed, Seek, SeekTo, Settle,
 };
 use serde_json::json;
 
@@ -138,6 +138,99 @@ async fn tx_14_a_group_settles_hidden_offsets_and_waits_behind_an_open_transacti
             assert!(metrics.contains(&format!("{name}{{topic=\"t\",group=\"g\"}} 0\n")), "{metrics}");
         }
     }
+}
+
+/// Leaves the default group and `g` before a marker, aborted records and their marker.
+async fn stand_before_hidden_offsets(bed: &Bed) {
+    plain(bed, "plain").await;
+    write(bed, &transaction(1, 1), 0, &["open"]).await;
+    let default = bed.session.consumer("t").unwrap();
+    let first = default.consume(Consume::default()).await.unwrap().remove(0);
+    default.settle(first.receipt, Settle::Ack).await.unwrap();
+    assert_eq!(drain(&bed.session, "g").await.unwrap(), ["plain"]);
+    end(bed, &transaction(1, 1), Abort).await;
+    write(bed, &transaction(1, 2), 1, &["aborted"]).await;
+    end(bed, &transaction(1, 2), Abort).await;
+}
+
+/// Requires what both groups have lost, and that `g` gets the next message.
+async fn assert_lost(bed: &Bed, count: u64) {
+    plain(bed, "next").await;
+    bed.session.consumer("t").unwrap().consume(Consume::default()).await.unwrap();
+    assert_eq!(drain(&bed.session, "g").await.unwrap(), ["next"]);
+    let metrics = bed.metrics().await;
+    for series in [
+        "narad_group_dropped_messages{topic=\"t\",group=\"g\"}",
+        "narad_consumer_dropped_messages{topic=\"t\",partition=\"0\"}",
+    ] {
+        assert!(metrics.contains(&format!("{series} {count}\n")), "{series}: {metrics}");
+    }
+}
+
+#[tokio::test]
+async fn tx_14_hidden_offsets_that_retention_deletes_are_no_loss() {
+    for unread in [0, 1] {
+        let bed = Bed::start().await;
+        bed.create_topic_with("t", json!({"partitions": 1, "retention_ms": 3_600_000})).await;
+        stand_before_hidden_offsets(&bed).await;
+        for _ in 0..unread {
+            plain(&bed, "unread").await;
+        }
+        let bed = bed.restart_sweeping().await;
+
+        until(async || {
+            bed.clock.advance(Duration::from_secs(60));
+            bed.session.bounds_here("t", PARTITION).await.unwrap().is_empty()
+        })
+        .await;
+
+        assert_lost(&bed, unread).await;
+    }
+}
+
+#[tokio::test]
+async fn tx_14_a_marker_that_a_group_reaches_while_retention_waits_is_no_loss() {
+    let bed = Bed::start().await.restart_sweeping().await;
+    let minute = Duration::from_secs(60);
+    bed.create_topic_with("t", json!({"partitions": 1, "retention_ms": 3_600_000})).await;
+    let deliver = Some(DeliverTime::After(50 * minute));
+    let delayed = Message { payload: "delayed".into(), deliver, ..Message::default() };
+    bed.session.producer("t").unwrap().append(PARTITION, vec![delayed]).await.unwrap();
+    write(&bed, &transaction(1, 1), 0, &["committed"]).await;
+    end(&bed, &transaction(1, 1), Commit).await;
+    let default = || bed.session.consumer("t").unwrap();
+    let consumers = [default(), default().in_group("g", GroupStart::Earliest)];
+    bed.session.consumer("t").unwrap().create_group("g", GroupStart::Earliest).await.unwrap();
+    // The segment expires, and stays for its delayed message.
+    for _ in 0..90 {
+        bed.clock.advance(minute);
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+
+    for consumer in &consumers {
+        for _ in 0..2 {
+            let delivery = consumer.consume(Consume::default()).await.unwrap().remove(0);
+            consumer.settle(delivery.receipt, Settle::Ack).await.unwrap();
+        }
+    }
+    until(async || {
+        bed.clock.advance(minute);
+        bed.session.bounds_here("t", PARTITION).await.unwrap().is_empty()
+    })
+    .await;
+
+    assert_lost(&bed, 0).await;
+}
+
+#[tokio::test]
+async fn tx_14_hidden_offsets_that_a_trim_deletes_are_no_loss() {
+    let bed = start().await;
+    stand_before_hidden_offsets(&bed).await;
+    let end = bed.session.bounds_here("t", PARTITION).await.unwrap().end;
+
+    bed.session.trim(&bed.session.topic("t").await.unwrap(), PARTITION, end).await.unwrap();
+
+    assert_lost(&bed, 0).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,73 @@
+//! Lets groups pass the hidden offsets of transactions before these are deleted (TX-14).
+//!
+//! A group that has acked each message can still stand before a marker, or before aborted records. Once these are
+//! deleted, nothing tells them from lost messages.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use narad_core::{format::Offset, identity::PartitionId, internal::Expired};
+use narad_queue::has_default_group;
+use tokio::runtime::Handle;
+
+use super::catalog::Catalog;
+use crate::{shard::Hosted, tasks::within};
+
+/// How long a delete waits for the groups.
+const WAIT: Duration = Duration::from_secs(10);
+
+impl Catalog {
+    /// Moves each group to its first unsettled message. The offsets below `kept` are deleted, or about to be.
+    /// A group that fails or hangs stays where it is, because no delete may depend on it.
+    pub(in crate::shard) async fn pass_hidden(&self, hosted: &Hosted, partition: PartitionId, kept: Offset) {
+        _ = within(Some(WAIT), self.move_groups(hosted, partition, kept)).await;
+    }
+
+    async fn move_groups(&self, hosted: &Hosted, partition: PartitionId, kept: Offset) {
+        let Some(default) = hosted.queue().ok().filter(|_| hosted.has_transactions()) else { return };
+        let queues = &self.readers.queues;
+        for group in self.readers.groups.with_expired(hosted.topic.id) {
+            let frontier = queues.frontier(hosted.topic.id, group.queue(), partition);
+            let next = frontier.map(|last| last.map_or(Offset::ZERO, |last| last.saturating_add(1)));
+            // An expired group that has lost messages must keep its position, so that it learns of them.
+            if !group.record.is_expired || next >= Some(kept) {
+                _ = queues.pass_removed(&group.queue_of(default), partition).await;
+            }
+        }
+        // Retention would wait for a default group that was opened only for this.
+        if has_default_group(queues, &default.spec).await {
+            _ = queues.pass_removed(default, partition).await;
+        }
+    }
+
+    /// Returns the first of the `expired` offsets that must wait for [`pass_hidden`](Self::pass_hidden), and starts that.
+    ///
+    /// It does so only right before a delete, because a group can reach hidden offsets until then. So it leaves out what
+    /// is `held` for another reason, and a closed log, about which the store asks again.
+    pub(super) fn hold_hidden(
+        self: &Arc<Self>,
+        hosted: &Arc<Hosted>,
+        expired: &Expired<'_>,
+        held: Option<Offset>,
+        tokio: &Handle,
+    ) -> Option<Offset> {
+        let partition = expired.partition;
+        let state = hosted.state_of(partition).ok().filter(|_| hosted.has_transactions())?;
+        let oldest = expired.log?.oldest_offset();
+        let end = expired.segments.iter().rfind(|one| held.is_none_or(|held| one.end <= held))?.end;
+        let passed = Offset::new(state.hidden_passed.load(Ordering::Acquire))?;
+        if passed >= end || expired.frontier.is_some_and(|last| last.saturating_add(1) >= end) {
+            return None;
+        }
+        let catalog = Arc::clone(self);
+        let hosted = Arc::clone(hosted);
+        tokio.spawn(async move {
+            catalog.pass_hidden(&hosted, partition, oldest.max(passed)).await;
+            state.hidden_passed.fetch_max(end.get(), Ordering::AcqRel);
+            catalog.store.sweep_soon(&hosted.topic.name);
+        });
+        Some(passed)
+    }
+}
