@@ -70,6 +70,8 @@ impl<'a> ReadFrom<'a> {
 pub struct ReadLimits {
     /// The most bytes to return in all. The first partition that has records returns one, whatever the limits say.
     pub max_bytes: usize,
+    /// Once so many bytes are read, and `min_bytes`, no further partition is. Unlike `max_bytes`, it cuts none short.
+    pub enough_bytes: usize,
     /// The wait ends once so many bytes are read.
     pub min_bytes: usize,
     /// The longest wait.
@@ -79,7 +81,7 @@ pub struct ReadLimits {
 impl ReadLimits {
     /// Returns limits that wait for the first record.
     pub fn new(max_bytes: usize, wait: Duration) -> Self {
-        Self { max_bytes, min_bytes: 1, wait }
+        Self { max_bytes, enough_bytes: usize::MAX, min_bytes: 1, wait }
     }
 }
 
@@ -125,6 +127,9 @@ impl Messages {
             }
             let mut is_full = false;
             'partitions: for one in &mut all {
+                if taken.bytes >= limits.enough_bytes.max(limits.min_bytes).max(1) {
+                    break;
+                }
                 one.due_at.take_if(|due_at| *due_at <= self.clock.monotonic());
                 while one.has_more() {
                     let wanted = one.rest.max_bytes;

@@ -24,6 +24,10 @@ use crate::{
 };
 
 const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// An answer of this size takes no further partition. The client then works on it while the broker makes the next one.
+const ENOUGH_BYTES: usize = 2 << 20;
+/// Each answer looks at all partitions of its request. So with many of them, it may have this much for each.
+const ENOUGH_PARTITION_BYTES: usize = 16 << 10;
 /// What the fields of a topic or a partition take in an answer at most, without the name and the records.
 const FIELDS_BYTES: usize = 64;
 /// The first version whose clients know `KAFKA_STORAGE_ERROR`.
@@ -47,6 +51,7 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
     let mut limits = ReadLimits::new(size(request.max_bytes).min(most), wait);
     limits.min_bytes = size(request.min_bytes);
+    limits.enough_bytes = ENOUGH_BYTES.max(wanted.len() * ENOUGH_PARTITION_BYTES);
     let mut topics = HashMap::new();
     for name in request.topics.iter().map(|topic| short_name(&topic.topic)) {
         if let Ok(topic) = context.session.shared_topic(name).await {

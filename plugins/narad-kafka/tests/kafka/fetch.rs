@@ -121,6 +121,26 @@ async fn ka_30_only_the_first_partition_with_records_exceeds_the_limits() {
 }
 
 #[tokio::test]
+async fn ka_30_an_answer_of_two_mebibytes_takes_no_further_partition_and_cuts_none() {
+    let topics = ["a", "b", "c", "d"];
+    let (_bed, mut client) = with_topics(&topics).await;
+    for topic in topics {
+        for _ in 0..3 {
+            client.put(topic, Batch::of_values(&[&"x".repeat(500_000)])).await.unwrap();
+        }
+    }
+    let mut counts = async |min_bytes| {
+        let request = fetch_request(&topics.map(|topic| (topic, 0, 0))).with_min_bytes(min_bytes);
+        let partitions = client.fetch_all(request).await;
+        assert!(partitions.iter().all(|one| one.high_watermark == 3));
+        Vec::from_iter(partitions.iter().map(|one| fetched(&one.records).records.len()))
+    };
+
+    assert_eq!(counts(1).await, [3, 3, 0, 0]);
+    assert_eq!(counts(4_000_000).await, [3, 3, 3, 0]);
+}
+
+#[tokio::test]
 async fn ka_30_an_answer_has_at_most_16_mib() {
     let bed = Bed::start().await;
     bed.create_topic_with("t", json!({"partitions": 1, "codec": "none"})).await;
