@@ -3,7 +3,7 @@
 //! Readers that take turns on many large frames would push out each other's, and read a whole frame for each record.
 //! So frames that are missed again and again share half of the cache, and keep only their next records there.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use super::{
     DecodedFrame, READ_CHUNK,
@@ -20,6 +20,8 @@ use crate::{
 
 /// Frames up to this size are always cached whole, in bytes.
 const SMALL: usize = 8 << 10;
+/// [`FrameCache::drop_unused`] keeps a frame for at least this long after its last use.
+const KEPT: Duration = Duration::from_secs(10);
 
 /// Distinguishes the frames of one open log from those of all others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +62,8 @@ struct State {
     order: BTreeMap<u64, (CacheId, Offset)>,
     missed: Missed,
     clock: u64,
+    /// When unused frames were last dropped, and `clock` then.
+    last_drop: (Duration, u64),
     bytes: usize,
     hits: u64,
     misses: u64,
@@ -198,6 +202,20 @@ impl FrameCache {
         }
     }
 
+    /// Removes the frames that were not used since the last removal, unless that is less than [`KEPT`] ago.
+    pub(crate) fn drop_unused(&self, now: Duration) {
+        let mut state = self.state.lock();
+        let (at, clock) = state.last_drop;
+        if now.saturating_sub(at) < KEPT {
+            return;
+        }
+        let unused: Vec<_> = state.order.range(..=clock).map(|(_, key)| *key).collect();
+        unused.into_iter().for_each(|key| state.remove(key));
+        state.last_drop = (now, state.clock);
+        // So that a use of the newest frame counts too.
+        state.clock += 1;
+    }
+
     /// Removes the frames that reach past `from`, because the file was cut there.
     pub(crate) fn cut_from(&self, id: CacheId, from: Offset) {
         self.retain(id, |frame| frame.end() <= from);
@@ -288,6 +306,23 @@ mod tests {
         assert_eq!(read(700), [true; 4], "the others have ended");
         push_out();
         assert_eq!(read(0), [true; 4], "a new reader");
+    }
+
+    #[test]
+    fn rd_04_a_frame_leaves_after_a_whole_period_without_a_use() {
+        let cache = FrameCache::new(1 << 20);
+        let id = cache.new_id();
+        let held_at = |seconds| {
+            cache.drop_unused(Duration::from_secs(seconds));
+            [0u32, 10].map(|offset| cache.contains(id, offset.into()))
+        };
+        cache.insert(id, frame(0, 10));
+        cache.insert(id, frame(10, 10));
+
+        assert_eq!([held_at(10), held_at(19)], [[true; 2]; 2]);
+        cache.get(id, 10u32.into());
+        assert_eq!([held_at(20), held_at(30)], [[false, true], [false; 2]]);
+        assert_eq!(cache.stats().bytes, 0);
     }
 
     #[test]

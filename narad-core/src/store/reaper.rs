@@ -1,5 +1,5 @@
 //! Periodic maintenance of open logs: applies retention, closes idle logs, reopens poisoned ones, and releases file
-//! descriptors. It also frees what deleted topics have left.
+//! descriptors. It also frees unused frames of the cache, and what deleted topics have left.
 //!
 //! One reaper serves all logs of the store. It never waits for a partition's guard: if another thread has it, that thread
 //! is using its files, and the reaper skips the log until the next step. If a reaper hangs on a log, its
@@ -79,6 +79,7 @@ impl Reaper {
         });
         let topics = urgent.iter().filter_map(|name| store.topics.get(name)).collect();
         each_log(store, topics, |topic, open| sweep(store, topic, open));
+        store.runtime.cache().drop_unused(now);
         store.beats.reaper.rests();
         next_sweep.min(now.saturating_add(WATCH_INTERVAL))
     }

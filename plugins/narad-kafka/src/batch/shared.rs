@@ -5,12 +5,13 @@
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
 use narad_broker::{Incarnation, front_end::Memory};
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, time::sleep};
 
 use super::{compression::Compression, header, read::run};
 use crate::context::Context;
@@ -21,6 +22,8 @@ const SHARE: u64 = 16;
 const ENTRY_BYTES: usize = 512;
 /// Compression would save next to nothing of a smaller batch.
 const LEAST_BYTES: usize = header::SIZE + 64;
+/// The results stay for at least this long after the last use of one.
+const KEPT: Duration = Duration::from_secs(10);
 
 /// The topic, the partition, and the header of the plain batch.
 type Key = (Incarnation, i32, [u8; header::SIZE], Compression);
@@ -39,6 +42,24 @@ struct Kept {
     /// The finished ones with their sizes, oldest first.
     finished: VecDeque<(Key, usize)>,
     bytes: usize,
+    /// True if a consumer has asked for a result since the last look.
+    is_used: bool,
+}
+
+impl Kept {
+    fn result(&mut self, key: Key) -> Arc<OnceCell<Option<Bytes>>> {
+        self.is_used = true;
+        Arc::clone(self.results.entry(key).or_default())
+    }
+
+    fn shrink_to(&mut self, max_bytes: usize) {
+        while self.bytes > max_bytes
+            && let Some((oldest, bytes)) = self.finished.pop_front()
+        {
+            self.results.remove(&oldest);
+            self.bytes -= bytes;
+        }
+    }
 }
 
 impl SharedBatches {
@@ -59,7 +80,7 @@ impl SharedBatches {
     ) -> Option<Bytes> {
         let key =
             (topic, partition, *plain.first_chunk().filter(|_| plain.len() >= LEAST_BYTES)?, compression);
-        let result = Arc::clone(self.kept.lock().results.entry(key).or_default());
+        let result = self.kept.lock().result(key);
         let compress = || async {
             let is_quick = compression.is_quick_for(plain.len());
             let plain = plain.clone();
@@ -75,11 +96,17 @@ impl SharedBatches {
         let mut kept = self.kept.lock();
         kept.finished.push_back((key, bytes));
         kept.bytes += bytes;
-        while kept.bytes > self.max_bytes
-            && let Some((oldest, bytes)) = kept.finished.pop_front()
-        {
-            kept.results.remove(&oldest);
-            kept.bytes -= bytes;
+        kept.shrink_to(self.max_bytes);
+    }
+
+    /// Frees the results whenever no consumer asks for any. Runs until it is dropped.
+    pub(crate) async fn drop_unused(&self) {
+        loop {
+            sleep(KEPT).await;
+            let mut kept = self.kept.lock();
+            if !std::mem::take(&mut kept.is_used) {
+                kept.shrink_to(0);
+            }
         }
     }
 }

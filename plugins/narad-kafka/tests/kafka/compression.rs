@@ -1,6 +1,6 @@
 //! How Fetch compresses.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
@@ -13,7 +13,7 @@ use crate::{
     batches::{COMPRESSIONS, Compression, compressed},
     memory::{as_client, with_small_budgets},
     produce::{create_compacted, keyed},
-    rig::{Batch, Bed, Client, Fetched, Rec, fetch_request, fetched, text, until},
+    rig::{Batch, Bed, Client, Fetched, Rec, fetch_request, fetched, skip, text, until},
 };
 
 const GZIP: u16 = 1;
@@ -177,6 +177,23 @@ async fn ka_14_only_the_newest_compressed_batches_are_kept() {
     assert_eq!(compressed_batches(&bed).await, 4);
     client.fetch_all(request(0, 1)).await;
     assert_eq!(compressed_batches(&bed).await, 5);
+}
+
+#[tokio::test]
+async fn ka_14_compressed_batches_are_freed_once_no_consumer_asks_for_any() {
+    let bed = with_topic().await;
+    let mut client = bed.client().await;
+    client.put("t", compressed(Batch::of(&orders(500)), ZSTD)).await.unwrap();
+    let mut compressed_after = async |periods| {
+        for _ in 0..periods {
+            skip(Duration::from_secs(10)).await;
+        }
+        client.get("t", 0).await;
+        compressed_batches(&bed).await
+    };
+
+    assert_eq!([compressed_after(0).await, compressed_after(1).await, compressed_after(1).await], [1; 3]);
+    assert_eq!(compressed_after(2).await, 2);
 }
 
 #[tokio::test]
