@@ -120,16 +120,17 @@ impl Records {
         limit: usize,
     ) {
         let time = entry.committed_at_ms;
-        let is_done = |piece: &Piece<Batch>| {
-            piece.records.size() + entry.stored.len() > limit
-                || !is_near(*piece.times.start(), time)
-                || !Arc::ptr_eq(&piece.codec, codec)
-        };
-        if self.growing.as_ref().is_some_and(is_done) {
+        let is_full =
+            self.growing.as_ref().is_some_and(|piece| piece.records.size() + entry.stored.len() > limit);
+        let is_apart =
+            |piece: &Piece<Batch>| !is_near(*piece.times.start(), time) || !Arc::ptr_eq(&piece.codec, codec);
+        if is_full || self.growing.as_ref().is_some_and(is_apart) {
             self.share();
         }
+        // After a full piece, the next one will fill too. Growing it in steps would allocate three times its size.
+        let room = entry.stored.len().max(if is_full { limit } else { 0 });
         let new = || Piece {
-            records: Batch::new(),
+            records: Batch::with_capacity(room),
             first: entry.first,
             times: time..=time,
             position,
