@@ -18,6 +18,10 @@ fn main() -> ExitCode {
 fn return_freed_memory() {
     // Only blocks of 64 MiB or more go back at once, so that password checks can reuse their pages.
     mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, 64 << 10);
+    // A busy broker then returns its free memory every 0.4 s. Within the default of 4 s, it touches a third more.
+    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 100);
+    }
     loop {
         std::thread::sleep(std::time::Duration::from_secs(5));
         mimalloc::collect(false);
