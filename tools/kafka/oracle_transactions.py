@@ -114,6 +114,8 @@ def outcomes(ask: Asker, version: int) -> None:
         "another producer": {"producer_id_filters": [-5]},
     }).items():
         ask(named(case), "ListTransactions", **filters)
+    for case, pattern in {"a pattern": ".+", "a pattern of a part": ".", "an empty pattern": "", "a wrong pattern": "("}.items():
+        ask(named(case), "ListTransactions", since=2, transactional_id_pattern=pattern)
     before = dict(one.me)
     one.end("a commit", True)
     one.end("a second commit", True, **before)

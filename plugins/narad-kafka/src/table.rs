@@ -114,7 +114,7 @@ static APIS: &[Api] = &[
     in_turn!(AddOffsetsToTxn, 0..=4, transactions::add_offsets_to_txn),
     in_turn!(TxnOffsetCommit, 0..=5, groups::txn_offset_commit),
     pipelined!(EndTxn, 0..=5, transactions::end_txn),
-    in_turn!(ListTransactions, 0..=1, transactions::list_transactions),
+    in_turn!(ListTransactions, 0..=2, transactions::list_transactions),
     in_turn!(DescribeTransactions, 0..=0, transactions::describe_transactions),
     in_turn!(DescribeProducers, 0..=0, transactions::describe_producers),
     // Topics and the cluster.

@@ -35,6 +35,7 @@ mod share;
 pub(crate) use self::{
     access::{PREFIX, group_fault, name_of, topic_error},
     live::Groups,
+    pattern::Pattern,
     requests::{
         admin::{delete_groups, list_groups},
         classic::{heartbeat, join_group, leave_group, sync_group},

@@ -1,7 +1,10 @@
-//! The regular expression of a subscription. Each step from its text to a match has a bound, whatever the text is.
+//! The regular expression of a subscription, or of a list of transactions. Each step from its text to a match has a
+//! bound, whatever the text is.
 //!
 //! The names of topics are ASCII, so it is compiled for bytes: folding the case of one class of Unicode takes
-//! milliseconds. The engines of `regex` cannot limit a search, so this module steps through the automaton itself.
+//! milliseconds. So `.` matches one byte of a transactional id.
+//!
+//! The engines of `regex` cannot limit a search, so this module steps through the automaton itself.
 
 use std::mem;
 
@@ -25,7 +28,7 @@ const MAX_PARTS: usize = 64 << 10;
 const FIRST_STEPS: usize = 2_000_000;
 const STEPS_PER_NAME: usize = 4000;
 
-pub(super) struct Pattern {
+pub(crate) struct Pattern {
     automaton: NFA,
     /// For each state, the round in which it was last visited. A round reads one byte.
     visited: Vec<u64>,
@@ -35,7 +38,7 @@ pub(super) struct Pattern {
 
 impl Pattern {
     /// Compiles `text`, or says why not.
-    pub(super) fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, String> {
         if text.len() > MAX_PATTERN_BYTES {
             return Err(format!("a regular expression has at most {MAX_PATTERN_BYTES} bytes"));
         }
@@ -55,7 +58,7 @@ impl Pattern {
     }
 
     /// Returns true if it matches the whole name, as in Kafka. Fails once all calls together have taken too many steps.
-    pub(super) fn matches(&mut self, name: &str) -> Result<bool, String> {
+    pub(crate) fn matches(&mut self, name: &str) -> Result<bool, String> {
         let name = name.as_bytes();
         let too_slow =
             || "the regular expression takes too many steps for the names of the topics".to_owned();

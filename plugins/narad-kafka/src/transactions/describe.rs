@@ -1,6 +1,6 @@
 //! ListTransactions, DescribeTransactions and DescribeProducers.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use indexmap::IndexSet;
 use kafka_protocol::{
@@ -17,13 +17,14 @@ use kafka_protocol::{
 use narad_broker::{Offset, ProducerState};
 
 use super::{
-    id::{Id, PREFIX, error_of, may_use},
+    id::{Id, PREFIX, all_states, error_of, may_use},
     participants::Keys,
     state::State,
 };
 use crate::{
     context::Context,
     fault::Reasons,
+    groups::Pattern,
     ids::{text, topic_name},
     partitions::{fault_of, is_node, merged, partition_id, short_name},
 };
@@ -51,20 +52,29 @@ pub(crate) async fn list_transactions(
     context: &Context,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let mut all = Vec::new();
-    let visit = context
-        .session
-        .visit_own_tables(PREFIX, |name, table| all.push((name.to_owned(), Arc::clone(table))));
-    if let Err(error) = visit.await {
-        return ListTransactionsResponse::default().with_error_code(error_of(error).code());
-    }
+    let response = ListTransactionsResponse::default();
+    let listed = match list(context, &request).await {
+        Ok(listed) => listed,
+        Err(error) => return response.with_error_code(error.code()),
+    };
+    let states = BTreeSet::from_iter(request.state_filters.iter().map(|state| state.as_str()));
+    let unknown = states.into_iter().filter(|state| !STATES.contains(state)).map(text);
+    response.with_unknown_state_filters(unknown.collect()).with_transaction_states(listed)
+}
+
+async fn list(context: &Context, request: &ListTransactionsRequest) -> Result<Vec<Listed>, ResponseError> {
+    let wrong = |_| ResponseError::InvalidRegularExpression;
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    let mut pattern = pattern.map(Pattern::new).transpose().map_err(wrong)?;
+    let (all, outcome) = all_states(&context.session).await;
+    outcome.map_err(error_of)?;
     let states = BTreeSet::from_iter(request.state_filters.iter().map(|state| state.as_str()));
     let producers = BTreeSet::from_iter(request.producer_id_filters.iter().map(|id| id.0));
     let now_ms = context.shared.broker.unix_ms();
     let mut listed = Vec::new();
-    for (name, table) in all {
+    for (name, state) in all {
         tokio::task::coop::consume_budget().await;
-        let Ok(state) = State::parse(table) else { continue };
+        let id = name.strip_prefix(PREFIX).unwrap_or_default();
         let (shown, keys) = shown(context, &name, &state);
         let is_long =
             keys.began_ms().is_some_and(|began_ms| now_ms.saturating_sub(began_ms) > request.duration_filter);
@@ -72,16 +82,15 @@ pub(crate) async fn list_transactions(
             && (states.is_empty() || states.contains(shown))
             && (producers.is_empty() || producers.contains(&state.head.producer.0))
             && (request.duration_filter < 0 || is_long)
+            && pattern.as_mut().map_or(Ok(true), |pattern| pattern.matches(id)).map_err(wrong)?
         {
-            let id = TransactionalId(text(name.strip_prefix(PREFIX).unwrap_or_default()));
-            let one = Listed::default().with_transactional_id(id).with_transaction_state(text(shown));
-            listed.push(one.with_producer_id(ProducerId(state.head.producer.0)));
+            let one = Listed::default().with_transactional_id(TransactionalId(text(id)));
+            listed.push(
+                one.with_transaction_state(text(shown)).with_producer_id(ProducerId(state.head.producer.0)),
+            );
         }
     }
-    let unknown = states.into_iter().filter(|state| !STATES.contains(state)).map(text);
-    ListTransactionsResponse::default()
-        .with_unknown_state_filters(unknown.collect())
-        .with_transaction_states(listed)
+    Ok(listed)
 }
 
 pub(crate) async fn describe_transactions(

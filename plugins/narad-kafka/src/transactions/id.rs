@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
-use narad_broker::{Action, BrokerError, Coordinator, Session, TableRefusal, Transaction, security::Caller};
+use narad_broker::{
+    Action, BrokerError, Coordinator, Session, Table, TableRefusal, Transaction, security::Caller,
+};
 
 use super::{
     markers::settle,
@@ -44,7 +46,7 @@ pub(super) fn may_use(caller: &Caller, state: &State) -> bool {
     caller.is_admin() || (caller.may_some(Action::Produce) && state.user().is_none_or(|user| caller.is(user)))
 }
 
-/// Clients try again after all of these but the first, which is right for a write in doubt too.
+/// Clients retry each error but `PolicyViolation`. That is right for a write in doubt too.
 pub(super) fn error_of(error: BrokerError) -> ResponseError {
     match error {
         BrokerError::Table(TableRefusal::TooLarge(_)) | BrokerError::Invalid { name: "table", .. } => {
@@ -53,6 +55,19 @@ pub(super) fn error_of(error: BrokerError) -> ResponseError {
         }
         other => group_fault(other).error,
     }
+}
+
+/// Returns the ids that this node coordinates, by their names in the broker. After an error, some may be missing.
+pub(super) async fn all_states(session: &Session) -> (Vec<(String, State)>, Result<(), BrokerError>) {
+    let mut tables = Vec::new();
+    let visit = |name: &str, table: &Table| tables.push((name.to_owned(), Arc::clone(table)));
+    let outcome = session.visit_own_tables(PREFIX, visit).await;
+    let mut all = Vec::new();
+    for (name, table) in tables {
+        tokio::task::coop::consume_budget().await;
+        all.extend(State::parse(table).ok().map(|state| (name, state)));
+    }
+    (all, outcome)
 }
 
 pub(super) async fn now(shared: &Shared, session: &Session) -> Result<Now, BrokerError> {
@@ -99,7 +114,7 @@ impl<'a> Id<'a> {
         }
     }
 
-    fn parse(&self, table: narad_broker::Table) -> Result<State, ResponseError> {
+    fn parse(&self, table: Table) -> Result<State, ResponseError> {
         State::parse(table).map_err(|error| {
             tracing::error!(name = self.name, %error, "the state of a transactional id cannot be read");
             ResponseError::CoordinatorNotAvailable

@@ -18,7 +18,7 @@ use crate::{
 };
 
 async fn listed(client: &mut Client, request: ListTransactionsRequest) -> Vec<String> {
-    let all = client.call(1, request).await.transaction_states;
+    let all = client.call(2, request).await.transaction_states;
     all.iter().map(|one| format!("{} {}", one.transactional_id.0, one.transaction_state)).collect()
 }
 
@@ -41,6 +41,9 @@ async fn transactions_and_the_producers_of_a_partition_are_listed_and_described(
     );
     assert_eq!(listed(client, all().with_duration_filter(1000)).await, ["open Ongoing"]);
     assert!(listed(client, all().with_duration_filter(3000)).await.is_empty());
+    let like = |pattern| all().with_transactional_id_pattern(Some(text(pattern)));
+    assert_eq!(listed(client, like("do|i.*|open")).await, ["idle Empty", "open Ongoing"]);
+    assert_eq!(error(client.call(2, like("(")).await.error_code), Some(InvalidRegularExpression));
     let by_state = client.call(0, all().with_state_filters(vec![text("Empty"), text("Odd")])).await;
     assert_eq!((by_state.transaction_states.len(), by_state.unknown_state_filters), (1, vec![text("Odd")]));
     let one = client.describe_transaction("open").await;
