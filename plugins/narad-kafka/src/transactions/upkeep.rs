@@ -1,13 +1,13 @@
 //! Does what no request does: timeouts and unfinished markers (TX-23), unused ids (TX-24), and orphans (TX-08).
 
-use std::{cmp::Reverse, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use narad_broker::{BrokerError, Outcome, Session, Transaction, security::Caller};
 use tokio::time::sleep;
 
 use super::{
-    id::{Id, PREFIX, now},
+    id::{Id, PREFIX, all_states, now},
     participants::has_any,
     state::State,
 };
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const MINUTE_MS: i64 = 60_000;
 /// How long an unused id is kept, in milliseconds.
 const KEPT_MS: i64 = 7 * 24 * 3600 * 1000;
-/// Above this size, the ids that were not used for longest end early. They share their room with the groups' offsets.
+/// Above this size, ids end early: the oldest ones of the users that have most. They share their room with the groups' offsets.
 const MAX_BYTES: usize = 24 << 20;
 /// What an id takes beside its name.
 const ID_BYTES: usize = 400;
@@ -81,22 +81,30 @@ async fn tidy(shared: &Arc<Shared>, name: String) {
 }
 
 async fn forget_unused(shared: &Arc<Shared>, session: &Session, now_ms: i64) {
-    let mut all = Vec::new();
-    _ = session.visit_own_tables(PREFIX, |name, table| all.push((name.to_owned(), Arc::clone(table)))).await;
-    let all =
-        all.into_iter().filter_map(|(name, table)| Some((State::parse(table).ok()?.head.used_ms, name)));
-    let mut all = Vec::from_iter(all);
-    all.sort_unstable_by_key(|(used_ms, _)| Reverse(*used_ms));
+    let (mut all, _) = all_states(session).await;
+    all.sort_unstable_by_key(|(_, state)| Reverse(state.head.used_ms));
+    // Each id with the size of its user's newer ones.
+    let mut of_users = HashMap::new();
+    let mut ranked = Vec::new();
+    for (name, state) in &all {
+        let newer: &mut usize = of_users.entry(state.user()).or_default();
+        ranked.push((*newer, name, state.head.used_ms));
+        *newer += name.len() + ID_BYTES;
+    }
+    ranked.sort_unstable();
     let mut bytes = 0;
-    all.retain(|(used_ms, name)| {
+    let mut forgotten = Vec::new();
+    for (_, name, used_ms) in ranked {
         bytes += name.len() + ID_BYTES;
         // A little more than is needed, so that this runs seldom.
-        bytes > MAX_BYTES / 16 * 15 || now_ms.saturating_sub(*used_ms) >= KEPT_MS
-    });
+        if bytes > MAX_BYTES / 16 * 15 || now_ms.saturating_sub(used_ms) >= KEPT_MS {
+            forgotten.push((used_ms, name.clone()));
+        }
+    }
     let forget = |(used_ms, name)| async move {
         _ = Id::for_upkeep(shared, name).take(move |state, _| Ok(state.forget(used_ms))).await;
     };
-    stream::iter(all).for_each_concurrent(AT_ONCE, forget).await;
+    stream::iter(forgotten).for_each_concurrent(AT_ONCE, forget).await;
 }
 
 /// Aborts what has been open at this node since `before_ms`, unless its coordinator knows it.

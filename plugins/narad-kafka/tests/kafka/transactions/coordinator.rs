@@ -157,11 +157,15 @@ async fn tx_24_an_id_ends_after_seven_unused_days() {
 }
 
 #[tokio::test]
-async fn tx_24_too_many_ids_push_out_the_one_that_was_unused_for_longest() {
+async fn tx_24_too_many_ids_push_out_the_oldest_ones_of_the_same_user() {
     let bed = start().await;
     let client = &mut bed.client().await;
     let mut open = Producer::start(client, "open", Version::Two).await;
     open.run(client, &[write(0, "a")]).await;
+    let mut of_another_user = Producer::start(client, "of ann", Version::Two).await;
+    let mut give = TableChange::default();
+    give.set("user", Some("ann".to_owned()));
+    bed.session.update_own_table("kafka-txn.of ann", give).await.unwrap();
     Producer::start(client, "oldest", Version::Two).await;
     bed.clock.advance(Duration::from_secs(1));
     Producer::start(client, "newer", Version::Two).await;
@@ -178,6 +182,7 @@ async fn tx_24_too_many_ids_push_out_the_one_that_was_unused_for_longest() {
     until(async || bed.session.own_table("kafka-txn.oldest").await.unwrap().is_empty()).await;
     open.run(client, &[Commit]).await;
     newest.run(client, &[Abort]).await;
+    of_another_user.run(client, &[Abort]).await;
 }
 
 #[tokio::test]
