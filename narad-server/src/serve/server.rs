@@ -155,7 +155,11 @@ impl Server {
         match ready.await {
             Ok((addr, listening, generated_password)) => {
                 broker.add_series(failures::collect);
-                let front_ends = listening.into_iter().map(Listening::serve).collect();
+                let front_ends: Vec<_> = listening.into_iter().map(Listening::serve).collect();
+                #[cfg(feature = "kafka")]
+                if !front_ends.iter().any(|front_end| front_end.name == "kafka") {
+                    tokio::spawn(narad_kafka::keep_up_without_listener(broker.clone(), stopper.stop()));
+                }
                 let grace = config.http.shutdown_grace.0;
                 Ok(Self {
                     addr,

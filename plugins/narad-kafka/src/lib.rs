@@ -41,3 +41,4 @@ mod transactions;
 mod wire;
 
 pub use front_end::{Kafka, Settings};
+pub use transactions::keep_up_without_listener;

@@ -21,6 +21,7 @@ mod requests;
 mod state;
 mod upkeep;
 
+pub use self::upkeep::keep_up_without_listener;
 pub(crate) use self::{
     batches::transactions_of,
     connections::Connections,

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use narad_broker::{BrokerError, Outcome, Session, Transaction, security::Caller};
+use narad_broker::{Broker, BrokerError, Outcome, Session, Transaction, front_end::Stop, security::Caller};
 use tokio::time::sleep;
 
 use super::{
@@ -11,11 +11,13 @@ use super::{
     participants::has_any,
     state::State,
 };
-use crate::context::Shared;
+use crate::{Settings, context::Shared, ids::all_topics};
 
 /// How often the ids with a transaction are looked at.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often all ids and the participants are, in milliseconds. An orphan is that much older than the longest timeout.
+/// How often a node without a listener looks for a topic with transactions.
+const TOPICS_PAUSE: Duration = Duration::from_secs(30);
+/// How often all ids and the participants are looked at, in milliseconds. An orphan is that much older than the longest timeout.
 const MINUTE_MS: i64 = 60_000;
 /// How long an unused id is kept, in milliseconds.
 const KEPT_MS: i64 = 7 * 24 * 3600 * 1000;
@@ -46,6 +48,34 @@ pub(crate) async fn keep_up(shared: Arc<Shared>) {
             abort_orphans(&shared, &session, before_ms).await;
         }
         sleep(PAUSE).await;
+    }
+}
+
+/// Ends the transactions of a broker that does not listen for Kafka's clients, until `stop` begins. They are from an
+/// earlier run or from other nodes, and would hold the readers of all protocols for ever.
+pub async fn keep_up_without_listener(broker: Broker, stop: Stop) {
+    let work = async {
+        if until_transactions(&broker).await {
+            let shared = Arc::new(Shared::new(broker.clone(), stop.clone(), Settings::default()));
+            let _tasks = shared.own_tasks();
+            keep_up(Arc::clone(&shared)).await;
+        }
+    };
+    tokio::select! {
+        () = work => {}
+        _ = stop.begun() => {}
+    }
+}
+
+/// Waits until a topic has had a transaction. Returns false if none can get one.
+async fn until_transactions(broker: &Broker) -> bool {
+    let session = broker.session(Caller::anybody());
+    loop {
+        match all_topics(&session).await {
+            Ok(all) if all.iter().any(|topic| topic.transactions_since_ms().is_some()) => return true,
+            Ok(_) if broker.cluster().is_none() => return false,
+            _ => sleep(TOPICS_PAUSE).await,
+        }
     }
 }
 
