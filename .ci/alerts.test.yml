@@ -80,3 +80,17 @@ tests:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations:
               summary: "a sees shards that no node owns, so their partitions are not served"
+  - name: a transaction may be open until its timeout, and no longer
+    interval: 1m
+    input_series:
+      - series: narad_open_transaction_age_seconds{topic="t", partition="0", producer="7"}
+        values: "0+60x30"
+    alert_rule_test:
+      - {eval_time: 17m, alertname: NaradTransactionOpen}
+      - eval_time: 21m
+        alertname: NaradTransactionOpen
+        exp_alerts:
+          - exp_labels: {topic: t, partition: "0", producer: "7", severity: warning}
+            exp_annotations:
+              summary: "An open transaction holds the readers of t/0"
+              description: "docs/operate/troubleshooting.md says how to end it."

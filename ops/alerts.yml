@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: "The lag of group {{ $labels.group }} of {{ $labels.topic }} is not known"
           description: "The files of a partition cannot be read, or do not say where it ends. `narad topic info` looks at them."
+      - alert: NaradTransactionOpen
+        # Longer than the default of kafka.max_transaction_timeout, and than the search for orphans.
+        expr: narad_open_transaction_age_seconds > 1200
+        labels: {severity: warning}
+        annotations:
+          summary: "An open transaction holds the readers of {{ $labels.topic }}/{{ $labels.partition }}"
+          description: "docs/operate/troubleshooting.md says how to end it."
       - alert: NaradChildLate
         expr: narad_fanout_due_lag_seconds > 60
         for: 5m
