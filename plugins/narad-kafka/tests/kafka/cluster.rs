@@ -40,7 +40,7 @@ pub(crate) struct Member {
     node: Node,
     disk: Arc<SimDisk>,
     to_etcd: SimEtcd,
-    to_nodes: SimNetwork,
+    pub(crate) to_nodes: SimNetwork,
     pub(crate) broker: Broker,
     pub(crate) kafka: Listening,
 }

@@ -268,3 +268,35 @@ impl Tables {
         Ok(found.collect())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{NewTopic, tests::start};
+
+    #[tokio::test]
+    async fn a_late_cut_leaves_the_pending_positions_that_were_stored_after_the_loss() {
+        let (broker, session) = start().await;
+        let topic = session.create_topic(NewTopic { name: "t".to_owned(), ..NewTopic::default() }).await;
+        let scope = Scope::of(&topic.unwrap());
+        let tables = broker.0.shards.tables_of(0).unwrap();
+        let partition = PartitionId(0);
+        for (producer, at_ms) in [(1, 10), (2, 11)] {
+            let transaction = Transaction::new("a coordinator", producer, 0, 1);
+            let changes = vec![(partition, Some(Position::new(9.into(), "")))];
+            let queued = tables.queue_pending(
+                ("g".to_owned(), scope.clone()),
+                (transaction, tables.fence()),
+                changes,
+                at_ms,
+            );
+            queued.await.unwrap().await.unwrap();
+        }
+
+        let cut = Cut { scope, partition, end: 5.into(), has_lost: false, until_ms: 10 };
+        tables.cut(&cut).await.unwrap();
+
+        let pending = tables.all_pending().await.unwrap();
+        assert_eq!(Vec::from_iter(pending.iter().map(|(.., offset)| offset.get())), [5, 9]);
+    }
+}

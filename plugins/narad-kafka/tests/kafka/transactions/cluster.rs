@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError::NotCoordinator;
+use kafka_protocol::{ResponseError::NotCoordinator, messages::InitProducerIdRequest};
 use narad_broker::{NewTopic, Session, security::Caller};
 
 use super::producer::{Producer, Step, Step::*, Version, is_retried, write};
 use crate::{
     cluster::{Member, Surroundings},
+    groups::requests::error,
     rig::{Client, until},
 };
 
@@ -92,4 +93,36 @@ async fn tx_41_a_transaction_spans_nodes_and_the_next_coordinator_finishes_it() 
     until(async || at_a.stable_offset(&group).await == Ok(2)).await;
     run(&mut producer, &nodes, &[Commit, write(1, "next"), Commit]).await;
     assert_eq!(at_a.committed_values(1).await.last().unwrap(), "next");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tx_41_a_request_that_waits_at_a_replaced_coordinator_fences_no_later_producer() {
+    let cluster = Surroundings::new();
+    let nodes = [cluster.join("a").await, cluster.join("b").await];
+    let [a, b] = &nodes;
+    let session = a.broker.session(Caller::anybody());
+    let settings = serde_json::from_value(serde_json::json!({ "partitions": 2 })).unwrap();
+    let new = NewTopic { name: "t".to_owned(), settings, spread: Some(true), ..NewTopic::default() };
+    until(async || session.create_topic(new.clone()).await.is_ok() || session.topic("t").await.is_ok()).await;
+    let name = name_at(&session, "kafka-txn.", "b").await;
+    let mut first = Producer::new(&name, Version::One);
+    run(&mut first, &nodes, &[Init, write(0, "first"), write(1, "first")]).await;
+    // The marker for `a` cannot arrive, so the next producer's InitProducerId waits for it at `b`.
+    b.to_nodes.cable.set_cut(true);
+    let mut committing = Client::connect(b.kafka.addr).await;
+    committing.send(3, first.end_request(true)).await;
+    let mut at_b = Client::connect(b.kafka.addr).await;
+    until(async || at_b.is_in_state(&name, "PrepareCommit").await).await;
+    let mut waiting = Client::connect(b.kafka.addr).await;
+    waiting.send(4, first.init_request()).await;
+    at_b.describe_transaction(&name).await;
+
+    cluster.expire("b");
+    let mut later = Producer::new(&name, Version::One);
+    run(&mut later, &nodes[..1], &[Init]).await;
+    b.to_nodes.cable.set_cut(false);
+
+    let answer = waiting.receive::<InitProducerIdRequest>().await.unwrap();
+    assert!(is_retried(error(answer.error_code)), "{answer:?}");
+    run(&mut later, &nodes, &[write(0, "later"), Commit]).await;
 }
