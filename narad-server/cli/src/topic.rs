@@ -105,7 +105,7 @@ pub struct InfoArgs {
     /// Show only this partition
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
-    /// Show the lag of this consumer group instead of the default one
+    /// Show the lag of this consumer group instead of the default one. For a group of Kafka, use `topic groups`
     #[arg(long, value_name = "G")]
     group: Option<String>,
 }

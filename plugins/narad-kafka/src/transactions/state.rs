@@ -55,7 +55,7 @@ pub(super) struct Head {
     /// The number of the current transaction. 0 for an id that is not known.
     number: u64,
     restores: u64,
-    /// Who may ask again for the answer that has made it `producer`.
+    /// The producer before the last raise of the epoch. It may repeat that request.
     previous: Option<Producer>,
     /// Why the last transaction has ended, and whom its markers name.
     cause: Cause,

@@ -84,8 +84,8 @@ impl Opens {
         hidden
     }
 
-    /// Notes that compaction has removed a later offset. A pass stays below open transactions, so these have ended. It
-    /// removes an abort's marker only after its records, so those that stay were committed, or their marker follows.
+    /// Notes that compaction has removed a later offset. A pass stays below open transactions, so these have ended.
+    /// A pass removes aborted records before their marker. So the records that stay were committed, or still have a marker.
     pub(super) fn note_gap(&mut self) {
         self.0.clear();
     }
