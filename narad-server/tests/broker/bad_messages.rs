@@ -98,10 +98,15 @@ async fn acks_behind_a_long_lease_go_on_and_survive_a_crash() {
         narad.put_all("t", good()).await;
 
         assert_eq!(narad.drain_all("t", group).await.len(), GOOD);
-        narad.until_stored(&format!(",{}]]", GOOD + 1)).await;
+        // Details can name a message before they have its ack. Those that name this one have all earlier acks.
+        narad.put("t", keyed("last", "last")).await;
+        assert_eq!(narad.drain_all("t", group).await, ["last"]);
+        narad.until_stored(&format!(",{}]]", GOOD + 2)).await;
         let narad = narad.crash().await;
 
-        assert_eq!(narad.drain_all("t", group).await, ["held"], "ordered {ordered}, {group:?}");
+        let mut again = narad.drain_all("t", group).await;
+        again.retain(|text| text != "last");
+        assert_eq!(again, ["held"], "ordered {ordered}, {group:?}");
         narad.stop().await;
     }
 }
