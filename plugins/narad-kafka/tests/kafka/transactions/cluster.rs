@@ -28,6 +28,17 @@ async fn run(producer: &mut Producer, nodes: &[Member], steps: &[Step]) {
     }
 }
 
+/// Creates a topic, and waits until each of so many nodes has one of its partitions.
+async fn spread(session: &Session, name: &str, nodes: usize) {
+    let settings = serde_json::from_value(serde_json::json!({ "partitions": nodes })).unwrap();
+    let new = NewTopic { name: name.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
+    until(async || session.create_topic(new.clone()).await.is_ok() || session.topic(name).await.is_ok())
+        .await;
+    let owners =
+        async || session.owners(name).await.unwrap().into_iter().flatten().map(|owner| owner.member.id);
+    until(async || BTreeSet::from_iter(owners().await).len() == nodes).await;
+}
+
 /// Returns a name that `node` coordinates when it stands behind `prefix`.
 async fn name_at(session: &Session, prefix: &str, node: &str) -> String {
     let mut number = 0;
@@ -50,14 +61,8 @@ async fn tx_41_a_transaction_spans_nodes_and_the_next_coordinator_finishes_it() 
     }
     let session = nodes[0].broker.session(Caller::anybody());
     for name in ["t", "in"] {
-        let settings = serde_json::from_value(serde_json::json!({ "partitions": 3 })).unwrap();
-        let new = NewTopic { name: name.to_owned(), settings, spread: Some(true), ..NewTopic::default() };
-        until(async || session.create_topic(new.clone()).await.is_ok() || session.topic(name).await.is_ok())
-            .await;
+        spread(&session, name, NODES.len()).await;
     }
-    let owners =
-        async || session.owners("t").await.unwrap().into_iter().flatten().map(|owner| owner.member.id);
-    until(async || BTreeSet::from_iter(owners().await).len() == 3).await;
     let name = name_at(&session, "kafka-txn.", "b").await;
     let group = name_at(&session, "kafka.", "c").await;
     let everywhere =
@@ -101,9 +106,7 @@ async fn tx_41_a_request_that_waits_at_a_replaced_coordinator_fences_no_later_pr
     let nodes = [cluster.join("a").await, cluster.join("b").await];
     let [a, b] = &nodes;
     let session = a.broker.session(Caller::anybody());
-    let settings = serde_json::from_value(serde_json::json!({ "partitions": 2 })).unwrap();
-    let new = NewTopic { name: "t".to_owned(), settings, spread: Some(true), ..NewTopic::default() };
-    until(async || session.create_topic(new.clone()).await.is_ok() || session.topic("t").await.is_ok()).await;
+    spread(&session, "t", nodes.len()).await;
     let name = name_at(&session, "kafka-txn.", "b").await;
     let mut first = Producer::new(&name, Version::One);
     run(&mut first, &nodes, &[Init, write(0, "first"), write(1, "first")]).await;
