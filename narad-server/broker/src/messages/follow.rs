@@ -70,7 +70,7 @@ impl<'a> ReadFrom<'a> {
 pub struct ReadLimits {
     /// The most bytes to return in all. The first partition that has records returns one, whatever the limits say.
     pub max_bytes: usize,
-    /// Once so many bytes are read, and `min_bytes`, no further partition is. Unlike `max_bytes`, it cuts none short.
+    /// The read takes no further partition once it has this many bytes, and at least `min_bytes`. It cuts none short.
     pub enough_bytes: usize,
     /// The wait ends once so many bytes are read.
     pub min_bytes: usize,

@@ -20,7 +20,7 @@ const WAIT: Duration = Duration::from_secs(10);
 
 impl Catalog {
     /// Moves each group to its first unsettled message. The offsets below `kept` are deleted, or about to be.
-    /// A group that fails or hangs stays where it is, because no delete may depend on it.
+    /// A group that fails stays where it is. One that hangs also keeps the later ones there, but stops no delete.
     pub(in crate::shard) async fn pass_hidden(&self, hosted: &Hosted, partition: PartitionId, kept: Offset) {
         _ = within(Some(WAIT), self.move_groups(hosted, partition, kept)).await;
     }
