@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
 };
 
 use narad_core::{
@@ -82,6 +82,7 @@ impl Queues {
             hands_over: false.into(),
             moves_stopped: watch::Sender::new(false),
             details: Mutex::new(HashMap::new()),
+            restores: 0.into(),
             searched: Mutex::default(),
             expiries: Mutex::default(),
             dead_letters: OnceLock::new(),
@@ -220,8 +221,11 @@ impl Queues {
         self.shared.expiries.lock().retain(|(topic, _), _| *topic != id);
     }
 
-    /// Serves a deleted topic again. Call it when the topic was restored with its id.
+    /// Serves a deleted topic again. Call it when the topic was restored with its id, and its files are in place.
     pub fn restore(&self, id: Incarnation) {
+        // A sweep or an open that ran during the delete may have read the old files again.
+        self.shared.restores.fetch_add(1, Ordering::SeqCst);
+        self.forget(id);
         self.shared.topics.write().forgotten.retain(|gone| gone.topic != id);
     }
 
