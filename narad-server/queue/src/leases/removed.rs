@@ -2,36 +2,47 @@
 
 use std::{ops::Range, time::Duration};
 
-use narad_core::{format::Offset, identity::PartitionId, log::Salvaged};
+use narad_core::{
+    format::{Offset, Record},
+    identity::PartitionId,
+};
 
 use super::{QueueError, QueueTopic, Queues, Receipt, topic::State};
 
-/// Returns the runs of offsets that a read from `from` has passed without a record.
-pub(super) fn gaps(from: Offset, batch: &Salvaged) -> Vec<Range<Offset>> {
-    if batch.next.since(from) == batch.records.len() as u64 {
+/// How many records and bytes one read takes while it looks for removed offsets.
+const READ_RECORDS: usize = 4096;
+const READ_BYTES: usize = 1 << 20;
+
+/// Returns the runs of offsets that a `read` has passed without a record.
+pub(super) fn gaps(read: Range<Offset>, records: &[Record]) -> Vec<Range<Offset>> {
+    if read.end.since(read.start) == records.len() as u64 {
         return Vec::new();
     }
-    let offsets = || batch.records.iter().map(|record| record.offset);
-    let starts = [from].into_iter().chain(offsets().map(|offset| offset.saturating_add(1)));
-    let between = starts.zip(offsets().chain([batch.next])).map(|(start, end)| start..end);
+    let offsets = || records.iter().map(|record| record.offset);
+    let starts = [read.start].into_iter().chain(offsets().map(|offset| offset.saturating_add(1)));
+    let between = starts.zip(offsets().chain([read.end])).map(|(start, end)| start..end);
     between.filter(|gap| !gap.is_empty()).collect()
 }
 
 impl Queues {
-    /// Settles the removed offsets before a group's first unsettled message, as its next consume would.
+    /// Settles the removed offsets below `end` for a group, as its consumes would. It reads what the group has not settled.
     ///
     /// # Errors
     /// As [`amend`](Self::amend), or the partition cannot be read.
-    pub async fn pass_removed(&self, topic: &QueueTopic, partition: PartitionId) -> Result<(), QueueError> {
+    pub async fn pass_removed(
+        &self,
+        topic: &QueueTopic,
+        partition: PartitionId,
+        end: Offset,
+    ) -> Result<(), QueueError> {
         let (queue, log) = self.opened(topic, partition).await?;
-        while let Some(from) = queue.with(|state| Some(state.queue(partition)?.first_unsettled())) {
-            let read = log.read_batch_async(from, 1, 1).await?;
-            let gap = from..read.records.first().map_or(read.next, |record| record.offset);
-            if gap.is_empty()
-                || queue.with(|state| state.skip(partition, &[gap], &[], self.shared.now())) == 0
-            {
-                break;
-            }
+        let first = queue.with(|state| Some(state.queue(partition)?.first_unsettled()));
+        let mut from = first.unwrap_or(end).max(log.oldest_offset());
+        while from < end.min(log.stable_offset()) {
+            let read = log.read_batch_async(from, READ_RECORDS, READ_BYTES).await?;
+            let gaps = gaps(from..read.next, &read.records);
+            queue.with(|state| state.skip(partition, &gaps, &[], self.shared.now()));
+            from = read.next.max(from.saturating_add(1));
         }
         self.shared.assign(&queue);
         Ok(())

@@ -1,13 +1,15 @@
 //! Lets groups pass the hidden offsets of transactions before these are deleted (TX-14).
 //!
-//! A group that has acked each message can still stand before a marker, or before aborted records. Once these are
-//! deleted, nothing tells them from lost messages.
+//! A group settles markers and aborted records when it reaches them. Once they are deleted, nothing tells them from lost
+//! messages.
 
 use std::{
+    ops::Range,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use futures_util::future::{join, join_all};
 use narad_core::{format::Offset, identity::PartitionId, internal::Expired};
 use narad_queue::has_default_group;
 use tokio::runtime::Handle;
@@ -19,27 +21,31 @@ use crate::{shard::Hosted, tasks::within};
 const WAIT: Duration = Duration::from_secs(10);
 
 impl Catalog {
-    /// Moves each group to its first unsettled message. The offsets below `kept` are deleted, or about to be.
-    /// A group that fails stays where it is. One that hangs also keeps the later ones there, but stops no delete.
-    pub(in crate::shard) async fn pass_hidden(&self, hosted: &Hosted, partition: PartitionId, kept: Offset) {
-        _ = within(Some(WAIT), self.move_groups(hosted, partition, kept)).await;
-    }
-
-    async fn move_groups(&self, hosted: &Hosted, partition: PartitionId, kept: Offset) {
+    /// Settles the hidden offsets among the `doomed` ones for each group. Those below are deleted, or about to be.
+    /// A group that fails or hangs stops no delete.
+    pub(in crate::shard) async fn pass_hidden(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        doomed: Range<Offset>,
+    ) {
         let Some(default) = hosted.queue().ok().filter(|_| hosted.has_transactions()) else { return };
         let queues = &self.readers.queues;
-        for group in self.readers.groups.with_expired(hosted.topic.id) {
+        let named = self.readers.groups.with_expired(hosted.topic.id).into_iter().map(async |group| {
             let frontier = queues.frontier(hosted.topic.id, group.queue(), partition);
             let next = frontier.map(|last| last.map_or(Offset::ZERO, |last| last.saturating_add(1)));
             // An expired group that has lost messages must keep its position, so that it learns of them.
-            if !group.record.is_expired || next >= Some(kept) {
-                _ = queues.pass_removed(&group.queue_of(default), partition).await;
+            if !group.record.is_expired || next >= Some(doomed.start) {
+                _ = queues.pass_removed(&group.queue_of(default), partition, doomed.end).await;
             }
-        }
-        // Retention would wait for a default group that was opened only for this.
-        if has_default_group(queues, &default.spec).await {
-            _ = queues.pass_removed(default, partition).await;
-        }
+        });
+        let unnamed = async {
+            // Retention would wait for a default group that was opened only for this.
+            if has_default_group(queues, &default.spec).await {
+                _ = queues.pass_removed(default, partition, doomed.end).await;
+            }
+        };
+        _ = within(Some(WAIT), join(join_all(named), unnamed)).await;
     }
 
     /// Returns the first of the `expired` offsets that must wait for [`pass_hidden`](Self::pass_hidden), and starts that.
@@ -64,7 +70,7 @@ impl Catalog {
         let catalog = Arc::clone(self);
         let hosted = Arc::clone(hosted);
         tokio.spawn(async move {
-            catalog.pass_hidden(&hosted, partition, oldest.max(passed)).await;
+            catalog.pass_hidden(&hosted, partition, oldest.max(passed)..end).await;
             state.hidden_passed.fetch_max(end.get(), Ordering::AcqRel);
             catalog.store.sweep_soon(&hosted.topic.name);
         });

@@ -153,6 +153,13 @@ async fn stand_before_hidden_offsets(bed: &Bed) {
     end(bed, &transaction(1, 2), Abort).await;
 }
 
+/// Adds a message, and behind it an aborted record and its marker.
+async fn hide_behind_unread(bed: &Bed) {
+    plain(bed, "unread").await;
+    write(bed, &transaction(2, 1), 0, &["aborted"]).await;
+    end(bed, &transaction(2, 1), Abort).await;
+}
+
 /// Requires what both groups have lost, and that `g` gets the next message.
 async fn assert_lost(bed: &Bed, count: u64) {
     plain(bed, "next").await;
@@ -174,7 +181,7 @@ async fn tx_14_hidden_offsets_that_retention_deletes_are_no_loss() {
         bed.create_topic_with("t", json!({"partitions": 1, "retention_ms": 3_600_000})).await;
         stand_before_hidden_offsets(&bed).await;
         for _ in 0..unread {
-            plain(&bed, "unread").await;
+            hide_behind_unread(&bed).await;
         }
         let bed = bed.restart_sweeping().await;
 
@@ -224,13 +231,18 @@ async fn tx_14_a_marker_that_a_group_reaches_while_retention_waits_is_no_loss() 
 
 #[tokio::test]
 async fn tx_14_hidden_offsets_that_a_trim_deletes_are_no_loss() {
-    let bed = start().await;
-    stand_before_hidden_offsets(&bed).await;
-    let end = bed.session.bounds_here("t", PARTITION).await.unwrap().end;
+    for unread in [0, 1] {
+        let bed = start().await;
+        stand_before_hidden_offsets(&bed).await;
+        for _ in 0..unread {
+            hide_behind_unread(&bed).await;
+        }
+        let end = bed.session.bounds_here("t", PARTITION).await.unwrap().end;
 
-    bed.session.trim(&bed.session.topic("t").await.unwrap(), PARTITION, end).await.unwrap();
+        bed.session.trim(&bed.session.topic("t").await.unwrap(), PARTITION, end).await.unwrap();
 
-    assert_lost(&bed, 0).await;
+        assert_lost(&bed, unread).await;
+    }
 }
 
 #[tokio::test]
