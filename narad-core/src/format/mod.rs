@@ -63,7 +63,9 @@ pub(crate) mod internal {
             AHEAD_SLOT_LEN, AheadRecord, AheadSlots, POSITION_LEN, decode_consumer_offset, decode_watermark,
             encode_consumer_offset, encode_watermark,
         },
-        record::{FULL_RECORD_VERSION, RECORD_VERSION, RecordError, split_records},
+        record::{
+            FULL_RECORD_VERSION, RECORD_VERSION, RecordError, read_varint, split_records, write_varint,
+        },
         records::{Records, records},
     };
 }

@@ -168,7 +168,7 @@ pub(super) fn prefixed_len(bytes: &[u8]) -> Option<usize> {
 /// Reads an unsigned LEB128 number. Returns the number and the bytes after it, or `None` if it is cut short or exceeds
 /// 64 bits.
 #[inline]
-pub(super) fn read_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+pub fn read_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     match bytes.split_first()? {
         (&short, rest) if short < 0x80 => Some((u64::from(short), rest)),
         _ => read_long_varint(bytes),
@@ -191,7 +191,7 @@ fn read_long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
 }
 
 /// Writes an unsigned LEB128 number.
-pub(super) fn write_varint(mut value: u64, out: &mut Vec<u8>) {
+pub fn write_varint(mut value: u64, out: &mut Vec<u8>) {
     loop {
         let byte = (value & 0x7F) as u8;
         value >>= 7;

@@ -13,7 +13,7 @@ use tracing::Span;
 use super::{
     Inner,
     buffer::{Drained, Gate},
-    group_commit::{Leading, Next, Offsets, Outcome},
+    group_commit::{Leading, Next, Outcome, Stored},
     group_delay::{GroupDelay, TOO_LONG},
     observe::record_batch_size,
     parts::Queued,
@@ -206,7 +206,7 @@ impl Inner {
     fn cycle(self: &Arc<Self>, members: &mut [Queued]) -> Result<Committed> {
         let mut writer = self.lock_writer();
         self.flush_with(&mut writer, Offset::MAX)?;
-        let (drained, outcomes) = {
+        let (drained, mut outcomes) = {
             let mut buffer = self.buffer.lock();
             buffer.check_open()?;
             let (mut batches, outcomes) = place(buffer.next(), members);
@@ -220,6 +220,7 @@ impl Inner {
         }
         record_batch_size(drained.batch.len());
         let stored = self.store(&mut writer, drained);
+        outcomes.iter_mut().flatten().for_each(|stored| stored.times_ms.push(writer.newest_ms));
         if let Some(member) = &self.member {
             member.tail.newest_ms.fetch_max(writer.newest_ms, Ordering::Relaxed);
         }
@@ -356,14 +357,14 @@ impl Inner {
 fn place(mut next: Offset, members: &mut [Queued]) -> (SmallVec<Batch, 1>, Outcomes) {
     let mut batches = SmallVec::new();
     let place = |member: &mut Queued| {
-        let Some(part) = member.work.parts.first_mut() else { return Ok(Offsets::new()) };
+        let Some(part) = member.work.parts.first_mut() else { return Ok(Stored::default()) };
         if let Some(expected) = part.expected.filter(|expected| *expected != next) {
             return Err(Error::Conflict { expected, next });
         }
         let start = next;
         next = start.saturating_add(part.batch.len() as u64);
         batches.push(std::mem::take(&mut part.batch));
-        Ok([start..next].into())
+        Ok(Stored::at([start..next].into()))
     };
     let outcomes = members.iter_mut().map(place).collect();
     (batches, outcomes)

@@ -21,8 +21,24 @@ const CYCLE_BYTES: usize = 8 << 20;
 /// The offsets of each part of a commit.
 pub type Offsets = SmallVec<Range<Offset>, 1>;
 
+/// What each part of a commit has got.
+#[derive(Debug, Default)]
+pub struct Stored {
+    /// The offsets of its records.
+    pub offsets: Offsets,
+    /// Their commit time, in Unix milliseconds. A commit without any record has none.
+    pub times_ms: SmallVec<i64, 1>,
+}
+
+impl Stored {
+    /// The times follow once the records are stamped.
+    pub(super) fn at(offsets: Offsets) -> Self {
+        Self { offsets, times_ms: SmallVec::new() }
+    }
+}
+
 /// The outcome of a commit.
-pub(super) type Outcome = Result<Offsets>;
+pub(super) type Outcome = Result<Stored>;
 
 /// The queue of waiting commits, and the leader state. `W` is what a cycle needs of a commit.
 #[derive(Debug)]

@@ -91,7 +91,7 @@ pub(crate) use self::{
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
     pub use super::{
-        group_commit::Offsets,
+        group_commit::{Offsets, Stored},
         journal::{JournalEntry, journal_entries},
         notify::Subscription,
         parts::Commit,

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::{
     Inner, Log,
     claim::Claim,
-    group_commit::{Offsets, QueuedCommit, Waiter},
+    group_commit::{QueuedCommit, Stored, Waiter},
     journal::{Shared, Ticket, other_journal},
 };
 use crate::{
@@ -85,22 +85,22 @@ impl Commit {
         self.guard = Some(Box::new(guard));
     }
 
-    /// Commits in this thread, which may lead a cycle for others. Returns the offsets of each part.
+    /// Commits in this thread, which may lead a cycle for others.
     ///
     /// # Errors
     /// As [`Journal::commit_at`](super::Journal::commit_at).
-    pub fn run(mut self) -> Result<Offsets> {
+    pub fn run(mut self) -> Result<Stored> {
         let _claims = std::mem::take(&mut self.claims);
         let (waiter, slot) = Waiter::thread();
         match self.submit(waiter)? {
             Some(leader) => slot.outcome(|| leader.lead_one_cycle()),
-            None => Ok(Offsets::new()),
+            None => Ok(Stored::default()),
         }
     }
 
     /// Like [`run`](Self::run), on the runtime's workers. The call itself queues the commit. Dropping the future before
     /// its cycle has started withdraws it.
-    pub fn start(mut self) -> impl Future<Output = Result<Offsets>> + Send + use<> {
+    pub fn start(mut self) -> impl Future<Output = Result<Stored>> + Send + use<> {
         let claims = std::mem::take(&mut self.claims);
         for part in self.parts.iter_mut().filter(|part| part.batch.len() >= STAMPED_EARLY) {
             part.batch.stamp(part.log.runtime.clock().unix_ms());
@@ -109,7 +109,7 @@ impl Commit {
         let is_queued = self.submit(waiter).map(|leader| leader.is_some());
         async move {
             let _claims = claims;
-            if is_queued? { outcome.await.unwrap_or(Err(Error::Closed)) } else { Ok(Offsets::new()) }
+            if is_queued? { outcome.await.unwrap_or(Err(Error::Closed)) } else { Ok(Stored::default()) }
         }
     }
 
@@ -174,6 +174,6 @@ impl Log {
 }
 
 /// Returns the offsets of a commit that has one part.
-pub(super) fn only(mut offsets: Offsets) -> Range<Offset> {
-    offsets.pop().unwrap_or_default()
+pub(super) fn only(mut stored: Stored) -> Range<Offset> {
+    stored.offsets.pop().unwrap_or_default()
 }

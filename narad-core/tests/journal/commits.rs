@@ -121,7 +121,7 @@ fn jn_11_a_note_knows_the_offsets_of_its_commit() {
     commit.add(&a, one("a2"), Some(at(2)));
     commit.add_note(&b, |offsets| one(&format!("{} and {}", offsets[0].start, offsets[1].start)));
 
-    assert_eq!(commit.run().unwrap()[2], at(1)..at(2));
+    assert_eq!(commit.run().unwrap().offsets[2], at(1)..at(2));
     assert_eq!(rig.recovered("b"), ["b0", "1 and 2"]);
 }
 
@@ -204,7 +204,7 @@ fn jn_13_pipelined_commits_of_all_kinds_keep_the_order_of_their_calls() {
         for round in 0..15 {
             for (name, used, commit) in Vec::from_iter((0..8).map(|number| start(writer, round * 8 + number)))
             {
-                for (&log, offsets) in used.iter().zip(wait(commit).unwrap()) {
+                for (&log, offsets) in used.iter().zip(wait(commit).unwrap().offsets) {
                     assert!(offsets.start >= ends[log], "{name} has overtaken an earlier commit");
                     ends[log] = offsets.end;
                     accepted.push((log, offsets.start, name.clone()));

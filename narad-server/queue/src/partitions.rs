@@ -1,12 +1,13 @@
 //! Looks up topics and their partitions. The fan-out does this before each commit.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use narad_core::{
     Error, Result,
-    format::{Offset, Record},
+    format::Record,
     identity::{Incarnation, PartitionId},
+    internal::Stored,
     log::Log,
     store::TopicSpec,
 };
@@ -29,9 +30,9 @@ pub trait Partitions: Send + Sync + 'static {
         crate::partitioner::of_key(key, partitions)
     }
 
-    /// Learns that copies of `records` have got `offsets` in `log`. Never waits.
-    fn note_copies(&self, topic: &TopicSpec, log: &Log, offsets: Range<Offset>, records: &[&Record]) {
-        _ = (topic, log, offsets, records);
+    /// Learns that a commit to `log` has stored copies of `records`. Never waits.
+    fn note_copies(&self, topic: &TopicSpec, log: &Log, stored: &Stored, records: &[&Record]) {
+        _ = (topic, log, stored, records);
     }
 
     /// Commits copies of `records` to a partition that is in another store.

@@ -104,6 +104,13 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the offset from which on compaction has removed nothing.
+    #[doc(hidden)]
+    pub fn rewritten_end(&self) -> Offset {
+        let view = self.0.view.read();
+        view.sealed().filter_map(|entry| Some(entry.segment.rewritten()?.end)).max().unwrap_or_default()
+    }
+
     fn compact_by_own_policy(&self, reach: Reach) -> Option<Result<Compacted>> {
         let now = || self.0.compaction.policy.read().clone();
         let policy = now()?;

@@ -15,7 +15,7 @@ use crate::{
         Commit,
         buffer::past_the_end,
         commit::{Committed, Outcomes},
-        group_commit::{Offsets, Outcome},
+        group_commit::{Offsets, Outcome, Stored},
         observe::record_batch_size,
         parts::{Part, Queued},
         writer::Writer,
@@ -31,8 +31,9 @@ impl Shared {
         let mut writer = self.log.lock_writer();
         self.log.buffer.lock().check_open()?;
         let cycle = self.cycles.fetch_add(1, Ordering::Relaxed) + 1;
-        let outcomes: Outcomes = members.iter_mut().map(|member| place(&mut member.work, cycle)).collect();
-        let (frame, weight) = self.frame_of(members, &outcomes);
+        let mut outcomes: Outcomes =
+            members.iter_mut().map(|member| place(&mut member.work, cycle)).collect();
+        let (frame, weight) = self.frame_of(members, &mut outcomes);
         let mut advanced = smallvec::SmallVec::new();
         if frame.is_empty() {
             return Ok(Committed { outcomes, advanced });
@@ -40,7 +41,8 @@ impl Shared {
         let position = self.log.high_watermark();
         self.write(&mut writer, frame, weight)?;
         for (member, outcome) in members.iter().zip(&outcomes) {
-            for (part, offsets) in member.work.parts.iter().zip(outcome.iter().flatten()) {
+            let Ok(stored) = outcome else { continue };
+            for (part, offsets) in member.work.parts.iter().zip(&stored.offsets) {
                 let Some(Member { tail, .. }) = part.log.member.as_ref().filter(|_| !offsets.is_empty())
                 else {
                     continue;
@@ -56,22 +58,26 @@ impl Shared {
     }
 
     /// Stamps the commits that have their offsets, and returns a record for each. Also returns what they count as.
-    fn frame_of(&self, members: &mut [Queued], outcomes: &[Outcome]) -> (Batch, u64) {
+    fn frame_of(&self, members: &mut [Queued], outcomes: &mut [Outcome]) -> (Batch, u64) {
         let now_ms = self.log.runtime.clock().unix_ms();
         let bytes = |member: &Queued| member.bytes + member.work.parts.len() * 2 * entry::OVERHEAD;
         let mut frame = Batch::with_room(members.len(), members.iter().map(bytes).sum());
         let mut weight = 0;
         let mut records = 0;
         for (member, outcome) in members.iter_mut().zip(outcomes) {
-            let Some(offsets) = outcome.as_ref().ok().filter(|all| !all.iter().all(Range::is_empty)) else {
+            let Ok(Stored { offsets, times_ms }) = outcome else { continue };
+            if offsets.iter().all(Range::is_empty) {
                 continue;
-            };
+            }
             frame.push_with(|out| {
-                for (part, offsets) in member.work.parts.iter_mut().zip(offsets) {
+                for (part, offsets) in member.work.parts.iter_mut().zip(offsets.iter()) {
                     let Some(member) = part.log.member.as_ref().filter(|_| !offsets.is_empty()) else {
+                        times_ms.push(now_ms);
                         continue;
                     };
-                    part.batch.stamp(member.tail.newest_ms.fetch_max(now_ms, Ordering::Relaxed).max(now_ms));
+                    let unix_ms = member.tail.newest_ms.fetch_max(now_ms, Ordering::Relaxed).max(now_ms);
+                    times_ms.push(unix_ms);
+                    part.batch.stamp(unix_ms);
                     entry_of(part, offsets).write(&part.log.options.identity, out);
                     weight += part.batch.size() as u64 + BOOKKEEPING;
                     records += part.batch.len();
@@ -136,7 +142,7 @@ fn place(commit: &mut Commit, cycle: u64) -> Outcome {
                 .for_each(|member| member.tail.given.store(given.start.get(), Ordering::Relaxed));
         }
     }
-    placed.map(|()| offsets)
+    placed.map(|()| Stored::at(offsets))
 }
 
 /// Returns the next offsets of the part's log. Those of a cycle that has failed are given again.

@@ -233,7 +233,7 @@ impl Journal {
         &self,
         parts: impl IntoIterator<Item = (&'a Log, Option<Offset>, Batch)>,
     ) -> Result<Vec<Range<Offset>>> {
-        Ok(self.gather(parts)?.run()?.into_vec())
+        Ok(self.gather(parts)?.run()?.offsets.into_vec())
     }
 
     /// Like [`commit`](Self::commit), on the runtime's workers. See [`Log::commit_async`].
@@ -339,7 +339,7 @@ impl Journal {
 
 fn started(commit: Result<Commit>) -> impl Future<Output = Result<Vec<Range<Offset>>>> + Send + use<> {
     let commit = commit.map(Commit::start);
-    async { Ok(commit?.await?.into_vec()) }
+    async { Ok(commit?.await?.offsets.into_vec()) }
 }
 
 impl Shared {

@@ -12,7 +12,7 @@ use super::explore;
 use crate::{
     error::Error,
     format::Offset,
-    log::group_commit::{GroupCommit, Leading, Next, Outcome, QueuedCommit, Waiter},
+    log::group_commit::{GroupCommit, Leading, Next, Outcome, QueuedCommit, Stored, Waiter},
     sync::{
         Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -94,7 +94,7 @@ impl Line {
         }
         self.led.store(false, Ordering::SeqCst);
         for (member, range) in members.into_iter().zip(outcomes) {
-            member.finish(Ok([range].into()));
+            member.finish(Ok(Stored::at([range].into())));
         }
     }
 }
@@ -102,7 +102,7 @@ impl Line {
 /// A future gets no outcome when its leader panicked.
 fn answer_of(outcome: Option<Outcome>) -> Answer {
     match outcome {
-        Some(Ok(offsets)) => Answer::Committed(offsets[0].start.get()),
+        Some(Ok(stored)) => Answer::Committed(stored.offsets[0].start.get()),
         Some(Err(Error::Internal { .. })) | None => Answer::Panicked,
         Some(Err(error)) => panic!("{error}"),
     }

@@ -14,6 +14,7 @@ use narad_core::{
     Error,
     format::{Batch, Offset, Record},
     identity::{Incarnation, PartitionId},
+    internal::Commit,
     log::{Log, Salvaged},
     store::TopicSpec,
 };
@@ -341,8 +342,9 @@ impl Copy<'_> {
         let commit = |log: Log| async move {
             let mut batch = Batch::with_room(records.len(), records.iter().map(|record| record.size()).sum());
             records.iter().for_each(|record| batch.push_parts(record.parts()));
-            let offsets = log.commit_async(batch).await?;
-            partitions.note_copies(child, &log, offsets, records);
+            let mut commit = Commit::default();
+            commit.add(&log, batch, None);
+            partitions.note_copies(child, &log, &commit.start().await?, records);
             Ok(())
         };
         with_open_log(find, commit).await?.map_err(failed("commit"))

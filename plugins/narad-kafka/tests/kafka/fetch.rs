@@ -334,7 +334,7 @@ async fn ka_33_a_search_leads_to_a_damaged_record_before_its_answer() {
 }
 
 #[tokio::test]
-async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
+async fn ka_33_a_later_search_reads_no_segment() {
     let bed = Bed::start().await;
     bed.create_topic_with(
         "t",
@@ -350,16 +350,12 @@ async fn ka_33_a_later_search_reads_only_the_segment_of_its_answer() {
     let bed = bed.restart().await;
     let mut client = bed.client().await;
     assert_eq!(list(&mut client, 7, "t", 0).await, (0, 0, 30));
-    let break_segment = |offset: u64| {
-        bed.disk.inject(
-            Fault::fail(CallKind::Read, Failure::Io).named(format!("p00000/*0{offset}.log")).onwards(),
-        );
-    };
+    assert_eq!(list(&mut client, 7, "t", 51).await, (0, -1, -1));
 
-    [0, 2, 6].into_iter().for_each(break_segment);
+    bed.disk.inject(Fault::fail(CallKind::Read, Failure::Io).named("p00000/*.log").onwards());
 
     assert_eq!(list(&mut client, 7, "t", 40).await, (0, 5, 50));
-    assert_eq!(list(&mut client, 7, "t", 35).await.0, KafkaStorageError.code(), "its segment is read");
+    assert_eq!(list(&mut client, 7, "t", 35).await, (0, 2, 35));
 }
 
 #[tokio::test]

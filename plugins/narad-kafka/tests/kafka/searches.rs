@@ -1,7 +1,8 @@
 //! What a search by time reads, and that its index never makes it wrong.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
+use futures_util::future::join_all;
 use narad_broker::{ChildOf, Message, NewTopic, Offset, PartitionId};
 use narad_core::internal::testkit::{CallKind, Failure, Fault, Gate, seed};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -15,11 +16,11 @@ use crate::{
 
 const INDEX: &str = "/data/topics/t/p00000/times";
 const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
-const ENTRY_BYTES: usize = 36;
+const ENTRY_BYTES: usize = 128;
 const MIB: u64 = 1 << 20;
 const LATEST_TIME: i64 = -3;
 
-/// Returns a record of 100 kB, which is a span of its own.
+/// Returns a record of 100 kB. Three are worth a write of the index.
 fn record(key: &str, timestamp: i64) -> Batch {
     Batch::of(&[Rec { timestamp, value: Some(vec![b'x'; 100_000].into()), ..keyed(key, "") }])
 }
@@ -108,6 +109,50 @@ async fn ka_33_batches_that_wait_together_are_searched_within_a_mebibyte() {
 }
 
 #[tokio::test]
+async fn ka_33_each_record_of_a_large_batch_is_found_without_its_frame() {
+    let mut bed = with_topic().await;
+    // Stored, they take more than a mebibyte.
+    let records = (0..45_000).map(|number| Rec { timestamp: number / 3, ..Rec::of("flight") });
+    bed.client().await.put("t", Batch::of(&Vec::from_iter(records))).await.unwrap();
+    until(async || indexed_end(&bed, "t") == 45_000).await;
+    assert!(bed.disk.contents(SEGMENT).unwrap().len() as u64 > MIB);
+    let topic = bed.session.topic("t").await.unwrap();
+    bed.session.trim(&topic, PartitionId(0), Offset::from(100)).await.unwrap();
+
+    for (unix_ms, offset) in [(0, 100), (7001, 21_003), (15_000, -1), (LATEST_TIME, 44_997)] {
+        bed = bed.restart().await;
+
+        assert_finds_cheaply(&bed, "t", unix_ms, offset).await;
+    }
+}
+
+#[tokio::test]
+async fn ka_33_messages_that_share_a_large_frame_are_found_by_their_commit_time() {
+    let bed = with_topic().await;
+    let first_ms = bed.broker.unix_ms();
+    let produce = async |bytes| {
+        let message = Message { payload: vec![b'x'; bytes].into(), ..Message::default() };
+        bed.session.producer("t").unwrap().produce(message).await.unwrap();
+    };
+    produce(100_000).await;
+    bed.clock.advance(Duration::from_secs(1));
+    let gate = Gate::new();
+    bed.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("t/p00000/*.log").onwards());
+    let together = join_all([100_000, 900_000, 900_000, 100_000].map(produce));
+    tokio::join!(together, async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        gate.open();
+    });
+    produce(100_000).await;
+
+    until(async || indexed_end(&bed, "t") == 6).await;
+    let bed = bed.restart().await;
+    assert_finds_cheaply(&bed, "t", first_ms + 1001, -1).await;
+    assert_finds_cheaply(&bed, "t", first_ms + 1, 1).await;
+    assert_eq!(list(&mut bed.client().await, 7, "t", first_ms + 1).await.2, first_ms + 1000);
+}
+
+#[tokio::test]
 async fn ka_33_small_batches_are_searched_within_a_mebibyte_where_frames_meet() {
     let mut bed = with_topic().await;
     let mut client = bed.client().await;
@@ -169,10 +214,9 @@ async fn ka_33_a_search_builds_an_index_that_is_missing_or_damaged() {
         // Only the newer records are indexed, as after an upgrade.
         |bytes| drop(bytes.drain(..3 * ENTRY_BYTES)),
     ];
-    let mut bed = with_topic().await;
-    fill(&bed, "t", 0..30).await;
-
     for damage in damages {
+        let mut bed = with_topic().await;
+        fill(&bed, "t", 0..30).await;
         let disk = bed.disk.clone();
         bed = bed.restart_after(|| disk.alter(INDEX, damage)).await;
 
@@ -216,31 +260,35 @@ async fn ka_33_new_records_do_not_get_the_times_of_lost_ones() {
 
 #[tokio::test]
 async fn ka_33_a_large_index_is_read_in_blocks_and_drops_those_of_deleted_records() {
-    const ENTRIES: i64 = 4095;
-    let bed = with_topic().await;
-    let records = Vec::from_iter((0..ENTRIES).map(|timestamp| Rec { timestamp, ..Rec::of("x") }));
-    bed.client().await.put("t", Batch::of(&records)).await.unwrap();
-    let entry = |offset: i64| {
-        let numbers = [offset, offset + 1, offset, offset].map(i64::to_be_bytes).concat();
-        [&numbers, &crc_fast::crc32_iscsi(&numbers).to_be_bytes()[..]].concat()
+    // An entry holds 24 records whose times are so far apart.
+    const STEP_MS: i64 = 300;
+    let put = async |bed: &Bed, offsets: Range<i64>| {
+        for first in offsets.clone().step_by(20_000) {
+            let records = (first..first + 20_000).map(|at| Rec { timestamp: at * STEP_MS, ..Rec::of("x") });
+            bed.client().await.put("t", Batch::of(&Vec::from_iter(records))).await.unwrap();
+        }
+        until(async || indexed_end(bed, "t") == offsets.end).await;
     };
-    let disk = bed.disk.clone();
-    let bed = bed.restart_after(|| disk.plant(INDEX, Vec::from_iter((0..ENTRIES).flat_map(entry)))).await;
+    let entries = |bed: &Bed| bed.disk.contents(INDEX).unwrap().len() / ENTRY_BYTES;
+    let bed = with_topic().await;
+    put(&bed, 0..120_000).await;
+    let bed = bed.restart().await;
+    assert!(entries(&bed) > 4096);
 
-    assert_eq!(search(&bed, "t", 1500).await.0, 1500);
-    bed.disk.take_calls();
-    assert_eq!(list(&mut bed.client().await, 7, "t", LATEST_TIME).await.1, ENTRIES - 1);
-    let calls = bed.disk.take_calls();
-    let reads = calls.iter().filter(|call| call.kind == CallKind::Read && call.is_on("times"));
-    assert!(reads.map(|call| call.bytes).sum::<u64>() < 40_000);
+    for (unix_ms, offset) in
+        [(1500 * STEP_MS, 1500), (110_000 * STEP_MS - 1, 110_000), (LATEST_TIME, 119_999)]
+    {
+        let (found, bytes) = search(&bed, "t", unix_ms).await;
+        assert!(found == offset && bytes < 20_000, "{found} with {bytes} bytes at {unix_ms}");
+    }
 
     let topic = bed.session.topic("t").await.unwrap();
-    bed.session.trim(&topic, PartitionId(0), Offset::from(2100)).await.unwrap();
-    fill(&bed, "t", 5000..5004).await;
+    bed.session.trim(&topic, PartitionId(0), Offset::from(75_000)).await.unwrap();
+    put(&bed, 120_000..140_000).await;
 
-    until(async || bed.disk.contents(INDEX).unwrap().len() < 2100 * ENTRY_BYTES).await;
-    for (unix_ms, offset) in [(0, 2100), (3500, 3500), (5001, ENTRIES + 1)] {
-        assert_finds_cheaply(&bed, "t", unix_ms, offset).await;
+    until(async || entries(&bed) < 3000).await;
+    for (at, offset) in [(0, 75_000), (100_000, 100_000), (139_999, 139_999)] {
+        assert_finds_cheaply(&bed, "t", at * STEP_MS, offset).await;
     }
 }
 
@@ -256,6 +304,11 @@ async fn ka_33_a_search_agrees_with_fetch_through_compactions_trims_and_crashes(
         for _ in 0..6 {
             let key = rng.random_range(0..20).to_string();
             client.put("t", record(&key, rng.random_range(0..100))).await.unwrap();
+            let mut small = || {
+                let timestamp = 10 * rng.random_range(0..10);
+                Rec { timestamp, ..keyed(&rng.random_range(0..200).to_string(), "x") }
+            };
+            client.put("t", Batch::of(&Vec::from_iter((0..10).map(|_| small())))).await.unwrap();
         }
         let topic = bed.session.topic("t").await.unwrap();
         let kept = bed.session.bounds_here("t", PartitionId(0)).await.unwrap();

@@ -1,33 +1,34 @@
-//! Makes spans of the commits of a partition, and stores them in the background.
+//! Notes the times of the commits to a partition, and stores them in the background.
 //!
 //! A note of a commit only saves reading its records. So it may come late, or never, as after a crash.
 
-use std::{
-    ops::Range,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use narad_core::{
     Error,
-    format::{Offset, Record, RecordParts},
+    format::{Offset, RecordParts},
+    internal::Stored,
     log::Log,
     runtime::Runtime,
 };
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
-use super::file::{Span, SpanFile};
+use super::{entry::Run, file::TimesFile};
 use crate::{
     shard::{Hosted, anchor::is_gone, topics::catalog::Catalog},
     tasks::blocking,
 };
 
-/// A span has at most so many bytes, unless it is one commit or one record. It can reach into a full frame at each end.
-const SPAN_BYTES: usize = 64 << 10;
-/// Spans of so many bytes are worth a write.
+/// The times of so many bytes of records are worth a write. After a start, a search reads the rest from the log.
 const WRITE_BYTES: usize = 256 << 10;
+/// Each run counts as so many bytes too, so that few wait in memory.
+const RUN_WEIGHT: usize = 512;
+/// A read of the log stores its runs each time that it has so many.
+const READ_RUNS: usize = 1 << 14;
 /// What the fields of a stored record take, in bytes.
 const RECORD_BYTES: usize = 24;
-/// If a larger log has no spans, as that of an earlier release, only a search reads it.
+/// If a larger log has no index, as that of an earlier release, only a search reads it.
 const MAX_UNASKED_BYTES: u64 = 16 << 20;
 
 /// The index of one partition.
@@ -38,33 +39,24 @@ pub(in crate::shard) struct CreateTimes {
     pub(super) turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The spans that are not in the file.
+/// The runs that are not in the file.
 #[derive(Debug, Default)]
 struct Notes {
     /// In any order.
-    spans: Vec<Noted>,
-    /// Their size, without those that could not be stored.
+    runs: Vec<Run>,
+    /// The size of their records, without those that could not be stored.
     bytes: usize,
-    /// No commit so far is later. Commit times do not follow a clock that goes back.
-    committed_ms: i64,
+    /// The time of the last commit that made a write due. `None` until this process has noted one.
+    due_ms: Option<i64>,
     /// True while a task waits to store them.
     is_queued: bool,
-    /// False until the first commit of this process is noted.
-    has_begun: bool,
 }
 
-#[derive(Debug, Clone)]
-struct Noted {
-    span: Span,
-    bytes: usize,
-}
-
-/// What the index needs to know of the records of a commit.
-#[derive(Debug, Clone, Copy, Default)]
+/// The times of the records of a commit.
+#[derive(Debug, Default)]
 pub(in crate::shard) struct Times {
-    created_ms: Option<i64>,
-    /// True if a record has no create time.
-    has_commit_time: bool,
+    /// Each create time, with the number of records in a row that have it. `None` stands for the commit time.
+    runs: SmallVec<(Option<i64>, u64), 2>,
     bytes: usize,
 }
 
@@ -77,8 +69,10 @@ impl Times {
 
     #[inline]
     pub(in crate::shard) fn add(&mut self, record: RecordParts<'_>) {
-        self.created_ms = self.created_ms.max(record.created_at_ms);
-        self.has_commit_time |= record.created_at_ms.is_none();
+        match self.runs.last_mut() {
+            Some((created_ms, count)) if *created_ms == record.created_at_ms => *count += 1,
+            _ => self.runs.push((record.created_at_ms, 1)),
+        }
         self.bytes += stored_size(record);
     }
 }
@@ -89,21 +83,13 @@ pub(in crate::shard) fn stored_size(record: RecordParts<'_>) -> usize {
     record.size() + RECORD_BYTES
 }
 
-pub(super) fn time_of(record: &Record) -> i64 {
-    record.created_at_ms.unwrap_or(record.committed_at_ms)
-}
-
-/// Adds a span, or joins it to the last one.
-fn push(spans: &mut Vec<Noted>, new: Noted) {
-    match spans.last_mut() {
-        Some(last)
-            if last.span.offsets.end == new.span.offsets.start && last.bytes + new.bytes <= SPAN_BYTES =>
-        {
-            last.span.offsets.end = new.span.offsets.end;
-            last.span.latest_ms = last.span.latest_ms.max(new.span.latest_ms);
-            last.bytes += new.bytes;
+/// Adds a run, or joins it to the last one.
+fn push(runs: &mut Vec<Run>, new: Run) {
+    match runs.last_mut() {
+        Some(last) if last.offsets.end == new.offsets.start && last.unix_ms == new.unix_ms => {
+            last.offsets.end = new.offsets.end;
         }
-        _ => spans.push(new),
+        _ => runs.push(new),
     }
 }
 
@@ -113,17 +99,21 @@ impl Catalog {
         self.common.notes_times.load(Ordering::Relaxed)
     }
 
-    /// Notes a commit to `log`. Call it in a context of tokio.
+    /// Notes the `part` of a commit that went to `log`. Call it in a context of tokio.
     pub(in crate::shard) fn note_times(
         &self,
         hosted: &Hosted,
         log: &Log,
-        offsets: Range<Offset>,
+        stored: &Stored,
+        part: usize,
         times: Times,
     ) {
         let Some(state) = hosted.partition(log.identity().partition) else { return };
+        let Some((offsets, committed_ms)) = stored.offsets.get(part).zip(stored.times_ms.get(part)) else {
+            return;
+        };
         let index = state.create_times.get_or_init(Arc::default);
-        if index.note(offsets, times, self.runtime.clock().unix_ms()) {
+        if index.note(offsets.start, *committed_ms, times) {
             tokio::spawn(Arc::clone(index).store(self.runtime.clone(), log.clone()));
         }
     }
@@ -131,15 +121,22 @@ impl Catalog {
 
 impl CreateTimes {
     /// Returns true if the caller must start [`store`](Self::store).
-    fn note(&self, offsets: Range<Offset>, times: Times, now_ms: i64) -> bool {
-        let mut notes = self.notes.lock();
-        notes.committed_ms = notes.committed_ms.max(now_ms);
-        let latest_ms = times.created_ms.max(times.has_commit_time.then_some(notes.committed_ms));
-        // The last process may have left records without a span, and many short runs would add them up.
-        let is_resumed = !std::mem::replace(&mut notes.has_begun, true) && offsets.start > Offset::ZERO;
-        let span = Span { offsets, latest_ms: latest_ms.unwrap_or(i64::MIN) };
-        push(&mut notes.spans, Noted { span, bytes: times.bytes });
-        notes.bytes += times.bytes;
+    fn note(&self, first: Offset, committed_ms: i64, times: Times) -> bool {
+        let notes = &mut *self.notes.lock();
+        let (mut end, runs_before) = (first, notes.runs.len());
+        for (created_ms, count) in times.runs {
+            let start = end;
+            end = start.saturating_add(count);
+            push(&mut notes.runs, Run { offsets: start..end, unix_ms: created_ms.unwrap_or(committed_ms) });
+        }
+        notes.bytes += times.bytes + (notes.runs.len() - runs_before) * RUN_WEIGHT;
+        // The last process may have left records without an entry, and many short ones would add them up.
+        let is_resumed = notes.due_ms.is_none() && first > Offset::ZERO;
+        let due_ms = notes.due_ms.get_or_insert(i64::MIN);
+        // Commits with one time can share a large frame. If the file lacked one of them, a search would read all.
+        if notes.bytes >= WRITE_BYTES || committed_ms == *due_ms {
+            (notes.bytes, *due_ms) = (WRITE_BYTES, committed_ms);
+        }
         (is_resumed || notes.bytes >= WRITE_BYTES) && !std::mem::replace(&mut notes.is_queued, true)
     }
 
@@ -147,69 +144,50 @@ impl CreateTimes {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         let work = move || {
             let _turn = turn;
-            {
-                let mut notes = self.notes.lock();
-                notes.is_queued = false;
-                notes.bytes = 0;
-            }
+            self.notes.lock().is_queued = false;
             let stored =
-                SpanFile::open(&**runtime.disk(), &log).and_then(|mut file| self.update(&mut file, false));
+                TimesFile::open(&**runtime.disk(), &log).and_then(|mut file| self.update(&mut file, None));
             if let Err(error) = stored {
+                self.notes.lock().bytes = 0;
                 report(&log, &error);
             }
         };
         _ = blocking(work).await;
     }
 
-    /// Prepares the first commit of this process: new records must not get the spans of lost ones. Blocks.
+    /// Prepares the first commit of this process: new records must not get the times of lost ones. Blocks.
     pub(in crate::shard) fn before_commits(runtime: &Runtime, log: &Log) -> Result<(), Error> {
-        SpanFile::open(&**runtime.disk(), log).map(drop)
+        TimesFile::open(&**runtime.disk(), log).map(drop)
     }
 
-    /// Learns the commit time of the newest record, which can be ahead of the clock. Blocks.
-    pub(in crate::shard) fn learn_commit_time(&self, log: &Log) {
-        let newest = log.high_watermark().get().checked_sub(1).and_then(Offset::new);
-        if let Some(record) = newest.and_then(|newest| log.unscreened().read(newest).ok()) {
-            let mut notes = self.notes.lock();
-            notes.committed_ms = notes.committed_ms.max(record.committed_at_ms);
-        }
-    }
-
-    /// Extends the file by the noted spans, if they are worth a write. Returns the spans that it still lacks. For a
-    /// search, they leave out no readable record. The caller has the turn. Blocks.
-    pub(super) fn update(&self, file: &mut SpanFile<'_>, is_search: bool) -> Result<Vec<Span>, Error> {
+    /// Extends the file by the noted runs, if they are worth a write. Returns the runs that it still lacks. For a search,
+    /// they leave out no readable record below `needed`. The caller has the turn. Blocks.
+    pub(super) fn update(&self, file: &mut TimesFile<'_>, needed: Option<Offset>) -> Result<Vec<Run>, Error> {
         let log = file.log;
-        let mut noted = {
-            let mut notes = self.notes.lock();
-            notes.bytes = 0;
-            std::mem::take(&mut notes.spans)
+        let (mut noted, bytes) = {
+            let notes = &mut *self.notes.lock();
+            (std::mem::take(&mut notes.runs), std::mem::take(&mut notes.bytes))
         };
-        noted.sort_by_key(|one| one.span.offsets.start);
-        let is_left_unread = !is_search && file.end().is_none() && log.stats().bytes > MAX_UNASKED_BYTES;
-        let start =
-            if is_left_unread { noted.first().map(|first| first.span.offsets.start) } else { file.end() };
-        let mut joined =
-            Joined { log, spans: Vec::new(), end: log.oldest_offset().max(start.unwrap_or_default()) };
-        let mut outcome = noted.iter().try_for_each(|one| joined.add(one));
-        if is_search {
-            outcome = outcome.and_then(|()| joined.read_to(log.high_watermark()));
+        noted.sort_by_key(|run| run.offsets.start);
+        let is_left_unread =
+            needed.is_none() && file.end().is_none() && log.stats().bytes > MAX_UNASKED_BYTES;
+        let start = if is_left_unread { noted.first().map(|first| first.offsets.start) } else { file.end() };
+        let end = log.oldest_offset().max(start.unwrap_or_default());
+        let mut joined = Joined { file, runs: Vec::new(), end, bytes, has_failed: false };
+        let outcome = noted.iter().try_for_each(|run| joined.add(run));
+        let outcome = outcome.and_then(|()| joined.read_to(needed.unwrap_or_default()));
+        let is_due = joined.bytes >= WRITE_BYTES;
+        if is_due {
+            joined.store();
         }
 
-        let Joined { mut spans, end, .. } = joined;
-        let bytes = spans.iter().map(|one| one.bytes).sum();
-        if bytes >= WRITE_BYTES
-            && let Err(error) = file.append(spans.iter().map(|one| one.span.clone()))
-        {
-            report(log, &error);
-        }
-        spans.retain(|one| Some(one.span.offsets.end) > file.end());
-        let lacking = spans.iter().map(|one| one.span.clone()).collect();
+        let Joined { runs, end, bytes, .. } = joined;
         let mut notes = self.notes.lock();
-        notes.bytes += if bytes < WRITE_BYTES { bytes } else { 0 };
+        notes.bytes += if is_due { 0 } else { bytes };
         // A failed read has not reached them.
-        spans.extend(noted.into_iter().filter(|one| one.span.offsets.end > end));
-        notes.spans.splice(..0, spans);
-        outcome.map(|()| lacking)
+        let unreached = noted.into_iter().filter(|run| run.offsets.end > end);
+        notes.runs.splice(..0, runs.iter().cloned().chain(unreached));
+        outcome.map(|()| runs)
     }
 }
 
@@ -219,43 +197,62 @@ fn report(log: &Log, error: &Error) {
     }
 }
 
-/// Spans without gaps. Offsets that cannot be read belong to the span of the next record.
-struct Joined<'a> {
-    log: &'a Log,
-    spans: Vec<Noted>,
+/// Runs that follow the file without a gap. Offsets that cannot be read belong to the run of the next record.
+struct Joined<'a, 'log> {
+    file: &'a mut TimesFile<'log>,
+    runs: Vec<Run>,
     end: Offset,
+    /// The size of all records, also of those whose runs are stored by now.
+    bytes: usize,
+    has_failed: bool,
 }
 
-impl Joined<'_> {
-    fn add(&mut self, noted: &Noted) -> Result<(), Error> {
-        self.read_to(noted.span.offsets.start)?;
-        self.extend_to(noted.span.offsets.end, noted.span.latest_ms, noted.bytes);
+impl Joined<'_, '_> {
+    fn add(&mut self, noted: &Run) -> Result<(), Error> {
+        self.read_to(noted.offsets.start)?;
+        self.extend_to(noted.offsets.end, noted.unix_ms);
         Ok(())
     }
 
     fn read_to(&mut self, end: Offset) -> Result<(), Error> {
-        let mut records = self.log.unscreened().records(self.end);
+        if end <= self.end {
+            return Ok(());
+        }
+        let mut records = self.file.log.unscreened().records(self.end);
         while records.offset() < end {
             match records.next() {
                 Some(Ok(record)) => {
-                    self.extend_to(
-                        record.offset.saturating_add(1),
-                        time_of(&record),
-                        stored_size(record.parts()),
-                    );
+                    let unix_ms = record.created_at_ms.unwrap_or(record.committed_at_ms);
+                    self.extend_to(record.offset.saturating_add(1), unix_ms);
+                    self.bytes += stored_size(record.parts());
                 }
                 Some(Err(error)) if is_gone(&error) => {}
                 Some(Err(error)) => return Err(error),
                 None => break,
             }
+            if self.runs.len() >= READ_RUNS {
+                self.store();
+            }
         }
         Ok(())
     }
 
-    fn extend_to(&mut self, end: Offset, latest_ms: i64, bytes: usize) {
+    fn extend_to(&mut self, end: Offset, unix_ms: i64) {
         if end > self.end {
-            push(&mut self.spans, Noted { span: Span { offsets: self.end..end, latest_ms }, bytes });
+            push(&mut self.runs, Run { offsets: self.end..end, unix_ms });
             self.end = end;
         }
+    }
+
+    /// Moves the runs to the file. After a failure they stay here.
+    fn store(&mut self) {
+        if self.has_failed || self.runs.is_empty() {
+            return;
+        }
+        if let Err(error) = self.file.append(&self.runs) {
+            self.has_failed = true;
+            report(self.file.log, &error);
+        }
+        self.runs.retain(|run| Some(run.offsets.end) > self.file.end());
     }
 }

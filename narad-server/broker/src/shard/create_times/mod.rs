@@ -1,14 +1,16 @@
 //! Searches a partition by the create times of its records, which are in no order.
 //!
-//! An index has the latest time of each span of records, so a search reads only the span of its answer. The log stays
+//! An index has the time of each record, so a search needs no frame of the log, however large that is. The log stays
 //! the only source of truth: what the index lacks is read from there.
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `index.rs` | makes spans of the commits, so that their records need not be read again |
-//! | `file.rs` | stores the spans beside the segments |
+//! | `index.rs` | notes the times of each commit, so that its records need not be read again |
+//! | `entry.rs` | packs them into entries |
+//! | `file.rs` | stores the entries beside the segments |
 //! | `search.rs` | finds a record through them |
 
+mod entry;
 mod file;
 mod index;
 mod search;

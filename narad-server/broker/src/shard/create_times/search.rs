@@ -1,4 +1,4 @@
-//! Finds a record by its create time: first its block, then its span, then the record itself.
+//! Finds a record by its create time: first its blocks in the index, then its run, then the first record that is left of that.
 
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -6,8 +6,9 @@ use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, runtime
 use narad_queue::partitions::with_open_log;
 
 use super::{
-    file::{Span, SpanFile},
-    index::{CreateTimes, time_of},
+    entry::{BLOCKS, Run},
+    file::TimesFile,
+    index::CreateTimes,
 };
 use crate::{
     BrokerError,
@@ -19,8 +20,8 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Created {
-    /// The first record that was created at or after this time, in Unix milliseconds. If a damaged record lies directly
-    /// before it, or at the end, that one: it may be new enough too.
+    /// The first record that was created at or after this time, in Unix milliseconds. It can be a damaged one, if that may
+    /// be new enough, or the marker of a transaction.
     Since(i64),
     /// The first record with the latest time.
     Last,
@@ -36,14 +37,15 @@ pub struct CreatedAt {
     pub unix_ms: i64,
 }
 
-/// The record with the highest rank is the answer. No record has a higher rank than its span.
+/// The record with the highest rank is the answer. No record has a higher rank than its run and its blocks.
 type Rank = (i64, Reverse<Offset>);
 
 /// What may hold the answer.
 enum Lead {
-    Block(usize, Range<Offset>),
-    Span(Span),
-    Record(CreatedAt),
+    /// The entries of a block, and its level. Above the last level is the whole file.
+    Block(Range<usize>, usize),
+    /// The time of a run.
+    Run(i64),
 }
 
 /// Why a search has no answer.
@@ -69,88 +71,106 @@ impl Created {
     }
 }
 
-/// Searches the spans of `file`, and `more` behind them. Always follows the lead with the highest rank.
-fn search(file: &SpanFile<'_>, more: Vec<Span>, wanted: Created) -> Result<Option<CreatedAt>, Stop> {
-    let oldest = file.log.oldest_offset();
-    let rank = |span: &Span| {
-        let is_kept = span.offsets.end > oldest.max(span.offsets.start);
-        wanted.rank(span.offsets.start, span.latest_ms).filter(|_| is_kept)
-    };
-    let lead = |span: Span| Some((rank(&span)?, Lead::Span(span)));
-    let blocks = file.blocks()?.ok_or(Stop::Unusable)?;
-    let blocks = blocks
-        .iter()
-        .enumerate()
-        .filter_map(|(index, block)| Some((rank(block)?, Lead::Block(index, block.offsets.clone()))));
-    let mut leads: BTreeMap<_, _> = blocks.chain(more.into_iter().filter_map(lead)).collect();
-    // Compaction can have emptied thousands of spans in a row.
-    let mut gap = Offset::ZERO..Offset::ZERO;
-    while let Some((_, best)) = leads.pop_last() {
-        match best {
-            Lead::Block(_, offsets) | Lead::Span(Span { offsets, .. })
-                if gap.start <= offsets.start && offsets.end <= gap.end => {}
-            Lead::Block(index, _) => {
-                leads.extend(file.spans_of(index)?.ok_or(Stop::Unusable)?.into_iter().filter_map(lead));
-            }
-            Lead::Span(span) => {
-                let found = best_of(file.log, &span, wanted, &mut gap)?;
-                leads.extend(
-                    found.and_then(|at| Some((wanted.rank(at.offset, at.unix_ms)?, Lead::Record(at)))),
-                );
-            }
-            Lead::Record(found) => return Ok(Some(found)),
-        }
-    }
-    Ok(None)
+/// Always follows the lead with the highest rank.
+struct Search<'a> {
+    file: &'a TimesFile<'a>,
+    wanted: Created,
+    /// Each with its offsets.
+    leads: BTreeMap<Rank, (Range<Offset>, Lead)>,
+    /// The offsets that the reader may get, unless they are hidden.
+    readable: Range<Offset>,
+    hidden: Arc<Vec<Range<Offset>>>,
+    rewritten_end: Offset,
+    /// The last offsets that were found to be removed. Compaction can have emptied thousands of runs in a row.
+    gap: Range<Offset>,
 }
 
-/// Reads a span, and returns its record with the highest rank. Sets `gap` if it learns that no record lies there.
-fn best_of(
-    log: &Log,
-    span: &Span,
-    wanted: Created,
-    gap: &mut Range<Offset>,
-) -> Result<Option<CreatedAt>, Error> {
-    // This caches the first frame. The iterator would read 64 KiB more to learn its length, and reports any error again.
-    _ = log.read(span.offsets.start);
-    let mut records = log.records(span.offsets.start);
-    let mut latest: Option<CreatedAt> = None;
-    // The offset before the next record, if that is damaged. A read from there reports the loss.
-    let mut damaged = None;
-    while records.offset() < span.offsets.end {
-        let record = match records.next() {
-            Some(Ok(record)) if record.offset < span.offsets.end => record,
-            Some(Err(error)) if error.is_unreadable_record() => {
-                damaged = records.offset().min(span.offsets.end).get().checked_sub(1).and_then(Offset::new);
-                continue;
-            }
-            Some(Err(error)) if is_gone(&error) => continue,
-            Some(Err(error)) => return Err(error),
-            Some(Ok(behind)) => {
-                *gap = span.offsets.end..behind.offset;
-                break;
-            }
-            None => break,
-        };
-        let unix_ms = time_of(&record);
-        if matches!(wanted, Created::Since(since_ms) if unix_ms >= since_ms) {
-            return Ok(Some(CreatedAt { offset: damaged.unwrap_or(record.offset), unix_ms }));
+impl<'a> Search<'a> {
+    /// Searches `file`, and `more` behind it.
+    fn run(file: &'a TimesFile<'a>, more: Vec<Run>, wanted: Created) -> Result<Option<CreatedAt>, Stop> {
+        let log = file.log;
+        // Nothing below the stable offset is hidden later.
+        let readable = log.oldest_offset()..log.stable_offset();
+        let (hidden, rewritten_end) = (log.hidden(), log.rewritten_end());
+        let (leads, gap) = Default::default();
+        let mut search = Self { file, wanted, leads, readable, hidden, rewritten_end, gap };
+        if file.count > 0 && file.entry(0)?.is_none_or(|first| first.offsets.start > search.readable.start) {
+            return Err(Stop::Unusable);
         }
-        damaged = None;
-        if latest.is_none_or(|latest| unix_ms > latest.unix_ms) {
-            latest = Some(CreatedAt { offset: record.offset, unix_ms });
+        search.open(0..file.count, BLOCKS.len(), Offset::ZERO)?;
+        more.into_iter().for_each(|run| search.add(run.offsets, run.unix_ms, Lead::Run(run.unix_ms)));
+        while let Some((_, (offsets, lead))) = search.leads.pop_last() {
+            match lead {
+                Lead::Block(..) if search.first_in(offsets.clone()).is_none() => {}
+                Lead::Block(entries, level) => search.open(entries, level, offsets.start)?,
+                Lead::Run(unix_ms) => {
+                    if let Some(offset) = search.first_record(offsets)? {
+                        return Ok(Some(CreatedAt { offset, unix_ms }));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn add(&mut self, offsets: Range<Offset>, latest_ms: i64, lead: Lead) {
+        if let Some(rank) = self.wanted.rank(offsets.start, latest_ms) {
+            self.leads.insert(rank, (offsets, lead));
         }
     }
-    Ok(match wanted {
-        Created::Since(unix_ms) => damaged.map(|offset| CreatedAt { offset, unix_ms }),
-        Created::Last => latest,
-    })
+
+    /// Adds the parts of a block as leads: the blocks of the level below, or the runs of an entry.
+    fn open(&mut self, entries: Range<usize>, level: usize, mut start: Offset) -> Result<(), Stop> {
+        let Some((below, &size)) = BLOCKS.iter().enumerate().take(level).next_back() else {
+            let entry = self.file.entry(entries.start)?.ok_or(Stop::Unusable)?;
+            entry.runs().for_each(|run| self.add(run.offsets, run.unix_ms, Lead::Run(run.unix_ms)));
+            return Ok(());
+        };
+        for first in entries.clone().step_by(size) {
+            let part = first..entries.end.min(first + size);
+            let last = self.file.entry(part.end - 1)?.ok_or(Stop::Unusable)?;
+            let latest_ms = last.latest_ms.get(below).copied().unwrap_or(i64::MAX);
+            self.add(start..last.offsets.end, latest_ms, Lead::Block(part, below));
+            start = last.offsets.end;
+        }
+        Ok(())
+    }
+
+    /// Returns the first of `offsets` that may have a record for the reader, from what is known without a read.
+    fn first_in(&self, offsets: Range<Offset>) -> Option<Offset> {
+        let mut next = offsets.start.max(self.readable.start);
+        loop {
+            let hidden = self.hidden.get(self.hidden.partition_point(|range| range.end <= next));
+            match hidden.into_iter().chain([&self.gap]).find(|range| range.contains(&next)) {
+                Some(passed) => next = passed.end,
+                None => return (next < offsets.end.min(self.readable.end)).then_some(next),
+            }
+        }
+    }
+
+    /// Returns the first of `offsets` that has a record. Reads the log only where compaction may have removed it.
+    fn first_record(&mut self, offsets: Range<Offset>) -> Result<Option<Offset>, Error> {
+        let mut from = offsets.start;
+        while let Some(offset) = self.first_in(from..offsets.end) {
+            if offset >= self.rewritten_end {
+                return Ok(Some(offset));
+            }
+            match self.file.log.read(offset) {
+                Err(Error::Removed { next, .. } | Error::Expired { oldest: next, .. }) => {
+                    (self.gap, from) = (offset..next, next);
+                }
+                Err(error) if !is_gone(&error) => return Err(error),
+                _ => return Ok(Some(offset)),
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// All calls block, and their caller has the turn.
 impl CreateTimes {
     fn find(&self, runtime: &Runtime, log: &Log, wanted: Created) -> Result<Option<CreatedAt>, Error> {
-        let mut file = SpanFile::open(&**runtime.disk(), log)?;
+        let mut file = TimesFile::open(&**runtime.disk(), log)?;
         let mut found = self.find_in(&mut file, wanted);
         if matches!(found, Err(Stop::Unusable)) {
             tracing::info!(log = %log.identity(), "the index of create times is incomplete; it is built from the log");
@@ -163,17 +183,20 @@ impl CreateTimes {
         })
     }
 
-    fn find_in(&self, file: &mut SpanFile<'_>, wanted: Created) -> Result<Option<CreatedAt>, Stop> {
+    fn find_in(&self, file: &mut TimesFile<'_>, wanted: Created) -> Result<Option<CreatedAt>, Stop> {
         if wanted != Created::Last
-            && let Some(found) = search(file, Vec::new(), wanted)?
+            && let Some(found) = Search::run(file, Vec::new(), wanted)?
         {
             return Ok(Some(found));
         }
-        let mut more = self.update(file, true)?;
-        // The log can end with damaged records, whose times nobody knows.
-        let end = more.last().map(|last| last.offsets.end).or(file.end()).unwrap_or_default();
-        more.push(Span { offsets: end..file.log.high_watermark(), latest_ms: i64::MAX });
-        search(file, more, wanted)
+        let high_watermark = file.log.high_watermark();
+        let mut more = self.update(file, Some(high_watermark))?;
+        if let Created::Since(unix_ms) = wanted {
+            // The log can end with damaged records, whose times nobody knows.
+            let end = more.last().map(|last| last.offsets.end).or(file.end()).unwrap_or_default();
+            more.push(Run { offsets: end..high_watermark, unix_ms });
+        }
+        Search::run(file, more, wanted)
     }
 }
 

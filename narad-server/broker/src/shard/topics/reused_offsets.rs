@@ -86,11 +86,9 @@ impl Catalog {
             }
             let (store, queues) = (self.store.clone(), Arc::clone(&self.readers.queues));
             let topic = Arc::clone(spec);
-            let times = self.notes_times().then(|| Arc::clone(state.create_times.get_or_init(Arc::default)));
             let runtime = self.runtime.clone();
             let opened = log.clone();
             let work = move || {
-                times.iter().for_each(|times| times.learn_commit_time(&opened));
                 let children = children.iter().map(|link| link.cut(&store, &topic, partition, end));
                 let readers = children.fold(queues.cut(&topic, partition, end, &groups), Result::and);
                 readers.and(CreateTimes::before_commits(&runtime, &opened))

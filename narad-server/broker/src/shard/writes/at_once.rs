@@ -52,8 +52,8 @@ impl Shard {
         Box::pin(async move {
             let outcome = started.await;
             note_outcome(&span, &outcome);
-            let offsets = match outcome {
-                Ok(offsets) => offsets.into_iter().next().ok_or(BrokerError::Stopped)?,
+            let stored = match outcome {
+                Ok(stored) => stored,
                 Err(error) => {
                     return Err(Box::pin(self.failed_at_once(&hosted, partition, &log, error)).await);
                 }
@@ -63,8 +63,9 @@ impl Shard {
             }
             waiting::add(&self, &hosted, delays);
             if let Some(times) = times {
-                self.catalog.note_times(&hosted, &log, offsets.clone(), times);
+                self.catalog.note_times(&hosted, &log, &stored, 0, times);
             }
+            let offsets = stored.offsets.into_iter().next().ok_or(BrokerError::Stopped)?;
             Ok(Appended { offsets, oldest: Some(log.oldest_offset()), is_repeat: false })
         })
     }

@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc, time::Instant};
 use narad_core::{
     Error,
     format::Offset,
-    internal::{Commit, Offsets, trace::Scope},
+    internal::{Commit, Offsets, Stored, trace::Scope},
     log::Log,
 };
 use narad_queue::spans::{self, Operation};
@@ -185,10 +185,10 @@ impl<'a> Write<'a> {
             };
             note_outcome(&span, &outcome);
             match outcome {
-                Ok(offsets) => {
+                Ok(stored) => {
                     self.note_stored();
-                    self.note_times(&logs, &offsets);
-                    return Ok(offsets);
+                    self.note_times(&logs, &stored);
+                    return Ok(stored.offsets);
                 }
                 Err(error) => Box::pin(self.after_failure(error, &logs, notes.as_ref())).await?,
             }
@@ -223,7 +223,7 @@ impl<'a> Write<'a> {
         &self,
         commit: Commit,
         encrypts_much: bool,
-    ) -> Result<Result<Offsets, Error>, BrokerError> {
+    ) -> Result<Result<Stored, Error>, BrokerError> {
         let started = if encrypts_much { blocking(move || commit.start()).await? } else { commit.start() };
         let bucket = &self.shard.bucket;
         let Some(patience) = bucket.patience().filter(|_| !self.is_local) else { return Ok(started.await) };
@@ -233,7 +233,7 @@ impl<'a> Write<'a> {
         within(may_give_up.then_some(patience), bucket.hurry(patience / 2, pin!(started))).await
     }
 
-    fn note_times(&self, logs: &[Log], offsets: &Offsets) {
+    fn note_times(&self, logs: &[Log], stored: &Stored) {
         let catalog = &self.shard.catalog;
         if !catalog.notes_times() {
             return;
@@ -242,8 +242,8 @@ impl<'a> Write<'a> {
         for (one, &part) in self.staged.iter().zip(&self.layout.part_of) {
             times.get_mut(part as usize).into_iter().for_each(|times| times.add(one.parts()));
         }
-        for ((log, offsets), times) in logs.iter().zip(offsets.iter()).zip(times) {
-            catalog.note_times(self.hosted, log, offsets.clone(), times);
+        for (part, (log, times)) in logs.iter().zip(times).enumerate() {
+            catalog.note_times(self.hosted, log, stored, part, times);
         }
     }
 
@@ -264,7 +264,7 @@ impl<'a> Write<'a> {
 }
 
 /// Runs the commit of the only write, if possible in this thread.
-async fn commit_lone(lender: &Arc<ThreadLender>, commit: Commit) -> Result<Offsets, Error> {
+async fn commit_lone(lender: &Arc<ThreadLender>, commit: Commit) -> Result<Stored, Error> {
     let began = Instant::now();
     let outcome = match lender.lend() {
         Some(loan) => {
@@ -286,8 +286,8 @@ pub(super) fn commit_span(hosted: &Hosted, staged: &[Staged]) -> Span {
 }
 
 /// Adds the offset of a commit's first message to its span, or its error.
-pub(super) fn note_outcome(span: &Span, outcome: &Result<Offsets, Error>) {
-    match outcome.as_deref() {
+pub(super) fn note_outcome(span: &Span, outcome: &Result<Stored, Error>) {
+    match outcome.as_ref().map(|stored| &stored.offsets[..]) {
         Ok([first, ..]) => spans::offset(span, first.start),
         Ok([]) => {}
         Err(error) => spans::commit_failed(span, error),

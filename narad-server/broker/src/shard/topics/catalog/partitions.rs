@@ -1,11 +1,12 @@
 //! How the writes and the fan-out find their partitions in the catalog.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use narad_core::{
-    format::{Offset, Record},
+    format::Record,
     identity::{Incarnation, PartitionId},
+    internal::Stored,
     log::Log,
     store::TopicSpec,
 };
@@ -81,11 +82,11 @@ impl Partitions for Catalog {
         }
     }
 
-    fn note_copies(&self, topic: &TopicSpec, log: &Log, offsets: Range<Offset>, records: &[&Record]) {
+    fn note_copies(&self, topic: &TopicSpec, log: &Log, stored: &Stored, records: &[&Record]) {
         if self.notes_times()
             && let Some(child) = self.cached(&topic.name, topic.incarnation)
         {
-            self.note_times(&child, log, offsets, Times::of(records.iter().map(|record| record.parts())));
+            self.note_times(&child, log, stored, 0, Times::of(records.iter().map(|record| record.parts())));
         }
     }
 
