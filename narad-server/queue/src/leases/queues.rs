@@ -223,7 +223,7 @@ impl Queues {
 
     /// Serves a deleted topic again. Call it when the topic was restored with its id, and its files are in place.
     pub fn restore(&self, id: Incarnation) {
-        // A sweep or an open that ran during the delete may have read the old files again.
+        // The metrics, a sweep or an open may have read the old files again during the delete.
         self.shared.restores.fetch_add(1, Ordering::SeqCst);
         self.forget(id);
         self.shared.topics.write().forgotten.retain(|gone| gone.topic != id);
