@@ -100,7 +100,10 @@ impl Shard {
     ) -> Result<Offset, BrokerError> {
         let spec = hosted.spec()?;
         let trim = |log: Log| async move {
-            self.catalog.pass_hidden(hosted, partition, log.oldest_offset()..before).await;
+            // A trim beyond the end is refused.
+            if before <= log.high_watermark() {
+                self.catalog.pass_hidden(hosted, partition, log.oldest_offset()..before).await;
+            }
             self.sum_up_before_trim(&log, before).await?;
             let oldest = log.trim_async(before).await.map(|_| log.oldest_offset())?;
             // An expired group keeps its position, so that it learns what it has lost.

@@ -264,7 +264,7 @@ impl Reader<'_> {
         if batch.next <= run.start {
             return Err(Error::NotYet { offset: run.start, high_watermark: batch.next });
         }
-        let gaps = super::removed::gaps(run.start..batch.next, &batch.records);
+        let gaps = super::removed::gaps(run.start, &batch);
         for range in batch.unreadable {
             self.pass_over(partition, range);
         }

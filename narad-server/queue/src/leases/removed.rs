@@ -2,10 +2,7 @@
 
 use std::{ops::Range, time::Duration};
 
-use narad_core::{
-    format::{Offset, Record},
-    identity::PartitionId,
-};
+use narad_core::{format::Offset, identity::PartitionId, log::Salvaged};
 
 use super::{QueueError, QueueTopic, Queues, Receipt, topic::State};
 
@@ -13,14 +10,14 @@ use super::{QueueError, QueueTopic, Queues, Receipt, topic::State};
 const READ_RECORDS: usize = 4096;
 const READ_BYTES: usize = 1 << 20;
 
-/// Returns the runs of offsets that a `read` has passed without a record.
-pub(super) fn gaps(read: Range<Offset>, records: &[Record]) -> Vec<Range<Offset>> {
-    if read.end.since(read.start) == records.len() as u64 {
+/// Returns the runs of offsets that a read from `from` has passed without a record.
+pub(super) fn gaps(from: Offset, batch: &Salvaged) -> Vec<Range<Offset>> {
+    if batch.next.since(from) == batch.records.len() as u64 {
         return Vec::new();
     }
-    let offsets = || records.iter().map(|record| record.offset);
-    let starts = [read.start].into_iter().chain(offsets().map(|offset| offset.saturating_add(1)));
-    let between = starts.zip(offsets().chain([read.end])).map(|(start, end)| start..end);
+    let offsets = || batch.records.iter().map(|record| record.offset);
+    let starts = [from].into_iter().chain(offsets().map(|offset| offset.saturating_add(1)));
+    let between = starts.zip(offsets().chain([batch.next])).map(|(start, end)| start..end);
     between.filter(|gap| !gap.is_empty()).collect()
 }
 
@@ -39,9 +36,14 @@ impl Queues {
         let first = queue.with(|state| Some(state.queue(partition)?.first_unsettled()));
         let mut from = first.unwrap_or(end).max(log.oldest_offset());
         while from < end.min(log.stable_offset()) {
-            let read = log.read_batch_async(from, READ_RECORDS, READ_BYTES).await?;
-            let gaps = gaps(from..read.next, &read.records);
-            queue.with(|state| state.skip(partition, &gaps, &[], self.shared.now()));
+            let read = log.salvage_async(from, READ_RECORDS, READ_BYTES).await?;
+            log.uncache(from..read.next);
+            let mut gaps = gaps(from, &read);
+            // Damaged messages are lost.
+            gaps.retain(|gap| !read.unreadable.iter().any(|damaged| gap.contains(&damaged.start)));
+            if !gaps.is_empty() {
+                queue.with(|state| state.skip(partition, &gaps, &[], self.shared.now()));
+            }
             from = read.next.max(from.saturating_add(1));
         }
         self.shared.assign(&queue);

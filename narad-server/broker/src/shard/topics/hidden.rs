@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::{join, join_all};
 use narad_core::{format::Offset, identity::PartitionId, internal::Expired};
-use narad_queue::has_default_group;
+use narad_queue::{has_default_group, sync_positions};
 use tokio::runtime::Handle;
 
 use super::catalog::Catalog;
@@ -21,7 +21,7 @@ use crate::{shard::Hosted, tasks::within};
 const WAIT: Duration = Duration::from_secs(10);
 
 impl Catalog {
-    /// Settles the hidden offsets among the `doomed` ones for each group. Those below are deleted, or about to be.
+    /// Settles the hidden offsets among the `doomed` ones for each group. Earlier offsets are deleted, or about to be.
     /// A group that fails or hangs stops no delete.
     pub(in crate::shard) async fn pass_hidden(
         &self,
@@ -45,7 +45,12 @@ impl Catalog {
                 _ = queues.pass_removed(default, partition, doomed.end).await;
             }
         };
-        _ = within(Some(WAIT), join(join_all(named), unnamed)).await;
+        let pass = async {
+            join(join_all(named), unnamed).await;
+            // Otherwise a crash could keep the delete, and undo this.
+            sync_positions(queues, &default.spec).await
+        };
+        _ = within(Some(WAIT), pass).await;
     }
 
     /// Returns the first of the `expired` offsets that must wait for [`pass_hidden`](Self::pass_hidden), and starts that.

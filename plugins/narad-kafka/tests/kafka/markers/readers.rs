@@ -246,6 +246,17 @@ async fn tx_14_hidden_offsets_that_a_trim_deletes_are_no_loss() {
 }
 
 #[tokio::test]
+async fn tx_14_hidden_offsets_are_no_loss_after_a_trim_and_a_crash() {
+    let bed = start().await;
+    stand_before_hidden_offsets(&bed).await;
+    let end = bed.session.bounds_here("t", PARTITION).await.unwrap().end;
+
+    bed.session.trim(&bed.session.topic("t").await.unwrap(), PARTITION, end).await.unwrap();
+
+    assert_lost(&bed.crash().await, 0).await;
+}
+
+#[tokio::test]
 async fn tx_14_a_group_that_begins_at_the_end_gets_all_of_an_open_transaction() {
     let bed = start().await;
     fill(&bed).await;
