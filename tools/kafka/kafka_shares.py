@@ -10,14 +10,14 @@ from kafka_broker import PATIENCE, Broker, require, wait_until
 from kafka_clients import Confluent, Record, librdkafka, messages_of, while_waiting
 
 
-def configure(broker: Broker, group: str, settings: dict[str, str]) -> None:
+def configure(broker: Broker, name: str, settings: dict[str, str], kind: str = "group") -> None:
     entries = [admin.ConfigEntry(key, value, incremental_operation=admin.AlterConfigOpType.SET) for key, value in settings.items()]
     client = admin.AdminClient(librdkafka(broker.target))
-    for changed in client.incremental_alter_configs([admin.ConfigResource("group", group, incremental_configs=entries)]).values():
+    for changed in client.incremental_alter_configs([admin.ConfigResource(kind, name, incremental_configs=entries)]).values():
         changed.result(PATIENCE)
-    for described in client.describe_configs([admin.ConfigResource("group", group)]).values():
+    for described in client.describe_configs([admin.ConfigResource(kind, name)]).values():
         shown = {key: entry.value for key, entry in described.result(PATIENCE).items()}
-        require(settings.items() <= shown.items(), f"the group shows its settings: {shown}")
+        require(settings.items() <= shown.items(), f"the {kind} shows its settings: {shown}")
 
 
 @contextlib.contextmanager

@@ -27,6 +27,7 @@ from kafka_clients import (
     messages_of,
     while_waiting,
 )
+from kafka_shares import configure
 
 
 def made_by(writer: str, count: int = 50) -> list[Record]:
@@ -70,7 +71,10 @@ def exchange(broker: Broker) -> None:
         require_same(client.read(topic, client.name, len(written)), written)
 
     each_client(broker, write)
-    each_client(broker, read)
+    each_client(broker, lambda client: read(client) if client.compressions == Client.compressions else None)
+    # The others lack some codecs, and need the setting that the reference names.
+    configure(broker, topic, {"compression.type": "gzip"}, "topic")
+    each_client(broker, lambda client: read(client) if client.compressions != Client.compressions else None)
     written = made_by("later")
     Confluent(broker.target).write(topic, written)
     each_client(broker, read)

@@ -53,7 +53,6 @@ pub(crate) struct Connection {
     pub(crate) tls_name: Option<String>,
     pub(crate) share: share::Sessions,
     pub(crate) told_damage: crate::fetch::ToldDamage,
-    pub(crate) codecs: crate::fetch::Codecs,
     /// The last transactional id that its coordinator has let a caller use here, by its name in the broker.
     pub(crate) allowed_id: Mutex<Option<(Identity, String)>>,
     has_ended: watch::Sender<bool>,
@@ -134,7 +133,6 @@ impl Connection {
             tls_name,
             share: share::Sessions::default(),
             told_damage: Default::default(),
-            codecs: Default::default(),
             allowed_id: Mutex::default(),
             has_ended: watch::Sender::new(false),
         }

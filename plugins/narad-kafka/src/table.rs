@@ -159,11 +159,7 @@ pub(crate) fn find(key: i16) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key as i16 == key)
 }
 
-async fn api_versions(context: &Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    // Older versions have no name.
-    if !request.client_software_name.is_empty() {
-        context.connection.codecs.learn(&request.client_software_name);
-    }
+async fn api_versions(_: &Context, _: ApiVersionsRequest) -> ApiVersionsResponse {
     // With this feature, clients let each transaction raise the epoch (KIP-890). Older versions leave it out.
     let name = "transaction.version";
     let level = 2;

@@ -5,7 +5,7 @@
 use narad_core::format::{Headers, Record};
 use narad_queue::headers::COMPRESSED;
 
-use crate::shard::{Compressed, Staged};
+use crate::shard::{Compressed, PartitionRun, Staged};
 
 /// The bytes of records between two marks of a batch.
 const SPACING: usize = 8 << 10;
@@ -28,6 +28,19 @@ pub(super) fn mark(staged: &mut [Staged], compression: u8) {
             one.headers = Headers::new(headers).unwrap_or_default();
             bytes = 0;
         }
+    }
+}
+
+/// Leaves a compressed batch that `run` has only begun to the next read, if an earlier one ends in `run`. Its two parts
+/// could each take as many bytes as the whole.
+pub(super) fn leave_last_batch(run: &mut PartitionRun) {
+    let ends_batch = |record: &Record| Compressed::of(record).is_some_and(|mark| mark.ends_batch);
+    let Some(last) = run.records.iter().rposition(ends_batch) else { return };
+    if let Some(rest @ [first, ..]) = run.records.get(last + 1..)
+        && rest.iter().any(|record| Compressed::of(record).is_some())
+    {
+        run.next = first.offset;
+        run.records.truncate(last + 1);
     }
 }
 

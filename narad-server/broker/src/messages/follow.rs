@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     Messages,
+    compressed::leave_last_batch,
     headers::hide_own,
     room::{Room, Taken},
     traced,
@@ -322,6 +323,9 @@ impl Followed<'_> {
     fn finish(self) -> Result<PartitionRun, BrokerError> {
         let (entry, mut run) = self.found?;
         let partition = self.rest.partition;
+        if self.due_at.is_none() && run.next < self.rest.end_of(&run) {
+            leave_last_batch(&mut run);
+        }
         // A redrive is for the one group that has failed on the message. This reader has got the original.
         run.records.retain(|record| record.headers.is_empty() || record.headers.get(GROUP).is_none());
         let Some(first) = run.records.first() else { return Ok(run) };

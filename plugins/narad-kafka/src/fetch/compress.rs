@@ -1,9 +1,6 @@
 //! Decides how each batch of an answer is compressed: as its topic says, or else as its producer had compressed it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -21,26 +18,6 @@ use crate::{
 const AT_ONCE: usize = 3;
 /// The first version whose clients may get zstd.
 const KNOWS_ZSTD: i16 = 10;
-/// How the names of the libraries begin that bring all codecs along. For others, these are separate packages.
-const WITH_ALL_CODECS: [&str; 5] = ["apache-kafka-java", "librdkafka", "confluent-kafka-", "kgo", "sarama"];
-
-/// The codecs that the client of a connection can read. Every client has gzip.
-#[derive(Debug, Default)]
-pub(crate) struct Codecs {
-    has_all: AtomicBool,
-}
-
-impl Codecs {
-    /// Notes the name that the client's library has given itself in ApiVersions.
-    pub(crate) fn learn(&self, library: &str) {
-        self.has_all.store(WITH_ALL_CODECS.iter().any(|name| library.starts_with(name)), Ordering::Relaxed);
-    }
-
-    fn nearest(&self, wanted: Compression, version: i16) -> Compression {
-        let is_known = wanted != Compression::Zstd || version >= KNOWS_ZSTD;
-        if is_known && self.has_all.load(Ordering::Relaxed) { wanted } else { Compression::Gzip }
-    }
-}
 
 /// Compresses the batches of `response`. `marks` has those of each partition, in the order of the response.
 pub(super) async fn compress(context: &Context, response: &mut FetchResponse, marks: Vec<Vec<Compressed>>) {
@@ -77,7 +54,8 @@ async fn compress_partition(
         tokio::task::coop::consume_budget().await;
         let mut compressed = None;
         if let Some(wanted) = wanted(last) {
-            let compression = context.connection.codecs.nearest(wanted, context.version);
+            let is_unknown = wanted == Compression::Zstd && context.version < KNOWS_ZSTD;
+            let compression = if is_unknown { Compression::Gzip } else { wanted };
             let place = (topic.id, partition);
             compressed = context.shared.batches.compress(context, place, &batch, compression).await;
         }

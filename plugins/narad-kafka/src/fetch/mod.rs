@@ -5,5 +5,5 @@ mod damage;
 mod list_offsets;
 mod request;
 
-pub(crate) use self::{compress::Codecs, list_offsets::list_offsets, request::fetch};
+pub(crate) use self::{list_offsets::list_offsets, request::fetch};
 pub(crate) use damage::ToldDamage;

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
+use kafka_protocol::messages::FetchRequest;
 use narad_broker::{Message, NewTopic, Offset, PartitionId, ReadRun, TableChange};
 use narad_core::internal::testkit::seed;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -13,7 +13,7 @@ use crate::{
     batches::{COMPRESSIONS, Compression, compressed},
     memory::{as_client, with_small_budgets},
     produce::{create_compacted, keyed},
-    rig::{Batch, Bed, Client, Fetched, Rec, fetch_request, fetched, skip, text, until},
+    rig::{Batch, Bed, Client, Fetched, Rec, fetch_request, fetched, skip, until},
 };
 
 const GZIP: u16 = 1;
@@ -36,13 +36,6 @@ async fn with_topic() -> Bed {
     let bed = Bed::start().await;
     bed.create_topic("t", 1).await;
     bed
-}
-
-/// Connects as a client of this library.
-async fn client_of(bed: &Bed, library: &str) -> Client {
-    let mut client = bed.client().await;
-    client.call(3, ApiVersionsRequest::default().with_client_software_name(text(library))).await;
-    client
 }
 
 fn request(offset: i64, max_bytes: i32) -> FetchRequest {
@@ -79,7 +72,7 @@ async fn ka_14_records_come_as_their_producer_has_compressed_them_also_after_a_c
         let sent = batch.encode().len();
         bed.client().await.put("t", batch).await.unwrap();
         let bed = bed.crash().await;
-        let mut client = client_of(&bed, "apache-kafka-java").await;
+        let mut client = bed.client().await;
 
         // The smaller limit ends each answer inside the producer's batch.
         for max_bytes in [1 << 20, 50_000] {
@@ -95,7 +88,7 @@ async fn ka_14_records_come_as_their_producer_has_compressed_them_also_after_a_c
 #[tokio::test]
 async fn ka_14_each_batch_keeps_its_codec_unless_that_saves_nothing() {
     let bed = with_topic().await;
-    let mut client = client_of(&bed, "librdkafka").await;
+    let mut client = bed.client().await;
     let mut rng = StdRng::seed_from_u64(seed());
     let noise = Rec { value: Some((0..20_000).map(|_| rng.random::<u8>()).collect()), ..Rec::of("") };
     for (records, compression) in [(orders(200), ZSTD), (vec![noise], ZSTD), (orders(200), LZ4)] {
@@ -108,22 +101,36 @@ async fn ka_14_each_batch_keeps_its_codec_unless_that_saves_nothing() {
 }
 
 #[tokio::test]
-async fn ka_14_a_client_that_may_lack_the_codec_gets_gzip() {
+async fn ka_14_a_fetch_from_before_zstd_gets_gzip_in_its_place() {
     let bed = with_topic().await;
     for compression in [LZ4, ZSTD] {
         bed.client().await.put("t", compressed(Batch::of(&orders(200)), compression)).await.unwrap();
     }
 
-    for (library, version, expected) in [
-        ("", 12, [GZIP, GZIP]),
-        ("kafka-python", 12, [GZIP, GZIP]),
-        ("confluent-kafka-go", 9, [LZ4.1, GZIP]),
-        ("confluent-kafka-go", 10, [LZ4.1, ZSTD.1]),
-    ] {
-        let answer = client_of(&bed, library).await.call(version, request(0, 1 << 20)).await;
+    for (version, expected) in [(9, [LZ4.1, GZIP]), (10, [LZ4.1, ZSTD.1])] {
+        let answer = bed.client().await.call(version, request(0, 1 << 20)).await;
 
-        assert_eq!(fetched(&answer.responses[0].partitions[0].records).compressions, expected, "{library}");
+        assert_eq!(fetched(&answer.responses[0].partitions[0].records).compressions, expected);
     }
+}
+
+#[tokio::test]
+async fn ka_14_large_similar_records_take_no_more_bytes_than_they_came_in() {
+    let bed = with_topic().await;
+    let mut rng = StdRng::seed_from_u64(seed());
+    let noise = Rec { value: Some((0..100_000).map(|_| rng.random::<u8>()).collect()), ..Rec::of("") };
+    let mut client = bed.client().await;
+    let mut sent = 0;
+    for _ in 0..10 {
+        let batch = compressed(Batch::of(&vec![noise.clone(); 7]), ZSTD);
+        sent += batch.encode().len();
+        client.put("t", batch).await.unwrap();
+    }
+
+    let (got, bytes) = read_all(&mut client, 0, 1 << 20).await;
+
+    assert_eq!(got.records.len(), 70);
+    assert!(10 * bytes <= 11 * sent, "{bytes} bytes for {sent}");
 }
 
 #[tokio::test]
@@ -135,7 +142,7 @@ async fn ka_43_the_compression_of_a_topic_holds_for_the_records_of_all_producers
         let settings = serde_json::from_value(serde_json::json!({"partitions": 1})).unwrap();
         let topic = NewTopic { name: "t".to_owned(), settings, table, ..NewTopic::default() };
         bed.session.create_topic(topic).await.unwrap();
-        let mut client = client_of(&bed, "kgo").await;
+        let mut client = bed.client().await;
         client.put("t", compressed(Batch::of(&orders(200)), LZ4)).await.unwrap();
         let message = Message { payload: "v1".repeat(500).into(), ..Message::default() };
         bed.session.producer("t").unwrap().produce(message).await.unwrap();
@@ -152,7 +159,7 @@ async fn ka_14_ten_consumers_share_the_compressed_batches_wherever_they_begin() 
         bed.client().await.put("t", compressed(Batch::of(&orders(500)), ZSTD)).await.unwrap();
     }
     let consume = async |number: i64| {
-        let (got, _) = read_all(&mut client_of(&bed, "").await, 500 * (number / 2), 1 << 20).await;
+        let (got, _) = read_all(&mut bed.client().await, 500 * (number / 2), 1 << 20).await;
         got.records.len() as i64 + 500 * (number / 2)
     };
 
@@ -165,7 +172,7 @@ async fn ka_14_only_the_newest_compressed_batches_are_kept() {
     // They get 128 KiB.
     let bed = with_small_budgets().await;
     bed.create_topic("t", 1).await;
-    let mut client = client_of(&bed, "sarama").await;
+    let mut client = bed.client().await;
     let mut rng = StdRng::seed_from_u64(seed());
     for offset in 0..4 {
         let value = Some((0..100_000).map(|_| rng.random_range(0..16u8)).collect());
@@ -223,14 +230,14 @@ async fn ka_14_an_answer_counts_against_the_budget_while_it_waits_to_be_compress
     until(async || (400_000..600_000).contains(&all.saturating_sub(caller.response_room()))).await;
     drop(closed);
     let answer = client.receive::<FetchRequest>().await.unwrap();
-    assert_eq!(fetched(&answer.responses[0].partitions[0].records).compressions, [GZIP]);
+    assert_eq!(fetched(&answer.responses[0].partitions[0].records).compressions, [ZSTD.1]);
 }
 
 #[tokio::test]
 async fn ka_14_a_kept_batch_never_brings_back_what_compaction_has_removed() {
     let bed = Bed::start().await;
     create_compacted(&bed, "t").await;
-    let mut client = client_of(&bed, "librdkafka").await;
+    let mut client = bed.client().await;
     let mut records = orders(200);
     records[150].key = records[50].key.clone();
     client.put("t", compressed(Batch::of(&records), ZSTD)).await.unwrap();
