@@ -115,6 +115,12 @@ impl Log {
         Self(Arc::clone(&self.0), self.1.clone(), true)
     }
 
+    /// Returns false for a handle from [`unscreened`](Self::unscreened).
+    #[doc(hidden)]
+    pub fn is_screened(&self) -> bool {
+        !self.2
+    }
+
     /// Makes reads end at `offset`, or with `None` at the high watermark. Wakes the readers if they get further.
     #[doc(hidden)]
     pub fn hold_from(&self, offset: Option<Offset>) {

@@ -111,7 +111,7 @@ impl View {
         self.segments.drain(..count).collect()
     }
 
-    pub(super) fn sealed(&self) -> impl Iterator<Item = &Entry> {
+    pub(super) fn sealed(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.segments.iter().take(self.segments.len().saturating_sub(self.has_active.into()))
     }
 

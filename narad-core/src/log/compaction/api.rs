@@ -108,7 +108,7 @@ impl Log {
     #[doc(hidden)]
     pub fn rewritten_end(&self) -> Offset {
         let view = self.0.view.read();
-        view.sealed().filter_map(|entry| Some(entry.segment.rewritten()?.end)).max().unwrap_or_default()
+        view.sealed().rev().find_map(|entry| Some(entry.segment.rewritten()?.end)).unwrap_or_default()
     }
 
     fn compact_by_own_policy(&self, reach: Reach) -> Option<Result<Compacted>> {

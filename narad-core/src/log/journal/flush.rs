@@ -23,7 +23,7 @@ use crate::{
     sync::atomic::Ordering,
 };
 
-/// A tail is flushed at this size, and no frame is larger, unless one entry is. So a search reads two within 1 MiB.
+/// A tail is flushed at this size, and no frame is larger, unless one entry is. So a read of one record needs little else.
 const FLUSH_BYTES: u64 = 448 << 10;
 /// A frame consists of whole pieces. With so many, it is nearly full.
 const PIECES: usize = 8;

@@ -162,7 +162,7 @@ impl Session {
 
     /// Finds a record by its create time. `None` if the partition has no such record.
     ///
-    /// It reads the frames that hold about 256 KiB around its answer. A search also reads, once, the records that the
+    /// It reads an index, and records only where compaction has run. It also reads, once, the records that the
     /// index lacks: it follows the commits only in a broker that serves Kafka's clients.
     ///
     /// # Errors

@@ -27,8 +27,8 @@ use crate::{
     tasks::blocking,
 };
 
-/// A round takes batches up to this stored size, or one larger batch. They become one frame, and a search by time reads
-/// that and a part of its index within 1 MiB.
+/// A round takes batches up to this stored size, or one larger batch. They become one frame, which is read whole,
+/// and a fetch takes 1 MiB of a partition by default.
 const ROUND_BYTES: usize = 896 << 10;
 /// With a bucket, each round waits for an upload. Smaller ones would slow a partition down several times.
 const BUCKET_ROUND_BYTES: usize = 8 << 20;

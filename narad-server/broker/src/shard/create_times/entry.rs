@@ -38,7 +38,8 @@ impl Entry {
             Self { offsets: start..start, latest_ms: [i64::MIN; _], runs: Vec::with_capacity(ENTRY_BYTES) };
         let mut before_ms = 0;
         while let Some((Run { offsets, unix_ms }, rest)) = runs.split_first() {
-            let (len, step) = (entry.runs.len(), unix_ms.wrapping_sub(before_ms));
+            let len = entry.runs.len();
+            let step = unix_ms.wrapping_sub(before_ms);
             write_varint(offsets.end.since(offsets.start), &mut entry.runs);
             write_varint(((step << 1) ^ (step >> 63)).cast_unsigned(), &mut entry.runs);
             if entry.runs.len() > RUN_BYTES {
@@ -47,7 +48,8 @@ impl Entry {
             }
             entry.offsets.end = offsets.end;
             entry.latest_ms = entry.latest_ms.map(|latest_ms| latest_ms.max(*unix_ms));
-            (before_ms, *runs) = (*unix_ms, rest);
+            before_ms = *unix_ms;
+            *runs = rest;
         }
         Some(entry)
     }
@@ -58,7 +60,8 @@ impl Entry {
             let (count, rest) = read_varint(bytes).filter(|(count, _)| *count > 0)?;
             let (step, rest) = read_varint(rest)?;
             let start = end;
-            (bytes, end) = (rest, start.saturating_add(count));
+            end = start.saturating_add(count);
+            bytes = rest;
             unix_ms = unix_ms.wrapping_add((step >> 1).cast_signed() ^ -(step & 1).cast_signed());
             Some(Run { offsets: start..end, unix_ms })
         })

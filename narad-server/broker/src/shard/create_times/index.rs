@@ -22,6 +22,8 @@ use crate::{
 
 /// The times of so many bytes of records are worth a write. After a start, a search reads the rest from the log.
 const WRITE_BYTES: usize = 256 << 10;
+/// Commits of this size skip the journal. Those with one commit time can then share a frame of many mebibytes.
+const JOINED_BYTES: usize = 64 << 10;
 /// Each run counts as so many bytes too, so that few wait in memory.
 const RUN_WEIGHT: usize = 512;
 /// A read of the log stores its runs each time that it has so many.
@@ -123,7 +125,8 @@ impl CreateTimes {
     /// Returns true if the caller must start [`store`](Self::store).
     fn note(&self, first: Offset, committed_ms: i64, times: Times) -> bool {
         let notes = &mut *self.notes.lock();
-        let (mut end, runs_before) = (first, notes.runs.len());
+        let runs_before = notes.runs.len();
+        let mut end = first;
         for (created_ms, count) in times.runs {
             let start = end;
             end = start.saturating_add(count);
@@ -133,9 +136,10 @@ impl CreateTimes {
         // The last process may have left records without an entry, and many short ones would add them up.
         let is_resumed = notes.due_ms.is_none() && first > Offset::ZERO;
         let due_ms = notes.due_ms.get_or_insert(i64::MIN);
-        // Commits with one time can share a large frame. If the file lacked one of them, a search would read all.
-        if notes.bytes >= WRITE_BYTES || committed_ms == *due_ms {
-            (notes.bytes, *due_ms) = (WRITE_BYTES, committed_ms);
+        // If the file lacked one commit of a large frame, a search would read them all.
+        if notes.bytes >= WRITE_BYTES || (times.bytes >= JOINED_BYTES && committed_ms == *due_ms) {
+            notes.bytes = WRITE_BYTES;
+            *due_ms = committed_ms;
         }
         (is_resumed || notes.bytes >= WRITE_BYTES) && !std::mem::replace(&mut notes.is_queued, true)
     }

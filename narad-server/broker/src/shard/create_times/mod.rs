@@ -1,7 +1,7 @@
 //! Searches a partition by the create times of its records, which are in no order.
 //!
-//! An index has the time of each record, so a search needs no frame of the log, however large that is. The log stays
-//! the only source of truth: what the index lacks is read from there.
+//! An index has the time of each record, so a search reads the log only where compaction may have removed its answer. The
+//! log stays the only source of truth: what the index lacks is read from there.
 //!
 //! | file | job |
 //! | --- | --- |

@@ -16,12 +16,12 @@ use crate::{
     tasks::blocking,
 };
 
-/// What to search for. A record without a create time counts with its commit time.
+/// What to search for. A record without a create time counts with its commit time. The answer can be the marker of a
+/// transaction, or a damaged record that may have such a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Created {
-    /// The first record that was created at or after this time, in Unix milliseconds. It can be a damaged one, if that may
-    /// be new enough, or the marker of a transaction.
+    /// The first record that was created at or after this time, in Unix milliseconds.
     Since(i64),
     /// The first record with the latest time.
     Last,
@@ -91,9 +91,15 @@ impl<'a> Search<'a> {
         let log = file.log;
         // Nothing below the stable offset is hidden later.
         let readable = log.oldest_offset()..log.stable_offset();
-        let (hidden, rewritten_end) = (log.hidden(), log.rewritten_end());
-        let (leads, gap) = Default::default();
-        let mut search = Self { file, wanted, leads, readable, hidden, rewritten_end, gap };
+        let mut search = Self {
+            file,
+            wanted,
+            leads: BTreeMap::new(),
+            readable,
+            hidden: if log.is_screened() { log.hidden() } else { Arc::default() },
+            rewritten_end: log.rewritten_end(),
+            gap: Range::default(),
+        };
         if file.count > 0 && file.entry(0)?.is_none_or(|first| first.offsets.start > search.readable.start) {
             return Err(Stop::Unusable);
         }
@@ -157,7 +163,8 @@ impl<'a> Search<'a> {
             }
             match self.file.log.read(offset) {
                 Err(Error::Removed { next, .. } | Error::Expired { oldest: next, .. }) => {
-                    (self.gap, from) = (offset..next, next);
+                    self.gap = offset..next;
+                    from = next;
                 }
                 Err(error) if !is_gone(&error) => return Err(error),
                 _ => return Ok(Some(offset)),

@@ -12,7 +12,7 @@ use narad_core::internal::testkit::CallKind;
 use super::producer::{Producer, Step::*, TABLES, Version, start, write};
 use crate::{
     groups::requests::error,
-    rig::{Batch, Client, fetch_request, fetched, name},
+    rig::{Batch, Client, fetch_request, fetched, name, until},
 };
 
 async fn listed_offset(client: &mut Client, isolation_level: i8, timestamp: i64) -> i64 {
@@ -47,13 +47,18 @@ async fn tx_11_tx_12_only_a_reader_of_uncommitted_records_sees_open_and_aborted_
 }
 
 #[tokio::test]
-async fn tx_11_tx_12_a_search_by_time_finds_an_open_record_only_for_a_reader_of_uncommitted_ones() {
+async fn tx_11_tx_12_a_search_by_time_finds_open_and_aborted_records_only_for_a_reader_of_uncommitted_ones() {
     let bed = start().await;
     let client = &mut bed.client().await;
+    let mut producer = Producer::start(client, "p", Version::Two).await;
 
-    Producer::start(client, "p", Version::Two).await.run(client, &[write(0, "open")]).await;
-
+    producer.run(client, &[write(0, "open")]).await;
     assert_eq!([listed_offset(client, 1, 5).await, listed_offset(client, 0, 5).await], [-1, 0]);
+
+    producer.run(client, &[Abort]).await;
+    until(async || listed_offset(&mut bed.client().await, 1, -1).await == 2).await;
+    // As in Kafka, the marker can be the answer.
+    assert_eq!([listed_offset(client, 1, 5).await, listed_offset(client, 0, 5).await], [1, 0]);
 }
 
 #[tokio::test]
