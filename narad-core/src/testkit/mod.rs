@@ -17,6 +17,7 @@
     reason = "a test tool that goes wrong should panic in the test that uses it"
 )]
 
+mod alone;
 mod clock;
 pub mod conformance;
 mod garbled;
@@ -32,6 +33,7 @@ pub use verbatim::Verbatim;
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
     pub use super::{
+        alone::{is_alone, is_alone_with},
         garbled::Garbled,
         seed::{SeedGuard, all_seeds, is_sampled, scaled, seed},
         sim_disk::{Call, CallKind, Failure, Fault, FaultId, Gate},

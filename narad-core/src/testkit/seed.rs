@@ -14,7 +14,7 @@ pub fn seed() -> u64 {
     }
 }
 
-/// Returns true if `NARAD_ALL_SEEDS` is set, as in `.ci/run`. Without it, long tests run a part of their rounds.
+/// Returns true if `NARAD_ALL_SEEDS` is set, as in the soak. Without it, long tests run a part of their rounds.
 pub fn all_seeds() -> bool {
     std::env::var_os("NARAD_ALL_SEEDS").is_some()
 }

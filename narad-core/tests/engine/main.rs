@@ -1,23 +1,17 @@
-//! The tests of the engine that can share a process. As one binary, they compile their helpers once.
+//! The tests of the engine. As one program, they compile their helpers once.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
-#[path = "../common/mod.rs"]
 mod common;
-#[path = "../common/disk.rs"]
 mod disk;
-#[path = "../common/keyed.rs"]
+mod histories;
 mod keyed;
-#[path = "../common/model.rs"]
+#[cfg(target_os = "linux")]
+mod memory;
 mod model;
-#[path = "../common/needed.rs"]
 mod needed;
-#[path = "../store_support/mod.rs"]
 mod store_support;
-#[path = "../common/threads.rs"]
 mod threads;
-#[path = "../common/write_path.rs"]
 mod write_path;
-#[path = "../common/written.rs"]
 mod written;
 
 mod cm_03_every_fault;
@@ -100,3 +94,9 @@ mod wr_02_sync_policy;
 mod wr_03_timers;
 mod wr_drain;
 mod wr_full_disk;
+mod cm_03_histories;
+mod commit_memory;
+mod field_processes;
+mod field_real_files;
+mod journal;
+mod rc_04_memory;

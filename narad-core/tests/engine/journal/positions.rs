@@ -13,7 +13,7 @@ use narad_core::{
     testkit::{Survival, Verbatim},
 };
 
-use crate::rig::{JOURNAL, Rig, at};
+use crate::journal::rig::{JOURNAL, Rig, at};
 
 const FIRST: PartitionId = PartitionId(0);
 

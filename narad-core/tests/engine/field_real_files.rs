@@ -1,8 +1,5 @@
 //! Tests unexpected files on a real file system: modes, links, FIFOs, foreign entries.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![allow(clippy::disallowed_methods, reason = "these are about real files")]
-
-mod store_support;
 
 use std::{
     collections::BTreeMap,
@@ -19,12 +16,14 @@ use narad_core::{
     disk::{Disk, OpenMode, OsDisk},
     format::{Batch, Offset},
     identity::Incarnation,
+    internal::testkit::is_alone,
     log::{JournalOptions, Log},
     runtime::Runtime,
     store::{Store, StoreOptions},
 };
 use rustix::fs::{CWD, FileType, Mode, mknodat};
-use store_support::{p, position, topic};
+
+use crate::store_support::{p, position, topic};
 
 fn open(dir: &Path) -> Result<Store, Error> {
     Store::open(&Runtime::default(), dir, StoreOptions::with_metadata())
@@ -83,7 +82,10 @@ fn walk(dir: &Path) -> BTreeMap<PathBuf, (bool, u32, Vec<u8>)> {
 
 #[test]
 fn what_is_made_is_the_owners_alone_under_any_umask_and_what_was_there_keeps_its_mode() {
-    // The most permissive mask. All tests of this binary create their files under it, and none needs another.
+    if !is_alone() {
+        return;
+    }
+    // The most permissive mask.
     rustix::process::umask(Mode::empty());
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("a/b/data");

@@ -12,7 +12,7 @@ use narad_core::{
     testkit::{Survival, Verbatim},
 };
 
-use crate::rig::{Rig, at, one, texts};
+use crate::journal::rig::{Rig, at, one, texts};
 
 const PARTITION: &str = "/d/topics/orders/p00000";
 

@@ -15,7 +15,7 @@ use narad_core::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
-use crate::rig::{BIG, Rig, at, encrypted, padded, records, text};
+use crate::journal::rig::{BIG, Rig, at, encrypted, padded, records, text};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 

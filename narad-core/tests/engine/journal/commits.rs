@@ -22,7 +22,7 @@ use narad_core::{
 };
 
 use crate::{
-    rig::{BIG, JOURNAL, Rig, at, encrypted, one, padded, texts},
+    journal::rig::{BIG, JOURNAL, Rig, at, encrypted, one, padded, texts},
     threads::{runtime, wait},
 };
 

@@ -1,22 +1,23 @@
-//! The memory for commits does not grow with the number of logs. The test reads the peak memory of its process, so it is
-//! a binary of its own.
+//! The memory for commits does not grow with the number of logs. The test reads the peak memory of its process, so it runs
+//! alone.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, missing_docs, reason = "a test")]
-
-#[path = "common/memory.rs"]
-mod memory;
 
 use std::sync::Arc;
 
-use memory::peak_megabytes;
 use narad_core::{
     format::Batch,
+    internal::testkit::is_alone,
     log::{Log, LogOptions},
     runtime::Runtime,
 };
 
+use crate::memory::peak_megabytes;
+
 #[test]
 fn a_log_keeps_no_memory_of_its_last_commit() {
+    if !is_alone() {
+        return;
+    }
     let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::default());
     let options = || LogOptions::new("test", Arc::new(narad_codecs::None));
     let open = |number| Log::open(&runtime, &dir.path().join(format!("{number}")), options()).unwrap();

@@ -11,7 +11,7 @@ use narad_core::{
 };
 
 use crate::{
-    rig::{BIG, Rig, at, one, padded, text, texts},
+    journal::rig::{BIG, Rig, at, one, padded, text, texts},
     threads::runtime,
 };
 

@@ -1,8 +1,5 @@
 //! Tests, on a real file system, which of several processes may use a data directory.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![allow(clippy::disallowed_methods, reason = "these are about real files")]
-
-mod store_support;
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +18,8 @@ use narad_core::{
     runtime::Runtime,
     store::{Store, StoreOptions},
 };
-use store_support::{p, topic};
+
+use crate::store_support::{p, topic};
 
 fn open(dir: &Path) -> Result<Store, Error> {
     Store::open(&Runtime::default(), dir, StoreOptions::default())
@@ -72,7 +70,7 @@ fn a_second_process_is_refused_by_every_way_in_and_touches_nothing() {
         let second = Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
-                "a_second_process_is_refused_by_every_way_in_and_touches_nothing",
+                "field_processes::a_second_process_is_refused_by_every_way_in_and_touches_nothing",
                 "--nocapture",
             ])
             .current_dir(dir.path())

@@ -1,14 +1,7 @@
 //! RC-04: the memory for opening a damaged segment does not grow with its frames. The test reads the peak memory of
-//! its process, so it is a binary of its own.
+//! its process, so it runs alone.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the file must not be in memory")]
-
-mod common;
-#[path = "common/disk.rs"]
-mod disk;
-#[path = "common/memory.rs"]
-mod memory;
 
 use std::{
     fs::File,
@@ -16,16 +9,24 @@ use std::{
     os::unix::fs::FileExt,
 };
 
-use common::{offset, options};
-use memory::peak_megabytes;
 use narad_core::{
     format::Batch,
+    internal::testkit::is_alone,
     log::{Log, SEGMENT_BYTES},
     runtime::Runtime,
 };
 
+use crate::{
+    common::{offset, options},
+    disk,
+    memory::peak_megabytes,
+};
+
 #[test]
 fn rc_04_a_full_segment_of_tiny_frames_with_damaged_blocks_opens_in_little_memory() {
+    if !is_alone() {
+        return;
+    }
     let (dir, record) = (tempfile::tempdir().unwrap(), Batch::of(b"", b"x"));
     let frame = |base| disk::sealed(0, base, 1, record.as_bytes().len() as u32, record.as_bytes());
     let frame_len = frame(0).len() as u64;

@@ -1,16 +1,9 @@
 //! Random histories of a log on a failing disk, checked against a reference model. `NARAD_SEED` repeats a run, and
 //! `NARAD_HISTORIES` sets the number of histories. A failing one is shrunk to the steps that matter.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
-#[path = "common/histories/mod.rs"]
-mod histories;
-#[path = "common/model.rs"]
-mod model;
-#[path = "common/write_path.rs"]
-mod write_path;
-
-use histories::Drive;
 use narad_core::internal::testkit::{scaled, seed};
+
+use crate::histories::{self, Drive};
 
 /// The number of histories, for all kinds of drive together.
 const HISTORIES: u64 = 12_000;

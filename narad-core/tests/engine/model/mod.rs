@@ -4,9 +4,7 @@
 //! It knows nothing of frames or files. A record that a reader has seen counts as acknowledged.
 #![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
 
-#[path = "look.rs"]
 pub mod look;
-#[path = "model_recover.rs"]
 mod recover;
 
 use std::{

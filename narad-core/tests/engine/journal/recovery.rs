@@ -10,7 +10,7 @@ use narad_core::{
     testkit::Survival,
 };
 
-use crate::rig::{Rig, Secret, at, encrypted, one, padded, text, texts};
+use crate::journal::rig::{Rig, Secret, at, encrypted, one, padded, text, texts};
 
 /// Returns a disk whose journal has one entry, written byte by byte, for the log `a`. That log has one record.
 fn with_entry(kind: u8, first: u64) -> Rig {

@@ -1,0 +1,10 @@
+//! The tests of the journal: one fsync for many logs.
+
+
+mod commits;
+mod histories;
+mod positions;
+mod recovery;
+mod rig;
+mod store;
+mod tails;
