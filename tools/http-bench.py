@@ -1,6 +1,6 @@
 """Measures what TLS and tracing cost a broker: `python3 tools/http-bench.py target/dist/narad tls|handshakes|tracing`.
 
-Build first: `cargo build --profile dist --bin narad --example produce_load`. It also needs openssl; nginx for `handshakes`, and rotel
+Build first: `cargo build --release --workspace --bin narad --bin produce_load`. It also needs openssl; nginx for `handshakes`, and rotel
 for `tracing`: `source .ci/common && install_rotel`. The servers run in turns, and each is compared with the first.
 Their data is in the temporary directory: set TMPDIR to choose the disk. PRODUCE_LOAD sets the path of `produce_load`.
 """
@@ -19,7 +19,7 @@ import tempfile
 import time
 
 NARAD, JOB = os.path.abspath(sys.argv[1]), sys.argv[2]
-LOAD = os.environ.get("PRODUCE_LOAD") or pathlib.Path(NARAD).with_name("examples") / "produce_load"
+LOAD = os.environ.get("PRODUCE_LOAD") or pathlib.Path(NARAD).with_name("produce_load")
 TLS = {"NARAD_HTTP_TLS_CERT_FILE": "cert.pem", "NARAD_HTTP_TLS_KEY_FILE": "key.pem"}
 
 

@@ -1,6 +1,6 @@
 //! Measures encoding and decoding, and a commit to a log in the temporary directory with and without the codec.
 //!
-//! `cargo bench --bench codec`. Without `BENCH_LINES`, a file with one record per line, it makes up records.
+//! `cargo bench --features bench --bench codec`. Without `BENCH_LINES`, a file with one record per line, it makes up records.
 
 use std::{env, fs, hint::black_box, path::Path, sync::Arc};
 

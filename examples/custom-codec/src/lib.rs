@@ -54,3 +54,12 @@ pub fn register(registry: &mut Registry) -> Result<(), RegistryError> {
     registry
         .codec(narad_core::origin!(), "run-length", NUMBER, |RunLengthConfig {}, _| Ok(Arc::new(RunLength)))
 }
+
+#[cfg(test)]
+mod tests {
+    /// Stored frames name the codec by its number, so a change would make them unreadable.
+    #[test]
+    fn the_number_never_changes() {
+        assert_eq!(super::NUMBER.get(), 5001);
+    }
+}

@@ -1,4 +1,5 @@
 //! An in-memory stand-in for an object store. It supports only the S3 requests that a broker sends.
+#![allow(unreachable_pub, reason = "the tests of the broker use it too")]
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -15,7 +16,7 @@ use tokio::net::TcpListener;
 type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
 /// Starts a store. Returns the environment variables that point a broker to it.
-pub(crate) async fn start() -> io::Result<BTreeMap<String, String>> {
+pub async fn start() -> io::Result<BTreeMap<String, String>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
     let app = Router::new().fallback(answer).layer(DefaultBodyLimit::disable());

@@ -10,19 +10,19 @@ use std::{
 
 use parking_lot::Mutex;
 use serde_json::Value;
+use test_support::real_broker::{Attached, Broker, Client, can_trace};
+#[cfg(feature = "bucket")]
+use test_support::real_broker::{Store, serve};
 use tokio::task::JoinHandle;
 
 use super::disk_full::SmallDisk;
-use crate::real_broker::{Attached, Broker, Client, can_trace};
-#[cfg(feature = "bucket")]
-use crate::real_broker::{Store, serve};
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 8;
 
 /// Runs `narad` against a broker. Must not block the test's runtime for long, as that produces the load.
 async fn narad(broker: &Broker, arguments: &[&str]) -> Output {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["--server", &broker.url()]).args(arguments);
     tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
 }
@@ -106,7 +106,7 @@ async fn a_backup_under_load_has_every_message_that_was_accepted_before() {
 
     assert!(done.contains("backed up 1 topic "), "{done}");
     drop(broker);
-    let restore = crate::clean_env::narad()
+    let restore = test_support::clean_env::narad()
         .args(["restore", text(&backup), "--data-dir", text(&restored)])
         .output()
         .unwrap();
@@ -144,13 +144,17 @@ async fn what_is_in_the_way_of_a_backup_is_named() {
         let refused = said(&narad(&broker, &["backup", to]).await, 1);
         assert!(refused.contains(reason), "{refused}");
     }
-    let restore =
-        crate::clean_env::narad().args(["restore", text(&one), "--data-dir", text(&data)]).output().unwrap();
+    let restore = test_support::clean_env::narad()
+        .args(["restore", text(&one), "--data-dir", text(&data)])
+        .output()
+        .unwrap();
     assert!(said(&restore, 1).contains("it has files"));
-    let restore =
-        crate::clean_env::narad().args(["restore", text(dir.path()), "--data-dir", "x"]).output().unwrap();
+    let restore = test_support::clean_env::narad()
+        .args(["restore", text(dir.path()), "--data-dir", "x"])
+        .output()
+        .unwrap();
     assert!(said(&restore, 1).contains("no backup, or an incomplete one"));
-    let nowhere = said(&crate::clean_env::narad().args(["restore", text(&one)]).output().unwrap(), 2);
+    let nowhere = said(&test_support::clean_env::narad().args(["restore", text(&one)]).output().unwrap(), 2);
     assert!(nowhere.contains("--data-dir <DIR>|--bucket <URL>|--topic <NAME>"), "{nowhere}");
 }
 
@@ -214,7 +218,7 @@ async fn a_broker_killed_during_a_backup_leaves_an_incomplete_one_and_nothing_el
     broker.kill();
 
     assert!(!disk.data().join("backup.json").exists());
-    let restore = crate::clean_env::narad()
+    let restore = test_support::clean_env::narad()
         .args(["restore", text(&disk.data()), "--data-dir", text(&dir.path().join("restored"))])
         .output()
         .unwrap();
@@ -370,12 +374,12 @@ async fn a_restored_topic_shows_all_its_messages_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_topic_keeps_its_owner_but_not_a_later_user_of_that_name() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir.path().join("data"));
     command.env("NARAD_ADMIN_PASSWORD", "secret");
     let broker = Broker::start_with(command).await;
     let run = |user: &str, words: &str| {
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.envs([("NARAD_USER", user), ("NARAD_PASS", "secret"), ("NARAD_NEW_PASSWORD", "secret")]);
         command.args(["--server", &broker.url(), "--json"]).args(words.split(' '));
         said(&command.current_dir(&dir).output().unwrap(), 0)
@@ -398,7 +402,7 @@ struct Btrfs(tempfile::TempDir);
 
 impl Btrfs {
     fn mount() -> Option<Self> {
-        if !crate::clean_env::is_installed("mkfs.btrfs") {
+        if !test_support::clean_env::is_installed("mkfs.btrfs") {
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
@@ -406,13 +410,13 @@ impl Btrfs {
         fs::File::create(&image).unwrap().set_len(400 << 20).unwrap();
         fs::create_dir(dir.path().join("disk")).unwrap();
         let run = |program: &str, arguments: &[&str]| {
-            let ran = crate::clean_env::command(program).args(arguments).output();
+            let ran = test_support::clean_env::command(program).args(arguments).output();
             ran.is_ok_and(|output| output.status.success())
         };
         let works = run("mkfs.btrfs", &["-q", text(&image)])
             && run("mount", &["-o", "loop", text(&image), text(&dir.path().join("disk"))]);
         if !works {
-            crate::clean_env::report_skip("snapshots of btrfs, which cannot be mounted");
+            test_support::clean_env::report_skip("snapshots of btrfs, which cannot be mounted");
         }
         works.then_some(Self(dir))
     }
@@ -424,7 +428,7 @@ impl Btrfs {
 
 impl Drop for Btrfs {
     fn drop(&mut self) {
-        _ = crate::clean_env::command("umount").arg("-l").arg(self.path()).status();
+        _ = test_support::clean_env::command("umount").arg("-l").arg(self.path()).status();
     }
 }
 
@@ -439,7 +443,7 @@ async fn a_snapshot_of_btrfs_has_every_message_that_was_accepted_before() {
 
     let before = accepted.lock().clone();
     let (from, to) = (disk.path(), disk.path().join("snapshot"));
-    let mut snapshot = crate::clean_env::command("btrfs");
+    let mut snapshot = test_support::clean_env::command("btrfs");
     snapshot.args(["subvolume", "snapshot", text(&from), text(&to)]);
     said(&tokio::task::spawn_blocking(move || snapshot.output().unwrap()).await.unwrap(), 0);
     tasks.iter().for_each(JoinHandle::abort);
@@ -474,7 +478,7 @@ async fn a_backup_of_a_broker_with_a_bucket_goes_to_an_object_store_and_back() {
 
     drop(broker);
     let restored = dir.path().join("restored");
-    let mut restore = crate::clean_env::narad();
+    let mut restore = test_support::clean_env::narad();
     restore.args(["restore", &store.url("backups/one"), "--data-dir", text(&restored)]);
     said(&store.give_to(&mut restore).output().unwrap(), 0);
     let broker = Broker::start(&restored).await;

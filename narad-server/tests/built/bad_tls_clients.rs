@@ -8,12 +8,10 @@ use std::{
     time::Duration,
 };
 
+use test_support::real_broker::Broker;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{
-    real_broker::Broker,
-    tls::{Authority, ask_once, connect, list_topics, secured, until},
-};
+use crate::tls::{Authority, ask_once, connect, list_topics, secured, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scanners_and_slow_clients_leave_no_descriptors_and_no_memory_behind() {

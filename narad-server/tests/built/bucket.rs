@@ -11,12 +11,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use test_support::real_broker::{Broker, Client, Ledger, Store, free_port, large, serve};
 use tokio::task::JoinHandle;
 
-use crate::{
-    backup::text,
-    real_broker::{Broker, Client, Ledger, Store, free_port, large, serve},
-};
+use crate::backup::text;
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 16;
@@ -176,7 +174,7 @@ async fn sh_06_a_broker_goes_on_when_its_bucket_is_back() {
 }
 
 pub(crate) fn serve_on(port: u16, store: &Store, data_dir: &Path, bucket: &str) -> Command {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["serve", "--dev", "--port", &port.to_string(), "--bucket", bucket, "--data-dir"]);
     store.give_to(command.arg(data_dir));
     command
@@ -228,7 +226,7 @@ async fn sh_11_data_are_read_and_taken_out_of_a_bucket() {
 
 /// Runs a command of `narad`. Returns its exit status and all that it has written.
 fn narad(store: &Store, arguments: &[&str]) -> (Option<i32>, String) {
-    let output = store.give_to(&mut crate::clean_env::narad()).args(arguments).output().unwrap();
+    let output = store.give_to(&mut test_support::clean_env::narad()).args(arguments).output().unwrap();
     let written = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(written).unwrap())
 }

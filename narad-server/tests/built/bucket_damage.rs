@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    disk_full::SmallDisk,
+use test_support::{
     real_broker::{Broker, large, serve},
     simulated_s3::{SimulatedS3, URL},
 };
+
+use crate::disk_full::SmallDisk;
 
 const SEGMENT: &str = "topics/orders/p00000/00000000000000000000.log";
 const REPAIRS: &str = "narad_bucket_repairs_total";

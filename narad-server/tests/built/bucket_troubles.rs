@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use narad_bucket::testkit::{Limits, Right};
-use tokio::task::spawn_blocking;
-
-use crate::{
-    bucket_damage::start,
+use test_support::{
     real_broker::{Broker, Client, free_port, serve},
     simulated_s3::{SimulatedS3, URL},
 };
+use tokio::task::spawn_blocking;
+
+use crate::bucket_damage::start;
 
 /// Checks that a start and `narad bucket check` both end with status 1 and say `cause`.
 async fn assert_is_refused(store: &SimulatedS3, cause: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let (mut command, mut check) = (serve(dir.path()), crate::clean_env::narad());
+    let (mut command, mut check) = (serve(dir.path()), test_support::clean_env::narad());
     store.give_to(&mut command).args(["--bucket", URL]);
     store.give_to(&mut check).args(["bucket", "check", URL]);
 
@@ -84,7 +84,7 @@ async fn sh_06_every_kind_of_request_gets_an_answer_while_the_bucket_is_silent()
     assert!(first.terminate().await.success());
     let broker = start(&store, dir.path()).await;
     let mut client = broker.client("orders");
-    client.http = crate::clean_env::client_builder().timeout(Duration::from_secs(60)).build().unwrap();
+    client.http = test_support::clean_env::client_builder().timeout(Duration::from_secs(60)).build().unwrap();
     assert_eq!(client.produce("?partition=0", &large).await.status, 202);
 
     store.set_latency(Duration::from_secs(3600));
@@ -141,7 +141,7 @@ async fn a_broker_whose_program_was_upgraded_becomes_a_standby_that_serves_its_m
     let (program, metrics) = (dir.path().join("narad"), format!("127.0.0.1:{}", free_port()));
     let install = || std::fs::hard_link(env!("CARGO_BIN_EXE_narad"), &program).unwrap();
     install();
-    let mut command = crate::clean_env::command(&program);
+    let mut command = test_support::clean_env::command(&program);
     command.args(serve(&dir.path().join("old")).get_args()).args(["--bucket", URL]);
     store.give_to(&mut command).env("NARAD_HTTP_METRICS_ADDR", &metrics);
     let _old = Broker::spawn(command).unwrap();

@@ -16,8 +16,7 @@ use narad_core::internal::testkit::{SeedGuard, seed};
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
-
-use crate::real_broker::{Broker, Client};
+use test_support::real_broker::{Broker, Client};
 
 const PRODUCERS: u64 = 6;
 /// The children's delays: none, and a short one.
@@ -44,7 +43,8 @@ async fn produce(
 }
 
 async fn post(broker: &Broker, path: &str, body: Value) -> u16 {
-    let request = crate::clean_env::client().post(format!("{}{path}", broker.url())).body(body.to_string());
+    let request =
+        test_support::clean_env::client().post(format!("{}{path}", broker.url())).body(body.to_string());
     request.send().await.unwrap().status().as_u16()
 }
 

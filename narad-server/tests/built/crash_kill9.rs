@@ -16,8 +16,7 @@ use narad_core::internal::testkit::scaled;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
-
-use crate::real_broker::{Broker, serve};
+use test_support::real_broker::{Broker, serve};
 
 /// A message that was settled longer than this before a kill stays settled: one write interval and one tick.
 const SETTLED_AFTER: Duration = Duration::from_millis(1100);
@@ -170,7 +169,7 @@ async fn kill_a_start(dir: &Path, after_ms: u64) {
 
 /// Produces messages one by one until the broker is gone.
 async fn produce(url: String, seen: Arc<Mutex<Seen>>, name: String, mut random: StdRng) {
-    let client = crate::clean_env::client();
+    let client = test_support::clean_env::client();
     for n in 0.. {
         // Text of all sizes that is not JSON. Each one is different.
         let filler = if random.random_range(0..20) == 0 { 20_000 } else { random.random_range(0..400) };
@@ -187,7 +186,7 @@ async fn produce(url: String, seen: Arc<Mutex<Seen>>, name: String, mut random: 
 
 /// Consumes and acks until the broker is gone. If `for_ever` is false, stops when no message is left.
 async fn consume(url: String, seen: Arc<Mutex<Seen>>, batches: bool, for_ever: bool) {
-    let client = crate::clean_env::client();
+    let client = test_support::clean_env::client();
     let query = if batches { "wait=1s&max=50" } else { "wait=1s" };
     loop {
         let Ok(answer) = client.get(format!("{url}/v1/topics/crash/consume?{query}")).send().await else {
@@ -243,7 +242,7 @@ async fn acknowledge(client: &reqwest::Client, url: &str, seen: &Mutex<Seen>, me
 
 /// Replays known and unknown offsets until the broker is gone.
 async fn replay(url: String, seen: Arc<Mutex<Seen>>, mut random: StdRng) {
-    let client = crate::clean_env::client();
+    let client = test_support::clean_env::client();
     loop {
         let known = seen.lock().contents.len() as u64;
         let (partition, offset) =
@@ -278,7 +277,7 @@ async fn read(client: &reqwest::Client, url: &str, partition: u64, offset: u64) 
 /// Asserts that every offset up to the end is readable with its known content, and that no known offset is past the
 /// end.
 async fn check_all_offsets(url: &str, seen: &Mutex<Seen>) {
-    let client = crate::clean_env::client();
+    let client = test_support::clean_env::client();
     let mut offsets = 0;
     for partition in 0..PARTITIONS {
         for offset in 0.. {

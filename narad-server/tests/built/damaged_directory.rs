@@ -16,9 +16,8 @@ use narad_core::{
     runtime::Runtime,
 };
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
+use test_support::real_broker::{Broker, Client, JOURNAL, copy_tree, file_in, reason, serve};
 use tokio::{sync::Semaphore, task::JoinSet};
-
-use crate::real_broker::{Broker, Client, JOURNAL, copy_tree, file_in, reason, serve};
 
 const PARTITIONS: u32 = 3;
 const AT_ONCE: usize = 6;

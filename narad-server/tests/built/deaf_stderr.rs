@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use crate::clean_env;
+use test_support::clean_env;
 
 struct Killed(Child);
 

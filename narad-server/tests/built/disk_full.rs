@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use crate::real_broker::{Attached, Broker, Client, JOURNAL, Ledger, can_trace, file_in, large};
+use test_support::real_broker::{Attached, Broker, Client, JOURNAL, Ledger, can_trace, file_in, large};
 
 const PARTITIONS: u32 = 3;
 const HEALING: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ impl SmallDisk {
             .output();
         let works = mounted.is_ok_and(|output| output.status.success());
         if !works {
-            crate::clean_env::report_skip("a full disk, because no tmpfs can be mounted");
+            test_support::clean_env::report_skip("a full disk, because no tmpfs can be mounted");
         }
         works.then_some(Self { dir })
     }

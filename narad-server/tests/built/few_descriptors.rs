@@ -20,9 +20,8 @@ use narad_core::{
     store::{Store, StoreOptions, TopicSpec},
 };
 use serde_json::Value;
+use test_support::real_broker::{Broker, copy_tree, serve_under};
 use tokio::{task::JoinSet, time::Instant};
-
-use crate::real_broker::{Broker, copy_tree, serve_under};
 
 const TOPICS: u64 = 100;
 const PARTITIONS: u32 = 3;
@@ -117,7 +116,8 @@ struct Asking {
 
 impl Asking {
     fn of(broker: &Broker) -> Self {
-        let http = crate::clean_env::client_builder().timeout(Duration::from_secs(30)).build().unwrap();
+        let http =
+            test_support::clean_env::client_builder().timeout(Duration::from_secs(30)).build().unwrap();
         Self { http, url: broker.url(), refused: Arc::default() }
     }
 
@@ -217,7 +217,7 @@ async fn stays_healthy(asking: Asking, anew: Arc<AtomicBool>, stop: Arc<AtomicBo
     while !stop.load(Ordering::SeqCst) {
         assert_eq!(asking.get("/healthz").await.0, 200);
         if anew.load(Ordering::SeqCst) {
-            let fresh = crate::clean_env::client_builder().pool_max_idle_per_host(0).build().unwrap();
+            let fresh = test_support::clean_env::client_builder().pool_max_idle_per_host(0).build().unwrap();
             let asked = fresh.get(format!("{}/healthz", asking.url)).timeout(Duration::from_secs(15)).send();
             let answer =
                 asked.await.unwrap_or_else(|error| panic!("a new connection gets no answer: {error:?}"));

@@ -8,8 +8,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
-
-use crate::real_broker::Broker;
+use test_support::real_broker::Broker;
 
 /// Sets the soft limit. The hard limit stays, because an unprivileged process could not raise it again.
 fn limit(pid: u32, files: u64) {
@@ -53,8 +52,10 @@ async fn the_accept_loop_does_not_spin_without_descriptors_and_goes_on_when_ther
     drop(late);
     limit(pid, open + 100);
     assert!(ask(&mut connect(), "/healthz").starts_with("HTTP/1.1 200"), "new connections are served again");
-    let produced =
-        crate::clean_env::client().post(format!("{}/v1/topics/t/produce", broker.url())).body("x").send();
+    let produced = test_support::clean_env::client()
+        .post(format!("{}/v1/topics/t/produce", broker.url()))
+        .body("x")
+        .send();
     assert_eq!(produced.await.unwrap().status(), 202);
     assert!(broker.terminate().await.success());
 }

@@ -7,9 +7,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use test_support::real_broker::{Broker, Client, serve};
 use tokio::task::JoinSet;
-
-use crate::real_broker::{Broker, Client, serve};
 
 const BUDGET: f64 = 200.0;
 const PRODUCERS: usize = 64;

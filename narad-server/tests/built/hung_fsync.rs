@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use test_support::real_broker::{Attached, Broker, Client, JOURNAL, can_trace, file_in, large};
 use tokio::{
     task::JoinHandle,
     time::{Instant, timeout},
 };
-
-use crate::real_broker::{Attached, Broker, Client, JOURNAL, can_trace, file_in, large};
 
 /// Immediate answers arrive within this time, even on a busy machine.
 const AT_ONCE: Duration = Duration::from_secs(2);

@@ -2,16 +2,15 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use test_support::{
+    clean_env,
+    real_broker::{Broker, free_port},
+    simulated_s3::{SimulatedS3, URL},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::{sleep, timeout},
-};
-
-use crate::{
-    clean_env,
-    real_broker::{Broker, free_port},
-    simulated_s3::{SimulatedS3, URL},
 };
 
 /// DescribeCluster in version 0, with its length.

@@ -4,12 +4,10 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use serde_json::json;
+use test_support::real_broker::{Broker, Ledger, Store};
 use tokio::{task::JoinHandle, time::Instant};
 
-use crate::{
-    bucket::{check, load, start},
-    real_broker::{Broker, Ledger, Store},
-};
+use crate::bucket::{check, load, start};
 
 async fn create(broker: &Broker, name: &str, durability: &str) {
     let topic = json!({ "name": name, "durability": durability });

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use crate::real_broker::{Broker, serve};
+use test_support::real_broker::{Broker, serve};
 
 const PAYLOAD_BYTES: usize = 60_000;
 
@@ -19,7 +19,9 @@ fn written_by_tokio(broker: &Broker) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_serving_thread_writes_a_lone_message_unless_it_is_the_only_one() {
     if !Path::new("/proc/self/io").exists() {
-        return crate::clean_env::report_skip("the writes of threads, which this system does not count");
+        return test_support::clean_env::report_skip(
+            "the writes of threads, which this system does not count",
+        );
     }
     for threads in [1, 2] {
         let dir = tempfile::tempdir().unwrap();

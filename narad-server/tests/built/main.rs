@@ -2,25 +2,6 @@
 //! of disk space or file descriptors, or meets failing system calls.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
-#[path = "../clean_env/mod.rs"]
-mod clean_env;
-#[path = "../documented/mod.rs"]
-mod documented;
-#[path = "../http_support/mod.rs"]
-mod http_support;
-#[path = "../kafka_client/mod.rs"]
-mod kafka_client;
-#[path = "../real_broker/mod.rs"]
-mod real_broker;
-#[cfg(feature = "cluster")]
-#[path = "../real_etcd/mod.rs"]
-mod real_etcd;
-#[path = "../saved/mod.rs"]
-mod saved;
-#[path = "../secured/mod.rs"]
-mod secured;
-#[cfg(feature = "bucket")]
-mod simulated_s3;
 
 mod backup;
 #[cfg(target_os = "linux")]

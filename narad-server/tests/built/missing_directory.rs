@@ -3,10 +3,10 @@
 
 use std::{fs, process::Output};
 
-use crate::real_broker::Broker;
+use test_support::real_broker::Broker;
 
 fn accept_loss(broker: &Broker, json: &[&str]) -> Output {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.env("NARAD_ADDR", broker.url()).args(["topic", "accept-loss", "t"]).args(json);
     command.output().unwrap()
 }

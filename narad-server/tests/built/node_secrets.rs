@@ -6,16 +6,15 @@ use bytes::Bytes;
 use narad_cluster::{Http2, Network, NetworkError, TlsFiles};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::json;
-use tokio::{
-    net::TcpListener,
-    time::{Instant, sleep},
-};
-
-use crate::{
+use test_support::{
     clean_env,
     real_broker::{Broker, serve},
     real_etcd::{PASSWORD, RealEtcd, USER, lasting_port},
     simulated_s3::{SimulatedS3, URL},
+};
+use tokio::{
+    net::TcpListener,
+    time::{Instant, sleep},
 };
 
 const SECRET: &str = "the first secret, with a comma";

@@ -1,8 +1,5 @@
 //! The built binary with an OTLP collector that works, and with several that fail.
 
-#[path = "../../../examples/otel/src/receiver.rs"]
-mod receiver;
-
 use std::{
     process::Command,
     time::{Duration, Instant},
@@ -12,9 +9,10 @@ use opentelemetry_proto::tonic::{
     common::v1::{KeyValue, any_value::Value},
     trace::v1::{Span, span::SpanKind},
 };
-use receiver::{Manner, Received, Receiver};
-
-use crate::real_broker::{Broker, Client, serve};
+use test_support::{
+    real_broker::{Broker, Client, serve},
+    receiver::{Manner, Received, Receiver},
+};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";

@@ -12,8 +12,7 @@ use narad_server::{
 };
 use object_store::memory::InMemory;
 use serde_json::{Value, json};
-
-use crate::{
+use test_support::{
     clean_env, http_support,
     real_etcd::RealEtcd,
     simulated_s3::{SimulatedS3, URL},

@@ -59,7 +59,7 @@ pub(super) struct Proxy {
 
 impl Proxy {
     pub(super) async fn start(broker: String) -> Self {
-        Self::start_with(broker, crate::clean_env::client()).await
+        Self::start_with(broker, test_support::clean_env::client()).await
     }
 
     /// Starts a proxy that asks the broker with `http`. It answers 504 if that times out.

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Output};
 
-use crate::{
+use test_support::{
     clean_env,
     documented::{ADDRESS, blocks, can_run},
     real_broker::Broker,

@@ -12,15 +12,14 @@ use std::{
 };
 
 use narad_core::internal::testkit::{all_seeds, scaled};
-
-use crate::real_broker::{Broker, Ledger, free_port};
+use test_support::real_broker::{Broker, Ledger, free_port};
 
 const PRODUCERS: usize = 8;
 const PARTITIONS: u32 = 3;
 
 /// Sends numbered messages, each until it is accepted. Returns them.
 async fn produce(url: String, name: usize, stop: Arc<AtomicUsize>) -> Vec<String> {
-    let client = crate::clean_env::client();
+    let client = test_support::clean_env::client();
     let mut accepted = Vec::new();
     while stop.load(Ordering::SeqCst) == 0 {
         let payload = format!("{name}-{}", accepted.len());
@@ -46,7 +45,7 @@ async fn ms_70_what_is_sent_again_after_kill_9_is_there_once() {
     let dir = tempfile::tempdir().unwrap();
     let (port, stop) = (free_port(), Arc::<AtomicUsize>::default());
     let command = || {
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.args(["serve", "--dev", "--port", &port.to_string(), "--data-dir"]).arg(dir.path());
         command
     };

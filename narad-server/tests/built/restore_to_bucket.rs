@@ -3,18 +3,20 @@
 use std::{fs, path::Path, time::Duration};
 
 use serde_json::json;
+use test_support::{
+    real_broker::{Broker, serve},
+    simulated_s3::{SimulatedS3, URL},
+};
 use tokio::task::spawn_blocking;
 
 use crate::{
     backup::{self, text},
     bucket_damage::start,
-    real_broker::{Broker, serve},
-    simulated_s3::{SimulatedS3, URL},
 };
 
 /// Runs `narad`, checks its exit status, and returns what it has said.
 async fn narad(store: &SimulatedS3, arguments: &[&str], status: i32) -> String {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     store.give_to(&mut command).args(arguments);
     backup::said(&spawn_blocking(move || command.output().unwrap()).await.unwrap(), status)
 }

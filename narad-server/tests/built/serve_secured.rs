@@ -8,17 +8,16 @@ use std::{
 };
 
 use reqwest::StatusCode;
-
-use crate::real_broker::Broker;
+use test_support::real_broker::Broker;
 
 fn serve(data_dir: &Path) -> Command {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(data_dir);
     command
 }
 
 async fn status(broker: &Broker, password: Option<&str>) -> StatusCode {
-    let request = crate::clean_env::client().get(format!("{}/v1/users", broker.url()));
+    let request = test_support::clean_env::client().get(format!("{}/v1/users", broker.url()));
     let request = match password {
         Some(password) => request.basic_auth("admin", Some(password)),
         None => request,
@@ -62,7 +61,7 @@ async fn the_first_start_makes_a_user_whose_password_only_a_file_has() {
     assert_eq!(named_file(&broker), Some(file.clone()));
 
     let url = format!("{}/v1/users/admin/password", broker.url());
-    let change = crate::clean_env::client().put(url).basic_auth("admin", Some(&password));
+    let change = test_support::clean_env::client().put(url).basic_auth("admin", Some(&password));
     let changed = change.body(r#"{"new_password":"my own"}"#).send().await.unwrap();
     assert_eq!(changed.status(), 204);
     assert!(!file.exists(), "the old password is gone");
@@ -105,7 +104,7 @@ async fn security_that_is_turned_off_is_warned_of() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_warnings_has_the_audit_lines_too() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = crate::real_broker::serve(dir.path());
+    let mut command = test_support::real_broker::serve(dir.path());
     command.env("NARAD_LOG_LEVEL", "warn");
     let broker = Broker::start_with(command).await;
 
@@ -124,7 +123,7 @@ async fn a_log_of_warnings_has_the_audit_lines_too() {
 fn passwords_beyond_loopback_without_tls_are_a_warning() {
     for (addr, warns) in [("0.0.0.0:0", true), ("127.0.0.1:0", false)] {
         let dir = tempfile::tempdir().unwrap();
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.args(["serve", "--addr", addr, "--data-dir"]).arg(dir.path());
 
         let said = Broker::spawn(command).unwrap().said();
@@ -164,7 +163,7 @@ async fn a_file_of_topics_is_applied_before_the_port_opens_and_a_mistake_ends_th
     for partitions in [2, 1] {
         let text = format!("[topics.t]\npartitions = {partitions}\ngroups.g = {{}}");
         let mut broker = Broker::spawn(applying(&text)).unwrap();
-        let group = crate::clean_env::client().get(format!("{}/v1/topics/t?group=g", broker.url()));
+        let group = test_support::clean_env::client().get(format!("{}/v1/topics/t?group=g", broker.url()));
         assert_eq!(group.basic_auth("admin", Some("my own")).send().await.unwrap().status(), 200);
         broker.kill();
     }
@@ -188,7 +187,7 @@ async fn a_start_lets_a_queue_keep_its_messages_longer_and_never_shorter() {
         command.env("NARAD_ADMIN_PASSWORD", "my own").arg("--apply").arg(&file);
         let mut broker = Broker::spawn(command).unwrap();
 
-        let request = crate::clean_env::client().get(format!("{}/v1/topics/q", broker.url()));
+        let request = test_support::clean_env::client().get(format!("{}/v1/topics/q", broker.url()));
         let topic = request.basic_auth("admin", Some("my own")).send().await.unwrap().text().await.unwrap();
 
         assert!(

@@ -12,8 +12,7 @@ use std::{
 
 use axum::{Router, routing::get};
 use narad_server::{config::Overrides, serve::Builder};
-
-use crate::real_broker::{Attached, Broker, JOURNAL, can_trace, file_in, serve};
+use test_support::real_broker::{Attached, Broker, JOURNAL, can_trace, file_in, serve};
 
 /// Set in a process that runs a broker with a route that blocks.
 const BLOCKABLE: &str = "BLOCKABLE_BROKER_IN";
@@ -92,7 +91,7 @@ async fn the_manager_hears_of_the_start_and_of_the_stop() {
 #[cfg(feature = "bucket")]
 #[tokio::test(flavor = "multi_thread")]
 async fn for_the_manager_a_standby_has_started() {
-    let Some(store) = crate::real_broker::Store::start().await else { return };
+    let Some(store) = test_support::real_broker::Store::start().await else { return };
     let dir = tempfile::tempdir().unwrap();
     let active = crate::bucket::start(&store, &dir.path().join("active"), &store.url("managed")).await;
     let mut command = serve(&dir.path().join("standby"));
@@ -113,7 +112,7 @@ async fn for_the_manager_a_standby_has_started() {
 #[cfg(feature = "cluster")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_manager_hears_why_a_node_waits() {
-    use crate::simulated_s3::{SimulatedS3, URL};
+    use test_support::simulated_s3::{SimulatedS3, URL};
 
     let (store, dir) = (SimulatedS3::start(Duration::ZERO).await, tempfile::tempdir().unwrap());
     // Bound, so that no other server gets the port. It does not listen.
@@ -171,7 +170,7 @@ async fn the_watchdog_hears_of_a_broker_whose_disk_hangs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_watchdog_hears_nothing_of_a_broker_whose_threads_are_stuck() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = crate::clean_env::command(env::current_exe().unwrap());
+    let mut command = test_support::clean_env::command(env::current_exe().unwrap());
     command.args(["--exact", "service_manager::a_broker_that_can_be_blocked", "--nocapture"]);
     command.env(BLOCKABLE, dir.path().join("data"));
     let manager = Manager::with_watchdog(&mut command, dir.path());
@@ -181,7 +180,7 @@ async fn the_watchdog_hears_nothing_of_a_broker_whose_threads_are_stuck() {
     manager.0.set_read_timeout(Some(WATCHDOG * 4)).unwrap();
 
     let url = format!("{}/block", broker.url());
-    tokio::spawn(async move { crate::clean_env::client().get(url).send().await });
+    tokio::spawn(async move { test_support::clean_env::client().get(url).send().await });
 
     let is_silent = (0..100).any(|_| manager.next().is_none());
     assert!(is_silent, "the watchdog still hears of the broker");

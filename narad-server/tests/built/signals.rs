@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use crate::real_broker::{Broker, serve};
+use test_support::real_broker::{Broker, serve};
 
 /// Sends a request on a connection that the client would keep.
 fn send(broker: &Broker, line: &str) -> TcpStream {

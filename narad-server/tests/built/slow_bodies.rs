@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use crate::real_broker::{Broker, serve};
+use test_support::real_broker::{Broker, serve};
 
 const MIB: usize = 1 << 20;
 /// How many clients send slowly, and how much of a body each has sent.

@@ -1,8 +1,7 @@
 //! ST-06: `serve` raises its soft limit of open files to the hard limit, and logs this.
 
 use rustix::process::{Resource, getrlimit};
-
-use crate::real_broker::{Broker, serve_under};
+use test_support::real_broker::{Broker, serve_under};
 
 /// Returns the process's soft and hard limits of open files.
 fn limits(pid: u32) -> (String, String) {

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::{
+use test_support::{
     real_broker::{Broker, serve},
     simulated_s3::{SimulatedS3, URL},
 };

@@ -8,9 +8,10 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use narad_core::internal::testkit::all_seeds;
 use serde_json::Value;
+use test_support::real_broker::{
+    Attached, Broker, Client, JOURNAL, Ledger, can_trace, file_in, large, reason,
+};
 use tokio::{sync::Semaphore, task::JoinSet};
-
-use crate::real_broker::{Attached, Broker, Client, JOURNAL, Ledger, can_trace, file_in, large, reason};
 
 const JOURNAL_HWM: &str = "journal/hwm";
 const PARTITION: &str = "topics/t/p00000/00000000000000000000.log";

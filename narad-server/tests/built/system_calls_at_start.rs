@@ -7,11 +7,10 @@ use std::{ops::Range, path::Path, sync::Arc};
 
 use narad_core::internal::testkit::is_sampled;
 use serde_json::Value;
-use tokio::{sync::Semaphore, task::JoinSet};
-
-use crate::real_broker::{
+use test_support::real_broker::{
     Broker, Client, JOURNAL, Ledger, can_trace, copy_tree, file_in, has_injected, reason, under_strace,
 };
+use tokio::{sync::Semaphore, task::JoinSet};
 
 const PARTITIONS: u32 = 3;
 const AT_ONCE: usize = 6;

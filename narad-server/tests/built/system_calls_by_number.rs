@@ -7,9 +7,8 @@ use std::{sync::Arc, time::Duration};
 
 use narad_core::internal::testkit::all_seeds;
 use serde_json::Value;
+use test_support::real_broker::{Attached, Broker, Client, Ledger, can_trace, reason, under_strace};
 use tokio::{sync::Semaphore, task::JoinSet};
-
-use crate::real_broker::{Attached, Broker, Client, Ledger, can_trace, reason, under_strace};
 
 const PARTITIONS: u32 = 3;
 const AT_ONCE: usize = 6;

@@ -12,10 +12,9 @@ use std::{
 };
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use test_support::real_broker::{Broker, Ended, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::{TlsConnector, client::TlsStream};
-
-use crate::real_broker::{Broker, Ended, serve};
 
 /// Signs certificates. Its own one is in the file `NAME-ca.pem`.
 pub(crate) struct Authority(Issuer<'static, KeyPair>);
@@ -48,7 +47,7 @@ pub(crate) fn secured(dir: &Path) -> Command {
 
 /// Lists the topics with the command. Returns the error, if there is one.
 pub(crate) fn list_topics(url: &str, options: &[&Path]) -> Result<(), String> {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["--server", url, "topic", "ls"]);
     for (option, file) in ["--ca-file", "--client-cert"].into_iter().zip(options) {
         command.arg(option).arg(file);
@@ -102,7 +101,7 @@ fn the_command_speaks_https_with_a_broker_that_it_trusts() {
 
     list_topics(&url, &[&dir.join("a-ca.pem")]).unwrap();
     for arguments in ["topic add t", "bench t --messages 8 --connections 2 --size 1MiB --duration 10m"] {
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.args(["--server", &url, "--ca-file"]).arg(dir.join("a-ca.pem")).args(arguments.split(' '));
         let output = command.output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -189,7 +188,7 @@ async fn a_client_keeps_the_lease_of_a_message_that_it_took_before_it_closed_the
     let broker = Broker::spawn(secured(dir.path())).unwrap();
     let (url, ca) = (broker.url(), dir.path().join("a-ca.pem"));
     let addr = url.strip_prefix("https://").unwrap();
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["--server", &url, "topic", "add", "t", "--ca-file"]).arg(&ca);
     assert!(command.output().unwrap().status.success());
     for closes_properly in [true, false].repeat(10) {
@@ -244,7 +243,7 @@ fn a_context_keeps_where_the_certificates_are() {
     Authority::new(dir.path(), "a").issue(dir.path(), "server");
     let broker = Broker::spawn(secured(dir.path())).unwrap();
     let run = |in_dir: &Path, arguments: &[&str]| {
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.args(arguments).current_dir(in_dir).env("XDG_CONFIG_HOME", dir.path());
         // An empty variable counts as none.
         let output = command.env("NARAD_CLIENT_CERT", "").output().unwrap();
@@ -287,10 +286,9 @@ fn a_new_certificate_is_used_without_a_restart() {
 #[cfg(feature = "bucket")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_speaks_https_as_well() {
-    use crate::{
-        bucket::{serve_on, start},
-        real_broker::{Store, free_port},
-    };
+    use test_support::real_broker::{Store, free_port};
+
+    use crate::bucket::{serve_on, start};
 
     let Some(store) = Store::start().await else { return };
     let (dir, active_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -3,15 +3,14 @@
 use std::path::Path;
 
 use serde_json::Value;
-
-use crate::real_broker::{Broker, serve};
+use test_support::real_broker::{Broker, serve};
 
 const KEYS: &str = "1:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// Runs the command, and returns its exit status, its output and its errors.
 fn narad(broker: &Broker, arguments: &[&str]) -> (i32, String, String) {
     let output =
-        crate::clean_env::narad().args(["--server", &broker.url()]).args(arguments).output().unwrap();
+        test_support::clean_env::narad().args(["--server", &broker.url()]).args(arguments).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
@@ -65,7 +64,7 @@ async fn no_copy_is_restored_that_could_not_read_its_messages() {
     assert_eq!(narad(&broker, &["backup", backup.to_str().unwrap()]).0, 0);
 
     for keys in [None, Some(KEYS)] {
-        let mut restore = crate::clean_env::narad();
+        let mut restore = test_support::clean_env::narad();
         restore.args([
             "--server",
             &broker.url(),

@@ -7,13 +7,12 @@ use std::{collections::BTreeSet, io::ErrorKind, net::SocketAddr, time::Duration}
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use test_support::real_broker::{Broker, serve};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},
     time::timeout,
 };
-
-use crate::real_broker::{Broker, serve};
 
 const BOUND: Duration = Duration::from_secs(120);
 /// The default of `http.max_connections`.
@@ -68,7 +67,7 @@ async fn in_flight(observer: &mut TcpStream, expected: usize) {
 async fn every_connection_is_served_and_the_next_waits_for_a_place() {
     let hard = getrlimit(Resource::Nofile).maximum;
     if hard.is_some_and(|hard| hard < 8400) {
-        crate::clean_env::report_skip("a full house, which needs a hard limit of 8,400 open files");
+        test_support::clean_env::report_skip("a full house, which needs a hard limit of 8,400 open files");
         return;
     }
     setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard }).unwrap();

@@ -3,10 +3,6 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
-#[path = "../clean_env/mod.rs"]
-mod clean_env;
-#[path = "../real_broker/mod.rs"]
-mod real_broker;
 
 mod full_house;
 mod parked_thousand;

@@ -4,15 +4,14 @@
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use test_support::{
+    clean_env,
+    real_broker::{self, Broker, serve},
+};
 use tokio::{
     io::AsyncWriteExt,
     net::TcpStream,
     time::{Instant, timeout},
-};
-
-use crate::{
-    clean_env,
-    real_broker::{self, Broker, serve},
 };
 
 const BOUND: Duration = Duration::from_secs(60);
@@ -107,7 +106,7 @@ fn basic(user: &str) -> String {
 async fn two_thousand_parked_consumers_of_one_user_stop_neither_that_user_nor_others() {
     const PARKED: usize = 2000;
     if crowd(PARKED) < PARKED {
-        crate::clean_env::report_skip("2,000 parked consumers, which need more open files");
+        test_support::clean_env::report_skip("2,000 parked consumers, which need more open files");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -3,9 +3,9 @@
 use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::{Value, json};
+use test_support::http_support::Narad;
 
 use super::stub::{Answer, Asked, Ran, Stub, broker_with_topic, narad};
-use crate::http_support::Narad;
 
 /// Publishes `lines` from a file, to the topic `t`.
 async fn publish(address: &str, lines: &[String], options: &[&str]) -> Ran {
@@ -199,7 +199,7 @@ async fn a_batch_that_may_have_been_stored_is_not_sent_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_of_a_slow_pipe_does_not_wait_for_the_next() {
     let stub = Stub::start(|_| Answer::status(202)).await;
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["pub", "t", "--lines", "-"]).env("NARAD_ADDR", stub.address());
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
 

@@ -8,9 +8,9 @@ use std::{
 
 use narad_client::internal::batch::contents;
 use serde_json::{Value, json};
+use test_support::http_support::Narad;
 
 use super::stub::{Answer, Stub, broker_with_topic, read_request};
-use crate::http_support::Narad;
 
 async fn broker(produce: impl Fn() -> Answer + Send + Sync + 'static) -> Stub {
     Stub::start(move |asked| {
@@ -214,7 +214,7 @@ async fn connections_above_the_brokers_limit_are_left_out_and_the_limit_is_named
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_ends_with_the_figures_so_far() {
     let stub = broker(|| Answer::status(202)).await;
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command
         .args(["--json", "bench", "t", "--duration", "10m", "--rate", "1000"])
         .env("NARAD_ADDR", stub.address());
@@ -233,7 +233,7 @@ async fn an_interrupt_ends_with_the_figures_so_far() {
 async fn the_figures_of_producing_are_printed_before_consuming_begins() {
     let stub = broker(|| Answer::status(202)).await;
     stub.script("/consume", vec![Answer::status(204); 10]);
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["bench", "t", "--messages", "1", "--connections", "1", "--consume"]);
     let mut child = command.env("NARAD_ADDR", stub.address()).stdout(Stdio::piped()).spawn().unwrap();
     while !stub.asked().iter().any(|asked| asked.request.contains("/consume")) {

@@ -1,9 +1,9 @@
 //! Compacted topics from the command line, with a real broker.
 
 use serde_json::json;
+use test_support::http_support::Narad;
 
 use super::groups::narad;
-use crate::http_support::Narad;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_48_cp_49_a_topic_is_compacted_and_a_key_is_erased() {

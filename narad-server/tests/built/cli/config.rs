@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// Runs `narad` with these variables and a `HOME`.
 fn narad(args: &[&str], env: &[(&str, &str)]) -> Output {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(args).env("HOME", "/home/me").envs(env.iter().copied()).output().unwrap()
 }
 
@@ -195,7 +195,7 @@ fn a_port_that_is_taken_leaves_no_data_directory_behind() {
 fn a_reader_that_goes_away_is_no_failure() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     let ran = command.args(["config", "schema"]).stdout(writer).output().unwrap();
     assert_eq!((ran.status.code(), text(&ran.stderr)), (Some(0), ""));
 }

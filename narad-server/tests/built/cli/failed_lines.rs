@@ -54,7 +54,7 @@ async fn the_file_is_replaced_only_at_the_end_of_the_input() {
             answer(asked)
         })
         .await;
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.env("NARAD_ADDR", stub.address()).args(args(&failed));
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

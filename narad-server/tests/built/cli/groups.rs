@@ -1,9 +1,9 @@
 //! Headers, delivery times, consumer groups and dead letters from the command line, with a real broker.
 
 use serde_json::json;
+use test_support::http_support::Narad;
 
 use super::stub::{self, Ran};
-use crate::http_support::Narad;
 
 /// Runs `narad` with these words. It must succeed.
 pub(super) async fn narad(broker: &Narad, words: &str) -> Ran {

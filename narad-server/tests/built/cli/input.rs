@@ -3,9 +3,9 @@
 use std::{fs, path::Path};
 
 use serde_json::{Value, json};
+use test_support::{http_support::Narad, saved::forms};
 
 use super::stub::{Answer, Stub, narad};
-use crate::{http_support::Narad, saved::forms};
 
 fn save(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> String {
     fs::write(dir.join(name), content).unwrap();
@@ -99,7 +99,7 @@ fn certificates_and_keys_are_read_however_they_were_saved_and_an_unusable_key_sa
         let both = save(dir.path(), "both.pem", format!("{cert}{key}"));
         let error = narad_tls::client(narad_tls::Trust::NoAuthority, Some(Path::new(&both))).unwrap_err();
         assert!(error.contains(cause), "{error}");
-        let mut check = crate::clean_env::narad();
+        let mut check = test_support::clean_env::narad();
         check.env("NARAD_HTTP_TLS_CERT_FILE", dir.path().join("cert.pem"));
         let ran = check.env("NARAD_HTTP_TLS_KEY_FILE", &both).args(["config", "check"]).output().unwrap();
         assert!(!ran.status.success() && String::from_utf8_lossy(&ran.stderr).contains(cause), "{ran:?}");
@@ -193,7 +193,7 @@ async fn a_new_password_is_the_same_from_a_variable_and_from_any_file() {
         assert_eq!(last_body(&stub)["password"], "s3cret", "{saved:?}");
     }
 
-    let mut add = crate::clean_env::narad();
+    let mut add = test_support::clean_env::narad();
     add.args(["--server", stub.address(), "user", "add", "bob"]).env("NARAD_NEW_PASSWORD", "\u{feff}other\r");
     tokio::task::spawn_blocking(move || add.output().unwrap()).await.unwrap();
     let variable = [("NARAD_ADMIN_PASSWORD".to_owned(), "\u{feff}first\r\n".to_owned())];

@@ -20,7 +20,7 @@ fn golden(name: &str) -> PathBuf {
 }
 
 fn narad(args: &[&str], dir: &Path) -> Output {
-    crate::clean_env::narad().args(args).arg(dir).stdin(Stdio::null()).output().unwrap()
+    test_support::clean_env::narad().args(args).arg(dir).stdin(Stdio::null()).output().unwrap()
 }
 
 fn objects(output: &Output) -> Vec<Value> {
@@ -265,7 +265,7 @@ fn what_cannot_be_looked_at_is_not_called_damaged() {
 fn a_reader_that_goes_away_ends_a_dump_quietly() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut dump = crate::clean_env::narad();
+    let mut dump = test_support::clean_env::narad();
     let output = dump.args(["log", "dump"]).arg(golden("segments_none")).stdout(writer).output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty());
 }

@@ -9,9 +9,9 @@ use narad_core::{
     runtime::{Runtime, RuntimeOptions},
 };
 use serde_json::json;
+use test_support::http_support::Narad;
 
 use super::stub::{Answer, Stub, narad};
-use crate::http_support::Narad;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pub_stores_only_at_the_expected_offset_and_trim_deletes_below_one() {

@@ -7,10 +7,10 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
+use test_support::http_support::Narad;
 use tokio::task::spawn_blocking;
 
 use super::stub::{broker_with_topic, narad};
-use crate::http_support::Narad;
 
 /// Starts a broker whose topic `t` has the messages 0 to 199, and `narad sub` into a pipe.
 async fn subscribed() -> (Narad, Child) {
@@ -18,7 +18,7 @@ async fn subscribed() -> (Narad, Child) {
     let broker = broker_with_topic(&topic).await;
     let messages = Vec::from_iter((0..200).map(|number| json!({"payload": number})));
     broker.post("/v1/topics/t/produce/batch", json!({"messages": messages}).to_string()).await.is(202);
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(["--server", &broker.server.addr().to_string(), "sub", "t"]);
     let child = command.stdout(Stdio::piped()).spawn().unwrap();
     (broker, child)

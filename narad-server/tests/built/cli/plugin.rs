@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 fn narad(args: &[&str]) -> String {
-    let ran = crate::clean_env::narad().args(args).output().unwrap();
+    let ran = test_support::clean_env::narad().args(args).output().unwrap();
     assert!(ran.status.success(), "{ran:?}");
     String::from_utf8(ran.stdout).unwrap()
 }

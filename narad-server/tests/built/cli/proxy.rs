@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use serde_json::json;
+use test_support::http_support::Narad;
 
 use super::stub::{Answer, Stub, broker_with_topic, narad};
-use crate::{
-    http_support::Narad,
-    proxy::{
-        Proxy,
-        Step::{self, Page, Pass, ReplaceAnswer},
-    },
+use crate::proxy::{
+    Proxy,
+    Step::{self, Page, Pass, ReplaceAnswer},
 };
 
 const PAGE: &str = "<html>no server</html>";
@@ -130,7 +128,8 @@ async fn each_way_to_read_goes_on_and_an_ack_whose_answer_is_lost_counts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn polls_get_shorter_than_the_timeout_of_the_proxy() {
     let broker = broker_with(&[]).await;
-    let impatient = crate::clean_env::client_builder().timeout(Duration::from_secs(1)).build().unwrap();
+    let impatient =
+        test_support::clean_env::client_builder().timeout(Duration::from_secs(1)).build().unwrap();
     let address = Proxy::start_with(broker.url(""), impatient).await.url;
 
     let ran = narad(&address, &["sub", "t", "--wait", "1500ms"], b"").await;

@@ -6,7 +6,7 @@ const SECRET: &str = "hunter2";
 fn output(words: &str, variables: &[(&str, &str)]) -> String {
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("bad.toml"), "[storage]\nwake = { token = \"hunter2\"\n").unwrap();
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.args(words.split(' ')).current_dir(&home).env("HOME", home.path());
     command
         .env("AWS_ENDPOINT_URL", "http://127.0.0.1:1")

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use rustls::pki_types::{ServerName, UnixTime};
+use test_support::real_broker;
 
 use super::stub::narad;
-use crate::real_broker;
 
 /// Returns a certificate for 127.0.0.1 that expires at the start of `year`, followed by its key.
 fn made(year: i32) -> String {

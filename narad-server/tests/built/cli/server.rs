@@ -1,9 +1,9 @@
 //! `narad server`, `narad completions` and `narad man`.
 
 use serde_json::json;
+use test_support::{http_support::Narad, secured::Secured};
 
 use super::stub::{Answer, Stub, narad};
-use crate::{http_support::Narad, secured::Secured};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_is_one_page_without_a_name_in_it() {
@@ -124,7 +124,7 @@ fn a_broker_of_ones_own_speaks_under_its_own_name() {
     let dir = tempfile::tempdir().unwrap();
     let own = dir.path().join("my-broker");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_narad"), &own).unwrap();
-    let run = |arguments: &[&str]| crate::clean_env::command(&own).args(arguments).output().unwrap();
+    let run = |arguments: &[&str]| test_support::clean_env::command(&own).args(arguments).output().unwrap();
     let script = String::from_utf8(run(&["completions", "bash"]).stdout).unwrap();
     assert!(script.contains("my-broker") && !script.contains("_narad()"), "{script}");
     let complaint = String::from_utf8(run(&["topic", "ls", "--server", "127.0.0.1:1"]).stderr).unwrap();

@@ -6,13 +6,13 @@ use std::{
 };
 
 use serde_json::json;
+use test_support::http_support::Narad;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
 use super::stub::{broker_with_topic, narad};
-use crate::http_support::Narad;
 
 /// Starts a proxy that passes on 10,000 bytes of answers a second. Returns its address, and all that clients send.
 async fn slow_link(broker: &Narad) -> (String, Arc<Mutex<String>>) {

@@ -16,8 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use narad_client::internal::batch::contents;
-
-use crate::http_support::Narad;
+use test_support::http_support::Narad;
 
 /// A request to the stub.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,7 +190,7 @@ impl Ran {
 
 /// Runs `narad` against the server at `address`.
 pub(crate) async fn narad(address: &str, args: &[&str], stdin: &[u8]) -> Ran {
-    let mut command = crate::clean_env::narad();
+    let mut command = test_support::clean_env::narad();
     command.env("NARAD_ADDR", address).args(args);
     run(command, stdin).await
 }

@@ -135,7 +135,7 @@ async fn a_reader_that_goes_away_is_no_error_and_messages_go_back() {
     let stub = topic().await;
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut narad = crate::clean_env::narad();
+    let mut narad = test_support::clean_env::narad();
     narad.args(["--server", stub.address(), "sub", "t", "--raw", "--wait", "0"]).stdout(writer);
     let output = tokio::task::spawn_blocking(move || narad.output().unwrap()).await.unwrap();
     assert!(output.status.success());
@@ -150,7 +150,7 @@ async fn a_reader_that_goes_away_is_no_error_and_messages_go_back() {
 async fn a_reader_that_goes_away_while_nothing_comes_ends_it() {
     let stub = topic().await;
     let (mut reader, writer) = std::io::pipe().unwrap();
-    let mut narad = crate::clean_env::narad();
+    let mut narad = test_support::clean_env::narad();
     narad.args(["--server", stub.address(), "sub", "t", "--raw"]).stdout(writer);
     let mut child = narad.spawn().unwrap();
     drop(narad);
@@ -187,7 +187,7 @@ async fn leases_are_renewed_while_the_reader_is_slow_and_acked_afterwards_also_a
         }
     })
     .await;
-    let mut narad = crate::clean_env::narad();
+    let mut narad = test_support::clean_env::narad();
     narad.args(["--server", stub.address(), "sub", "t", "--group", "g"]);
     let child = narad.stdout(std::process::Stdio::piped()).spawn().unwrap();
 

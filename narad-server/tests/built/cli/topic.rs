@@ -1,9 +1,9 @@
 //! `narad topic`: the requests it sends, and how it shows the answers.
 
 use serde_json::{Value, json};
+use test_support::http_support::Narad;
 
 use super::stub::{self, Answer, Stub};
-use crate::http_support::Narad;
 
 fn topic(name: &str) -> Value {
     json!({"name": name, "id": "00000000000000aa", "partitions": 3, "retention_ms": 604_800_000,

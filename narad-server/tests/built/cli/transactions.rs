@@ -4,9 +4,9 @@ use narad_server::{
     broker::{NewRecord, Outcome, PartitionId, RecordBatch, Sequence, Transaction},
     security::Caller,
 };
+use test_support::http_support::Narad;
 
 use super::groups::narad;
-use crate::http_support::Narad;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tx_18_a_replay_has_committed_messages_and_the_info_names_what_holds_it() {

@@ -1,7 +1,8 @@
 //! `narad topic seek`, `narad topic purge` and `narad apply`.
 
+use test_support::http_support::Narad;
+
 use super::stub::narad;
-use crate::http_support::Narad;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seek_and_purge_say_how_many_messages_they_affect() {

@@ -4,9 +4,9 @@ use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use test_support::secured::{ROOT_PASSWORD, Secured};
 
 use super::stub::{self, Ran};
-use crate::secured::{ROOT_PASSWORD, Secured};
 
 /// A broker, and a home directory for the command's contexts.
 struct Bed {
@@ -29,7 +29,7 @@ impl Bed {
 
     /// Runs the command with only these variables.
     async fn run(&self, variables: &[(&str, &str)], args: &[&str], stdin: &str) -> Ran {
-        let mut command = crate::clean_env::narad();
+        let mut command = test_support::clean_env::narad();
         command.env("HOME", self.home.path()).envs(variables.iter().copied()).args(args);
         stub::run(command, stdin.as_bytes()).await
     }

@@ -5,12 +5,12 @@ use std::{fs, future::pending};
 use narad_client::{Client, ErrorKind, TopicSettings};
 use reqwest::Method;
 use serde_json::json;
-
-use super::{produce, stored, texts};
-use crate::{
+use test_support::{
     http_support::Narad,
     secured::{ROOT_PASSWORD, Secured, secure},
 };
+
+use super::{produce, stored, texts};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_works_over_tls_and_each_refusal_is_denied() {

@@ -14,8 +14,7 @@ mod worker;
 use std::time::Duration;
 
 use narad_client::{Client, Message, NewMessage, TopicSettings};
-
-use crate::http_support::Narad;
+use test_support::http_support::Narad;
 
 /// No test waits this long unless it fails.
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -9,15 +9,13 @@ use std::{
 use futures_util::{FutureExt, future::join_all};
 use narad_client::{Client, ErrorKind, NewMessage};
 use serde_json::json;
+use test_support::real_broker::Broker;
 use tokio::{sync::Notify, time::timeout};
 
 use super::{DEADLINE, broker_with, stored, texts, until};
-use crate::{
-    proxy::{
-        Proxy,
-        Step::{Away, Hold, Limit, LoseAnswer, Refuse},
-    },
-    real_broker::Broker,
+use crate::proxy::{
+    Proxy,
+    Step::{Away, Hold, Limit, LoseAnswer, Refuse},
 };
 
 /// Returns a payload that fills a batch, so that the next message begins another one.

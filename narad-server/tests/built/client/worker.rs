@@ -4,6 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use narad_client::{Client, Error, ErrorKind, Failure, Message, Start, Worker};
 use serde_json::Value;
+use test_support::{http_support::Narad, real_broker::Broker};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
@@ -11,13 +12,9 @@ use tokio::{
 };
 
 use super::{DEADLINE, broker_with, produce, stored, text, until};
-use crate::{
-    http_support::Narad,
-    proxy::{
-        Proxy,
-        Step::{Hold, LoseAnswer, Refuse},
-    },
-    real_broker::Broker,
+use crate::proxy::{
+    Proxy,
+    Step::{Hold, LoseAnswer, Refuse},
 };
 
 const SHORT_LEASE: Duration = Duration::from_secs(1);
