@@ -10,7 +10,7 @@
 
 These run only when they are named:
 
-  rust       our test with aws-sdk-sqs, with signatures. The SDK takes minutes to compile, so `.ci/apart` says when
+  rust       our test with aws-sdk-sqs, with signatures. The SDK takes minutes to compile
   terraform  OpenTofu creates, changes and destroys queues. Its AWS provider takes 1.3 GB
 
 Longer runs: `bash .ci/sqs celery --tasks 10000`, also with `--nodes 3`, which needs etcd and SeaweedFS as `.ci/cluster` does.
