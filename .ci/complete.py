@@ -21,7 +21,7 @@ def sources(root: Path, has_library: bool) -> str:
     return "".join(path.read_text() for path in (root.parent.rglob("*.rs") if has_folder else [root]))
 
 
-def idle_tests() -> Iterator[str]:
+def unused_tests() -> Iterator[str]:
     """Yields each target whose manifest leaves its tests out, or has a test program built for nothing."""
     for package in json.loads(output("cargo", "metadata", "--no-deps", "--format-version=1"))["packages"]:
         has_library = any(target["kind"] == ["lib"] for target in package["targets"])
@@ -34,7 +34,18 @@ def idle_tests() -> Iterator[str]:
                 yield f"{name} has no tests: set `test = false`"
 
 
-def idle_scripts() -> Iterator[str]:
+def unused_files() -> Iterator[str]:
+    """Yields each file with tests that no `mod` line beside it or above it names."""
+    for name in output("git", "ls-files", "*/tests/*/*.rs").split():
+        path = ROOT / name
+        module = path.parent if path.name == "mod.rs" else path.with_suffix("")
+        parents = [module.parent / "main.rs", module.parent / "mod.rs", module.parent.with_suffix(".rs")]
+        is_named = any(parent.exists() and f"mod {module.name};" in parent.read_text() for parent in parents)
+        if path.name != "main.rs" and TEST.search(path.read_text()) and not is_named:
+            yield f"{name} has tests that never run: add `mod {module.name};`"
+
+
+def unused_scripts() -> Iterator[str]:
     """Yields each script of this folder that no step runs."""
     used = set(re.findall(r"(?m)^(?:step|source) .*?\.ci/.*", (ROOT / ".ci/run").read_text()))
     named = {"run", *re.findall(r"\.ci/([\w-]+)", "\n".join(used))}
@@ -44,6 +55,4 @@ def idle_scripts() -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    # A new dependency of narad-core makes this lock file stale, which its slice would find only much later.
-    output("cargo", "update", "--workspace", "--locked", "--manifest-path", "tools/peer-bench/Cargo.toml")
-    sys.exit("\n".join([*idle_tests(), *idle_scripts()]) or 0)
+    sys.exit("\n".join([*unused_tests(), *unused_files(), *unused_scripts()]) or 0)

@@ -24,9 +24,9 @@ PROGRAMS = {
     "etcd": "apt-get install etcd-server, or brew install etcd",
     "weed": "micromamba install --channel conda-forge seaweedfs, or brew install seaweedfs",
 }
-TAKEN: set[int] = set()
-# Programs that run side by side need their own RIG_PORTS, as FIRST-LAST within these. A stopped process does not hold its ports.
-FIRST_PORT, LAST_PORT = map(int, os.environ.get("RIG_PORTS", "12000-21999").split("-"))
+PORTS = range(12_000, 22_000)
+# A stopped server does not hold its port. So a UDP socket of that number keeps it from all programs that use `free_port`.
+CLAIMS: list[socket.socket] = []
 
 
 class Failure(Exception):
@@ -38,16 +38,22 @@ def require(holds: object, what: str) -> None:
         raise Failure(f"it is not true that {what}")
 
 
+def exit_once(*_: object) -> None:
+    """Handles SIGTERM. A second one must not cut the clean-up short, because the servers have sessions of their own."""
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    sys.exit(1)
+
+
 def free_port() -> int:
     """Returns a port that is free, and free 10,000 above too: SeaweedFS needs both. The system gives neither to a client."""
     while True:
-        port = secrets.choice(range(FIRST_PORT, LAST_PORT + 1))
-        with contextlib.suppress(OSError), socket.socket() as one, socket.socket() as other:
+        port = secrets.choice(PORTS)
+        with contextlib.suppress(OSError), socket.socket() as one, socket.socket() as other, socket.socket(type=socket.SOCK_DGRAM) as claim:
+            claim.bind(("127.0.0.1", port))
             one.bind(("127.0.0.1", port))
             other.bind(("127.0.0.1", port + 10_000))
-            if port not in TAKEN:
-                TAKEN.add(port)
-                return port
+            CLAIMS.append(claim.dup())
+            return port
 
 
 def wait_until(what: str, holds: Callable[[], object], seconds: float = 90) -> float:
@@ -245,7 +251,7 @@ def rig(narad: str, etcd_servers: int) -> Iterator[Rig]:
         sys.exit(f"there is no program {narad}. Build it with: cargo build --release")
     root = pathlib.Path(tempfile.mkdtemp(prefix="narad-cluster-"))
     cluster, has_failed = Rig(root, os.path.abspath(narad), etcd_servers), False
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    signal.signal(signal.SIGTERM, exit_once)
     try:
         cluster.start_services()
         yield cluster

@@ -1,18 +1,17 @@
 """Installs the clients into `target/sqs`, in fixed versions. Each function installs once, and again when its versions change."""
 
+import fcntl
 import os
 import pathlib
 import shutil
 import subprocess
 import sys
-import threading
 from collections.abc import Callable
 
 HERE = pathlib.Path(__file__).resolve().parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parent.parent / "target")).resolve() / "sqs"
 MOTO, KOMBU = "5.2.7", "5.7.0"
 NODE_CLIENTS = ["@aws-sdk/client-sqs@3.1197.0", "sqs-consumer@15.0.5"]
-LOCKS: dict[str, threading.Lock] = {}
 
 
 class Missing(Exception):
@@ -33,7 +32,10 @@ def once(name: str, versions: str, install: Callable[[pathlib.Path], object]) ->
     """Returns the directory that `install` has filled. An install that was interrupted begins again."""
     directory = TARGET / name
     stamp = directory / "installed"
-    with LOCKS.setdefault(name, threading.Lock()):
+    TARGET.mkdir(parents=True, exist_ok=True)
+    # Other threads and scripts install the same clients.
+    with (TARGET / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
         if not stamp.exists() or stamp.read_text() != versions:
             shutil.rmtree(directory, ignore_errors=True)
             directory.mkdir(parents=True)
