@@ -1,10 +1,14 @@
 //! What each release has stored opens whole. `tests/releases/write.py` wrote the archives with the programs of the releases.
 
 mod buckets;
+mod compressed;
+mod journal;
 mod kafka;
 mod queues;
-#[path = "../../../examples/survive/src/store.rs"]
-mod store;
+mod requests;
+mod scram;
+mod transactional_id;
+mod transactions;
 
 use std::{
     collections::BTreeMap,
@@ -17,11 +21,14 @@ use std::{
 use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
 use serde_json::Value;
+use survive::store;
 
 use crate::{clean_env, real_broker::Broker};
 
 /// The releases, oldest first. The first one has no backups and no buckets, and the second one no clusters.
-const RELEASES: [&str; 4] = ["4db3d01", "c0c0e65", "6e924cd7", "388f939d"];
+const RELEASES: [&str; 5] = ["4db3d01", "c0c0e65", "6e924cd7", "388f939d", "ada776e0"];
+/// The index of the first release with a journal. The earlier ones have a produce log.
+const WITH_JOURNAL: usize = 4;
 
 /// What the release was sent, and what it answered.
 #[derive(Deserialize)]
@@ -36,6 +43,18 @@ struct Manifest {
     variables: BTreeMap<String, String>,
     sqs: Option<queues::Queues>,
     kafka: Option<kafka::Kafka>,
+    /// The topics whose batches a producer of Kafka has compressed, with the codec.
+    #[serde(default)]
+    compressed: BTreeMap<String, String>,
+    /// The transactions. Their topics are not in `sent`.
+    #[serde(default)]
+    ledgers: Vec<transactions::Ledger>,
+    /// True if the data are from a backup. A restore aborts the open transactions.
+    #[serde(skip)]
+    is_restored: bool,
+    /// True for the releases up to 388f939d.
+    #[serde(skip)]
+    is_before_0_5: bool,
 }
 
 /// One folder of an archive.
@@ -53,7 +72,10 @@ impl Stored {
         let mut tar = clean_env::command("tar");
         tar.arg("-xzof").arg(archive).args([folder, &manifest]).current_dir(scratch.path());
         assert!(tar.status().unwrap().success());
-        let manifest = serde_json::from_slice(&fs::read(scratch.path().join(manifest)).unwrap()).unwrap();
+        let manifest = fs::read(scratch.path().join(manifest)).unwrap();
+        let mut manifest: Manifest = serde_json::from_slice(&manifest).unwrap();
+        manifest.is_restored = folder == "backup";
+        manifest.is_before_0_5 = RELEASES[..WITH_JOURNAL].iter().any(|old| release.starts_with(*old));
         Self { dir: scratch.path().join(folder), scratch, manifest }
     }
 
@@ -171,16 +193,19 @@ impl Served<'_> {
             assert!(has_all_of(&now, then), "{path}\nthen: {then}\nnow: {now}");
         }
         if let Some(queues) = &self.manifest.sqs {
-            queues.assert_whole(&self.broker).await;
+            queues.assert_whole(&self.broker, self.manifest.is_before_0_5).await;
         }
         if let Some(kafka) = &self.manifest.kafka {
             kafka.assert_whole(&self.broker).await;
         }
+        Box::pin(self.assert_compressed()).await;
+        Box::pin(self.assert_transactions()).await;
         for (topic, sent) in &self.manifest.sent {
             self.assert_delivers(&format!("{topic}/consume?"), sent, may_repeat).await;
         }
         for consume in self.manifest.acked.keys().filter(|consume| consume.contains("group=")) {
-            self.assert_delivers(consume, &self.manifest.sent["orders"], may_repeat).await;
+            let (topic, _) = consume.split_once('/').unwrap();
+            self.assert_delivers(consume, &self.manifest.sent[topic], may_repeat).await;
         }
         // A child with a delay accepts no messages of its own.
         for topic in self.manifest.sent.keys().filter(|topic| *topic != "later") {
@@ -220,7 +245,8 @@ async fn the_data_directories_of_each_release_open_whole() {
 
             let served = stored.serve(&stored.dir).await;
 
-            served.assert_whole(folder == "crashed").await;
+            // Only a produce log repeats messages after a crash.
+            served.assert_whole(folder == "crashed" && stored.manifest.is_before_0_5).await;
         }
     }
 }
@@ -244,12 +270,12 @@ impl Served<'_> {
     }
 }
 
-/// Each release was killed with 40 messages of `orders` behind its checkpoint. Its partitions had up to 20 of them.
+/// Each of these releases was killed with 40 messages of `orders` behind its checkpoint. Its partitions had up to 20 of them.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn jn_49_a_killed_release_on_the_same_boot_repeats_no_message() {
     // The first release wrote no commit notes.
-    for release in &RELEASES[1..] {
+    for release in &RELEASES[1..WITH_JOURNAL] {
         println!("{release}");
         let stored = Stored::unpack(release, "crashed");
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
@@ -265,7 +291,7 @@ async fn jn_49_a_killed_release_on_the_same_boot_repeats_no_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jn_49_the_encrypted_messages_in_the_produce_log_of_a_release_wait_for_their_key() {
-    for release in RELEASES {
+    for release in &RELEASES[..WITH_JOURNAL] {
         println!("{release}");
         let mut stored = Stored::unpack(release, "crashed");
         // Without these, each message of the produce log comes again.
@@ -325,8 +351,11 @@ async fn each_topic_of_a_backup_of_a_release_is_restored_alone() {
     for release in &RELEASES[1..] {
         let (stored, running) = (Stored::unpack(release, "backup"), Stored::unpack(release, "backup"));
         let served = running.serve(&running.dir.join("data")).await;
+        let mut topics = stored.manifest.sent.clone();
+        topics.extend(stored.manifest.ledgers.iter().flat_map(transactions::Ledger::committed_payloads));
         // The messages of the child with a delay were still in its parent.
-        for (topic, sent) in stored.manifest.sent.iter().filter(|(topic, _)| *topic != "later") {
+        topics.remove("later");
+        for (topic, sent) in &topics {
             println!("{release} {topic}");
             let delete =
                 served.request(Method::DELETE, &format!("/v1/topics/{topic}"), &stored.manifest.logins[0]);

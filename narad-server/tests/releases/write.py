@@ -2,17 +2,17 @@
 
 The result is RELEASE.tar.gz beside this file. Each folder in it is one way to leave data behind. FOLDER.json says what was sent,
 and what the release answered. An archive is never written again: a new release gets one of its own.
-This needs `curl`, Debian's `libfaketime`, and `etcd` for the folder `cluster`.
+This needs Python 3.14, `curl`, Debian's `libfaketime`, and `etcd` for the folder `cluster`.
 
 With the further argument `quiet`, the result is RELEASE-quiet.tar.gz: a topic before and after a message that skips the produce log.
 """
 
 import base64
 import contextlib
-import functools
 import http.client
 import http.server
 import json
+import re
 import shutil
 import socket
 import subprocess
@@ -22,10 +22,12 @@ import tempfile
 import threading
 import time
 import urllib.parse
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import kafka_batch
+import kafka_transactions
 import kafka_wire
 
 NARAD, RELEASE = Path(sys.argv[1]).resolve(), sys.argv[2]
@@ -33,8 +35,12 @@ NARAD, RELEASE = Path(sys.argv[1]).resolve(), sys.argv[2]
 IS_FIRST = RELEASE == "4db3d01"
 # The first two have no SQS and no clusters.
 HAS_SQS = HAS_CLUSTERS = RELEASE not in ["4db3d01", "c0c0e65"]
-# The first three have no Kafka, compaction, trim or parked messages.
-HAS_KAFKA = HAS_COMPACTION = HAS_PARKING = RELEASE not in ["4db3d01", "c0c0e65", "6e924cd7"]
+# The first three have no Kafka, compaction or trim.
+HAS_KAFKA = HAS_COMPACTION = RELEASE not in ["4db3d01", "c0c0e65", "6e924cd7"]
+# The first four have a produce log in place of the journal, and no transactions or SCRAM. They forget a producer's compression.
+HAS_JOURNAL = HAS_TRANSACTIONS = HAS_COMPRESSION = RELEASE not in ["4db3d01", "c0c0e65", "6e924cd7", "388f939d"]
+# Only the last produce log parks messages.
+HAS_PARKING = RELEASE == "388f939d"
 SECRETS = {
     "NARAD_ADMIN_PASSWORD": "admin-password",
     "NARAD_AEAD_KEYS": "1:" + base64.b64encode(bytes(range(32))).decode(),
@@ -56,15 +62,6 @@ def wait_for(process: subprocess.Popen[bytes], url: str) -> None:
         time.sleep(0.1)
 
 
-def until_accepted(request: Callable[[], int]) -> None:
-    """Repeats a request of Kafka until it has no error. A node may still be opening its shards."""
-    for _ in range(300):
-        if not (error := request()):
-            return
-        time.sleep(0.1)
-    raise AssertionError(error)
-
-
 class Broker:
     """A running release, with what it was sent."""
 
@@ -74,6 +71,10 @@ class Broker:
         self.acked: dict[str, list[str]] = {}
         self.logins = [ADMIN]
         self.access_key: list[str] = []
+        self.other_nodes: list[Broker] = []
+        self.compressed: dict[str, str] = {}
+        self.ledgers: list[dict[str, Any]] = []
+        self.earlier_positions: dict[Path, bytes] = {}
         self.start()
 
     def start(self, **for_this_run: str) -> None:
@@ -102,6 +103,10 @@ class Broker:
         text = answer.read()
         assert answer.status < 300, (path, text)
         return json.loads(text or "null")
+
+    def kafka_addresses(self) -> list[str]:
+        """Returns where the nodes listen for Kafka's clients."""
+        return [node.variables["NARAD_KAFKA_ADDR"] for node in [self, *self.other_nodes]]
 
     def create(self, name: str, **settings: Any) -> None:
         """Creates a topic. Unless `settings` say otherwise, it keeps its messages for ever."""
@@ -170,24 +175,79 @@ class Broker:
             attributes["ApproximateReceiveCount"] = str(int(attributes["ApproximateReceiveCount"]) + 1)
         return {"Messages": messages, **self.sqs("GetQueueAttributes", queue, AttributeNames=["All"]), **self.sqs("ListQueueTags", queue)}
 
+    @contextlib.contextmanager
+    def clock_ahead(self) -> Iterator[None]:
+        """Runs the broker 70 years ahead. The archive gets older, and producers, transactions and their ids must not expire."""
+        self.stop()
+        faketime = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+        self.start(LD_PRELOAD=str(faketime), FAKETIME="+70y", FAKETIME_DONT_FAKE_MONOTONIC="1")
+        yield
+        self.stop()
+        self.start()
+
     def fill_records(self) -> dict[str, Any]:
         """Sends two batches of an idempotent producer of Kafka. Returns the last one, and the position of a group."""
         self.create("records", partitions=1)
         self.sent["records"] = [f"records-{number}" for number in range(5)]
-        # A partition forgets a producer after a day, and the archive gets older. So the clock of this run is far ahead.
-        self.stop()
-        faketime = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-        self.start(LD_PRELOAD=str(faketime), FAKETIME="+70y", FAKETIME_DONT_FAKE_MONOTONIC="1")
-        kafka = kafka_wire.Connection(self.variables["NARAD_KAFKA_ADDR"])
-        producer = kafka.new_producer()
-        last = kafka_wire.batch(producer, 2, self.sent["records"][2:])
-        for batch in [kafka_wire.batch(producer, 0, self.sent["records"][:2]), last]:
-            until_accepted(functools.partial(kafka.produce, "records", batch))
-        self.stop()
-        self.start()
-        kafka = kafka_wire.Connection(self.variables["NARAD_KAFKA_ADDR"])
-        until_accepted(lambda: kafka.commit("billing", "records", 3, "a note"))
+        with self.clock_ahead():
+            kafka = kafka_wire.Client(self.kafka_addresses())
+            producer = kafka.new_producer()
+            last = kafka_batch.batch(producer, 2, self.sent["records"][2:])
+            for batch in [kafka_batch.batch(producer, 0, self.sent["records"][:2]), last]:
+                kafka.produce("records", 0, batch)
+        kafka_wire.Client(self.kafka_addresses()).commit("billing", "records", 3, "a note")
         return {"last_batch": base64.b64encode(last).decode(), "its_offset": 2, "group": "billing", "committed": 3, "note": "a note"}
+
+    def fill_transactions(self) -> None:
+        """Leaves transactions in two topics. The open ones wait for their producer, or for a new one."""
+        grants = [{"action": action, "patterns": ["debits", "credits", "transfers", "records"]} for action in ["produce", "consume"]]
+        self.call("POST", "/v1/users", {"username": kafka_transactions.USER, "password": kafka_transactions.PASSWORD, "grants": grants})
+        # They are not in `sent`, because what they deliver depends on how the open transactions end.
+        for topic, partitions in {"debits": 1, "credits": 1, "transfers": 2}.items():
+            self.call("POST", "/v1/topics", {"name": topic, "retention_ms": 0, "partitions": partitions})
+        with self.clock_ahead():
+            ledger = kafka_transactions.Ledger(self.kafka_addresses(), [("debits", 0), ("credits", 0)])
+            ledger.fill("ahead", ["resumed", "replaced"])
+        self.ledgers.append(ledger.manifest(is_ahead=True))
+
+    def send_compressed(self) -> None:
+        """Sends a batch of more than 8 KiB to the topic of each of Kafka's codecs."""
+        kafka = kafka_wire.Client(self.kafka_addresses())
+        for codec in ["gzip", "snappy", "lz4", "zstd"]:
+            topic = f"sent-as-{codec}"
+            if topic not in self.compressed:
+                self.create(topic, partitions=1)
+                self.compressed[topic] = codec
+            values = [f"{topic}-{len(self.sent[topic]) + number}".ljust(200, ".") for number in range(30)]
+            kafka.produce(topic, 0, kafka_batch.batch(kafka_batch.Producer(), -1, values, codec))
+            self.sent[topic] += values
+
+    def fill_journal(self) -> None:
+        """Sends what a crash then leaves only in the journal. `built/releases/journal.rs` checks that it does."""
+        self.create("recent", partitions=1)
+        self.send("recent", 6)
+        self.call("PUT", "/v1/topics/recent/groups/billing", {"start": "earliest"})
+        for query in ["", "group=billing"]:
+            self.ack("recent", query)
+        self.send("aead", 3)
+        self.send_compressed()
+        # The open transaction has the real time, so its timeout is over when a test runs.
+        ledger = kafka_transactions.Ledger(self.kafka_addresses(), [("transfers", 0), ("transfers", 1)])
+        ledger.fill("recent", ["timed_out"])
+        self.ledgers.append(ledger.manifest(is_ahead=False))
+
+    def ack_again(self) -> None:
+        """Acks more messages of `recent`, and keeps the files of its consumers from before."""
+        self.earlier_positions = {file: file.read_bytes() for file in self.data.glob("topics/recent/p00000/consumer.*")}
+        for query in ["", "", "group=billing"]:
+            self.ack("recent", query)
+
+    def lose_power(self) -> None:
+        """Undoes the unsynced writes of `ack_again` in the files of the killed broker. Only the journal has these acks then."""
+        last_positions = max(self.data.glob("journal/*.log")).read_bytes().rpartition(b"consumer positions")[2]
+        assert re.search(rb"(?s)recent..NAAH", last_positions), "the files are synced every 30 s, and just were: run this again"
+        for file, content in self.earlier_positions.items():
+            file.write_bytes(content)
 
     def trim_and_compact(self) -> list[str]:
         """Trims one topic, and compacts another. Returns the replays that show the result."""
@@ -237,6 +297,8 @@ class Broker:
         self.create("deleted")
         self.send("orders", 8)
         self.send("deleted", 1)
+        if HAS_COMPRESSION:
+            self.send_compressed()
         self.stop()
         self.start()
         self.call("DELETE", "/v1/topics/deleted")
@@ -271,15 +333,20 @@ class Broker:
         paths = ["/v1/users", "/v1/topics", "/v1/topics/checked/schema", *["/v1/users/worker/keys"] * HAS_SQS]
         if HAS_COMPACTION:
             paths += self.trim_and_compact()
+        if HAS_JOURNAL:
+            self.fill_journal()
         answers = {path: self.call("GET", path) for path in paths}
         if not IS_FIRST:
             replays = [f"/v1/topics/jobs/consume?partition={partition}&offset=0&max=10" for partition in range(3)]
             time.sleep(1)
             answers |= {path: self.call("GET", path) for path in replays}
-        # Positions are synced within a second. The last messages can still be in the produce log.
+        if HAS_JOURNAL:
+            self.ack_again()
+        # Positions are synced within a second. The last messages can still be in the produce log, or in the journal.
         time.sleep(2.5)
         self.send("orders", 40)
-        expected = {"sent": self.sent, "acked": self.acked, "logins": self.logins, "answers": answers, "variables": SECRETS}
+        expected: dict[str, Any] = {"sent": self.sent, "acked": self.acked, "logins": self.logins, "answers": answers, "variables": SECRETS}
+        expected |= {"compressed": self.compressed, "ledgers": self.ledgers}
         return expected | ({"sqs": {"access_key": self.access_key, "queues": queues}} if HAS_SQS else {})
 
 
@@ -357,10 +424,13 @@ def write(root: Path, way: str) -> None:
             variables = running.enter_context(cluster(root.parent, variables))
         broker = Broker(root.parent / way, variables)
         running.callback(broker.stop, crash=way != "clean")
-        # While it is the only node, it owns the partition and the group.
+        # While it is the only node, its clock counts for all partitions and coordinators.
         kafka = broker.fill_records() if HAS_KAFKA else None
+        if HAS_TRANSACTIONS:
+            broker.fill_transactions()
         if way == "cluster":
-            running.callback(Broker(root.parent / "other", variables | {"NARAD_NODE_ID": "other"}).stop, crash=True)
+            broker.other_nodes.append(Broker(root.parent / "other", variables | {"NARAD_NODE_ID": "other"}))
+            running.callback(broker.other_nodes[0].stop, crash=True)
         # A backup fails without a partition, and a bucket would bring it back.
         parks = HAS_PARKING and way in ["clean", "crashed"]
         expected = broker.fill(parks) | {"kafka": kafka}
@@ -371,6 +441,8 @@ def write(root: Path, way: str) -> None:
                 time.sleep(0.1)
     if parks:
         broker.unblock()
+    if HAS_JOURNAL and way == "crashed":
+        broker.lose_power()
     if way in ["bucket", "cluster"]:
         for name, content in Store.objects.items():
             (root / way / name).parent.mkdir(parents=True, exist_ok=True)

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::task::block_in_place;
 
-use super::{RELEASES, Stored, store};
+use super::{RELEASES, Stored, WITH_JOURNAL, store};
 use crate::{clean_env, real_broker::free_port, real_etcd::RealEtcd};
 
 impl Stored {
@@ -39,6 +39,7 @@ impl Stored {
         let restored = block_in_place(|| restore.output()).unwrap();
         assert!(restored.status.success(), "{restored:?}");
         self.manifest.variables.insert("NARAD_BUCKET_URL".into(), url.into());
+        self.manifest.is_restored = true;
     }
 }
 
@@ -67,14 +68,17 @@ async fn a_backup_of_a_release_is_restored_whole_to_a_bucket() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_several_shards_is_restored_whole_to_a_bucket() {
-    let (mut stored, backup) = (Stored::upload(RELEASES[2], "cluster").await, "s3://bucket/backup");
-    let served = stored.serve_with(&stored.scratch.path().join("first"), &["--take-over"]).await;
-    served.run("/v1/backups", serde_json::json!({ "to": backup })).await;
-    drop(served);
+    let backup = "s3://bucket/backup";
+    for release in [RELEASES[2], RELEASES[WITH_JOURNAL]] {
+        let mut stored = Stored::upload(release, "cluster").await;
+        let served = stored.serve_with(&stored.scratch.path().join("first"), &["--take-over"]).await;
+        served.run("/v1/backups", serde_json::json!({ "to": backup })).await;
+        drop(served);
 
-    stored.restore_to_new_bucket(backup);
+        stored.restore_to_new_bucket(backup);
 
-    stored.serve(&stored.scratch.path().join("second")).await.assert_whole(true).await;
+        stored.serve(&stored.scratch.path().join("second")).await.assert_whole(true).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,7 +18,7 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    pub(super) async fn assert_whole(&self, broker: &Broker) {
+    pub(super) async fn assert_whole(&self, broker: &Broker, is_before_0_5: bool) {
         let addr = listening_on(broker, "sqs").await.to_string();
         for (queue, then) in &self.queues {
             let call = async |action, mut fields: Value| {
@@ -30,8 +30,10 @@ impl Queues {
             let all = json!({"AttributeNames": ["All"], "MessageAttributeNames": ["All"], "MaxNumberOfMessages": 10});
             now["Messages"] = call("ReceiveMessage", all).await.get("Messages").cloned().unwrap_or(json!([]));
             // Releases up to 388f939d reported encryption for every queue.
-            assert_eq!(now["Attributes"]["SqsManagedSseEnabled"], "false");
-            now["Attributes"]["SqsManagedSseEnabled"] = "true".into();
+            if is_before_0_5 {
+                assert_eq!(now["Attributes"]["SqsManagedSseEnabled"], "false");
+                now["Attributes"]["SqsManagedSseEnabled"] = "true".into();
+            }
             assert!(has_all_of(&now, then), "{queue}\nthen: {then}\nnow: {now}");
 
             for message in now["Messages"].as_array().unwrap() {

@@ -1,0 +1,126 @@
+//! Requests of Kafka that are repeated as a client repeats them, and a reader of partitions.
+
+use std::{
+    io::Read,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        FetchRequest,
+        fetch_request::{FetchPartition, FetchTopic},
+    },
+    protocol::Request,
+    records::{Compression, Record, RecordBatchDecoder},
+};
+
+use crate::kafka_client::{Client, name, text};
+
+/// The timestamp of each record that `kafka_batch.py` has encoded.
+const CREATED_MS: i64 = 1_700_000_000_000;
+
+/// The `isolation.level` of a consumer.
+#[derive(Clone, Copy)]
+pub(super) enum Isolation {
+    Uncommitted = 0,
+    Committed = 1,
+}
+
+/// Returns the first answer that a client would not retry. `error` finds the code in an answer.
+pub(super) async fn call_until_final<R: Request + Clone>(
+    client: &mut Client,
+    version: i16,
+    request: R,
+    error: impl Fn(&R::Response) -> i16,
+) -> R::Response {
+    let began = Instant::now();
+    loop {
+        let answer = client.call(version, request.clone()).await;
+        match ResponseError::try_from_code(error(&answer)) {
+            Some(error) if error.is_retriable() || error == ResponseError::ConcurrentTransactions => {
+                assert!(began.elapsed() < Duration::from_secs(60), "request {}: {error}", R::KEY);
+            }
+            _ => return answer,
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Like [`call_until_final`], for a request that must succeed.
+pub(super) async fn call<R: Request + Clone>(
+    client: &mut Client,
+    version: i16,
+    request: R,
+    error: impl Fn(&R::Response) -> i16,
+) -> R::Response {
+    let answer = call_until_final(client, version, request, &error).await;
+    assert_eq!(ResponseError::try_from_code(error(&answer)), None, "request {}", R::KEY);
+    answer
+}
+
+/// Returns the batches of one Fetch.
+pub(super) async fn fetch(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+    isolation: Isolation,
+) -> Bytes {
+    let partition = FetchPartition::default()
+        .with_partition(partition)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
+    let request = FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![topic]);
+    let answer = call(client, 12, request, |answer| answer.responses[0].partitions[0].error_code).await;
+    answer.responses[0].partitions[0].records.clone().unwrap_or_default()
+}
+
+/// Returns the records that a partition shows now, without markers. Its batches must not be in snappy or lz4.
+pub(super) async fn read(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    isolation: Isolation,
+) -> Vec<Record> {
+    let mut all: Vec<Record> = Vec::new();
+    loop {
+        let next = all.last().map_or(0, |last| last.offset + 1);
+        let mut batches = fetch(client, topic, partition, next, isolation).await;
+        let count = all.len();
+        while !batches.is_empty() {
+            let decompress =
+                |bytes: &mut Bytes, compression: Compression| Ok(decompressed(bytes, compression));
+            let batch = RecordBatchDecoder::decode_with_custom_compression(&mut batches, Some(decompress));
+            all.extend(batch.unwrap().records.into_iter().filter(|record| record.offset >= next));
+        }
+        if all.len() == count {
+            all.retain(|record| !record.control);
+            return all;
+        }
+    }
+}
+
+fn decompressed(bytes: &Bytes, compression: Compression) -> Bytes {
+    match compression {
+        Compression::None => bytes.clone(),
+        Compression::Gzip => {
+            let mut plain = Vec::new();
+            flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut plain).unwrap();
+            plain.into()
+        }
+        Compression::Zstd => zstd::decode_all(&bytes[..]).unwrap().into(),
+        Compression::Snappy | Compression::Lz4 => panic!("these tests cannot decode {compression:?}"),
+    }
+}
+
+/// Returns the value of a record. Its key, timestamp and headers must be as `kafka_batch.py` gives them.
+pub(super) fn checked_value(record: &Record) -> String {
+    assert_eq!(record.key, record.value);
+    assert_eq!(record.timestamp, CREATED_MS);
+    let headers = Vec::from_iter(record.headers.clone());
+    assert_eq!(headers, [(text("origin"), Some(Bytes::from_static(b"release")))]);
+    String::from_utf8(record.value.clone().unwrap().to_vec()).unwrap()
+}
