@@ -2,7 +2,6 @@
 //! of disk space or file descriptors, or meets failing system calls.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
-
 mod backup;
 #[cfg(target_os = "linux")]
 mod bad_tls_clients;

@@ -21,9 +21,7 @@ use std::{
 use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
 use serde_json::Value;
-use survive::store;
-
-use crate::{clean_env, real_broker::Broker};
+use test_support::{clean_env, real_broker::Broker};
 
 /// The releases, oldest first. The first one has no backups and no buckets, and the second one no clusters.
 const RELEASES: [&str; 5] = ["4db3d01", "c0c0e65", "6e924cd7", "388f939d", "ada776e0"];

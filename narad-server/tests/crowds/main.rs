@@ -3,6 +3,5 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs, reason = "a test")]
 
-
 mod full_house;
 mod parked_thousand;

@@ -1,6 +1,5 @@
 //! The tests of the journal: one fsync for many logs.
 
-
 mod commits;
 mod histories;
 mod positions;

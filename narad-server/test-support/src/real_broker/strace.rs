@@ -71,7 +71,12 @@ impl Drop for Attached {
 /// broker itself. Strace writes its output to `trace`.
 pub fn under_strace(data_dir: &Path, injections: &[&str], paths: &[PathBuf], trace: &Path) -> Command {
     let mut command = crate::clean_env::command("strace");
-    command.arg("-D").args(options(injections, paths)).arg("-o").arg(trace).arg(crate::clean_env::narad_path());
+    command
+        .arg("-D")
+        .args(options(injections, paths))
+        .arg("-o")
+        .arg(trace)
+        .arg(crate::clean_env::narad_path());
     add_arguments(&mut command, data_dir);
     command
 }

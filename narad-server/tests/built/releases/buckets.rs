@@ -6,17 +6,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use test_support::{clean_env, memory_store, real_broker::free_port, real_etcd::RealEtcd};
 use tokio::task::block_in_place;
 
-use super::{RELEASES, Stored, WITH_JOURNAL, store};
-use crate::{clean_env, real_broker::free_port, real_etcd::RealEtcd};
+use super::{RELEASES, Stored, WITH_JOURNAL};
 
 impl Stored {
     /// Unpacks a folder into a new store, which brokers get as their bucket.
     async fn upload(release: &str, folder: &str) -> Self {
         println!("{release} {folder}");
         let mut stored = Self::unpack(release, folder);
-        let variables = store::start().await.unwrap();
+        let variables = memory_store::start().await.unwrap();
         let (client, mut entries) = (clean_env::client(), vec![stored.dir.clone()]);
         while let Some(entry) = entries.pop() {
             if entry.is_dir() {
@@ -58,7 +58,7 @@ async fn a_bucket_of_a_release_is_served_whole_on_a_new_machine() {
 async fn a_backup_of_a_release_is_restored_whole_to_a_bucket() {
     for release in &RELEASES[1..] {
         let mut stored = Stored::unpack(release, "backup");
-        stored.manifest.variables.extend(store::start().await.unwrap());
+        stored.manifest.variables.extend(memory_store::start().await.unwrap());
 
         stored.restore_to_new_bucket(stored.dir.clone());
 

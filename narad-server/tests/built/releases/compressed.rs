@@ -1,12 +1,12 @@
 //! Batches that a producer of Kafka had compressed. Consumers get their records in the same codec.
 
 use kafka_protocol::records::RecordBatchDecoder;
+use test_support::kafka_client::Client;
 
 use super::{
     Served, listening_on,
     requests::{Isolation, checked_value, fetch, read},
 };
-use crate::kafka_client::Client;
 
 impl Served<'_> {
     /// Checks what Fetch returns. These topics are in `sent` too, so `/v1` checks the values of all four codecs.

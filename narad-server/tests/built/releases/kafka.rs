@@ -3,12 +3,12 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, offset_fetch_request::OffsetFetchRequestTopic};
 use serde::Deserialize;
-
-use super::listening_on;
-use crate::{
+use test_support::{
     kafka_client::{Client, name, produce_request, text},
     real_broker::Broker,
 };
+
+use super::listening_on;
 
 /// All of it is about partition 0 of this topic.
 const TOPIC: &str = "records";

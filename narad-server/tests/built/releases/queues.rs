@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use test_support::{clean_env, real_broker::Broker};
 
 use super::{has_all_of, listening_on};
-use crate::{clean_env, real_broker::Broker};
 
 #[derive(Deserialize)]
 pub(super) struct Queues {

@@ -15,8 +15,7 @@ use kafka_protocol::{
     protocol::Request,
     records::{Compression, Record, RecordBatchDecoder},
 };
-
-use crate::kafka_client::{Client, name, text};
+use test_support::kafka_client::{Client, name, text};
 
 /// The timestamp of each record that `kafka_batch.py` has encoded.
 const CREATED_MS: i64 = 1_700_000_000_000;

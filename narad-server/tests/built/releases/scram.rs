@@ -8,8 +8,7 @@ use kafka_protocol::{
     messages::{SaslAuthenticateRequest, SaslHandshakeRequest},
 };
 use ring::{digest::digest, hmac, pbkdf2};
-
-use crate::kafka_client::{Client, text};
+use test_support::kafka_client::{Client, text};
 
 /// The owner of all transactional ids. No test sends its password, so the broker cannot make new keys from it.
 const USER: &str = "teller";

@@ -11,9 +11,9 @@ use kafka_protocol::{
     records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType},
 };
 use serde::Deserialize;
+use test_support::kafka_client::{Client, name, produce_request, text};
 
 use super::requests::{call, call_until_final};
-use crate::kafka_client::{Client, name, produce_request, text};
 
 /// Each transaction has moved the group of its own name in this topic.
 const INPUT: &str = "records";

@@ -10,6 +10,7 @@ use std::{
 
 use kafka_protocol::ResponseError;
 use serde::Deserialize;
+use test_support::kafka_client::Client;
 
 use super::{
     Served, listening_on,
@@ -17,7 +18,6 @@ use super::{
     scram,
     transactional_id::{Fate, Transaction},
 };
-use crate::kafka_client::Client;
 
 /// Partitions that got the same transactions. Ended ones and plain records lie both before and behind the open ones.
 #[derive(Deserialize)]

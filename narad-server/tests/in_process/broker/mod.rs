@@ -1,6 +1,5 @@
 //! Tests of whole brokers in this process: assembly, plugins, metrics, and races between clients.
 
-
 mod adoption;
 mod after_a_loss;
 mod append;

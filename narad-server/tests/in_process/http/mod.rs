@@ -1,6 +1,5 @@
 //! Tests of the HTTP API, with a broker in this process.
 
-
 mod activity;
 mod apply;
 mod audit;

@@ -84,7 +84,11 @@ pub(super) fn descriptors() -> Vec<String> {
 }
 
 /// Waits until `look` finds nothing. After a time limit, fails and shows what it finds.
-pub(super) async fn until_none<T: std::fmt::Debug>(what: &str, patience: Duration, look: impl Fn() -> Vec<T>) {
+pub(super) async fn until_none<T: std::fmt::Debug>(
+    what: &str,
+    patience: Duration,
+    look: impl Fn() -> Vec<T>,
+) {
     let begin = tokio::time::Instant::now();
     loop {
         let found = look();
