@@ -1,6 +1,7 @@
 //! Starts a server in this process on its own port, and provides a client for it.
 
 pub mod contract;
+mod requests;
 
 use std::{
     path::Path,

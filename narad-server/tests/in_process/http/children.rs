@@ -9,6 +9,7 @@ use test_support::http_support::{Answer, Narad};
 const HOUR: u64 = 3_600_000;
 const YEAR: u64 = 365 * 24 * HOUR;
 
+#[easy_ext::ext]
 impl Narad {
     async fn attach(&self, parent: &str, child: &str, delay_ms: u64) -> Answer {
         let body = json!({"child": child, "delay_ms": delay_ms}).to_string();
@@ -248,6 +249,7 @@ async fn a_deleted_parent_frees_its_children_and_a_deleted_child_leaves() {
     narad.stop().await;
 }
 
+#[easy_ext::ext]
 impl Narad {
     /// Waits until the topic holds so many messages.
     async fn copied_to(&self, topic: &str, messages: u64) {

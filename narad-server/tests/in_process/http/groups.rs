@@ -6,6 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::http_support::Narad;
 
+#[easy_ext::ext]
 impl Narad {
     async fn put_group(&self, name: &str, body: &str) -> test_support::http_support::Answer {
         self.send(Method::PUT, &format!("/v1/topics/t/groups/{name}"), body.to_owned()).await

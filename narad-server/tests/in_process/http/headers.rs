@@ -5,6 +5,7 @@ use test_support::http_support::{Answer, Narad, answer};
 
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
+#[easy_ext::ext]
 impl Narad {
     /// Produces to partition 0 of the topic `t`, with these request headers.
     async fn produce_with(&self, headers: &[(&str, &str)]) -> Answer {

@@ -4,6 +4,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use test_support::http_support::{Answer, Narad, answer};
 
+#[easy_ext::ext]
 impl Narad {
     async fn repeatable(&self, route: &str, key: &str, body: &str) -> Answer {
         let request = self.client.post(self.url(route)).header("Idempotency-Key", key);

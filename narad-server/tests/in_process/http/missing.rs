@@ -19,6 +19,7 @@ use test_support::http_support::{Answer, Narad};
 /// The first offset after one accepted loss.
 const SECOND_START: u64 = 1 << 32;
 
+#[easy_ext::ext]
 impl Narad {
     /// Stops the broker, renames `from` to `to` below the data directory, and starts it again.
     async fn restart_without(self, from: &str, to: &str) -> Self {

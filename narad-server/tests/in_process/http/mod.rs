@@ -40,7 +40,6 @@ mod places;
 mod quotas;
 mod reads;
 mod redrive;
-mod requests;
 mod schemas;
 mod seek;
 mod small_messages;

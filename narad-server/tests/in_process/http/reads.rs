@@ -8,6 +8,7 @@ use std::{
 use serde_json::{Value, json};
 use test_support::http_support::Narad;
 
+#[easy_ext::ext]
 impl Narad {
     /// Creates the topic `t`, whose files hold its messages in clear, and sends these messages to partition 0, one by one.
     async fn with_messages(self, payloads: &[&str]) -> Self {

@@ -4,6 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::http_support::{Answer, Narad};
 
+#[easy_ext::ext]
 impl Narad {
     /// Waits until the only partition of a topic ends at `end`.
     async fn reaches(&self, topic: &str, end: u64) {
