@@ -85,8 +85,8 @@ type Case = (Slow, Request, &'static str);
 
 const CASES: [Case; 19] = [
     (Slow::Password, Request::Password, "login"),
-    (Slow::Method("authenticate"), Request::Token, "hook.authenticate traces::brakes::Brakes"),
-    (Slow::Method("check"), Request::HttpProduce, "hook.check traces::brakes::Brakes"),
+    (Slow::Method("authenticate"), Request::Token, "hook.authenticate in_process::traces::brakes::Brakes"),
+    (Slow::Method("check"), Request::HttpProduce, "hook.check in_process::traces::brakes::Brakes"),
     (Slow::Quota, Request::Produce, "quota"),
     (Slow::Schema, Request::Produce, "schema"),
     (Slow::Method("commit_wait"), Request::Produces(3), "sync.wait brakes"),
