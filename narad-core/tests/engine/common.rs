@@ -1,5 +1,5 @@
 //! Shared test code: golden directories and their manifests.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 #![allow(clippy::disallowed_methods, reason = "golden directories are real ones")]
 
 use std::{

@@ -1,5 +1,5 @@
 //! Test helpers that build a partition frame by frame on the simulated disk and check its reads.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 
 use std::{collections::BTreeMap, ops::Range, path::PathBuf, sync::Arc};
 

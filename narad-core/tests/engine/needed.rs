@@ -1,6 +1,6 @@
 //! Proves that a call to the disk is needed: if the call reports success and does nothing, a power loss breaks
 //! something that survives otherwise.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 
 use narad_core::{
     internal::testkit::{CallKind, Fault},

@@ -1,5 +1,4 @@
 //! Shared code of the store tests: a simulated disk with a clock, and topics on it.
-#![allow(dead_code, reason = "each test binary uses a part of it")]
 
 use std::{path::Path, sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! Shared code of tests with real threads: a runtime with workers, a blocking wait for a future, and bounded waits.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 
 use std::{
     future::Future,

@@ -1,5 +1,5 @@
 //! Shared code of the write path tests: a log on a simulated disk, driven by hand.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 
 use std::{path::Path, sync::Arc, time::Duration};
 

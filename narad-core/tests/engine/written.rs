@@ -1,6 +1,6 @@
 //! Segment files written only from docs/reference/format.md, without any engine code, so that tests can check the engine against
 //! them.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 
 use std::ops::Range;
 

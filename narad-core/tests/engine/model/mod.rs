@@ -2,7 +2,7 @@
 //! not.
 //!
 //! It knows nothing of frames or files. A record that a reader has seen counts as acknowledged.
-#![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
+#![allow(unreachable_pub, reason = "a helper of the tests")]
 
 pub mod look;
 mod recover;
