@@ -2,7 +2,7 @@
 # The build needs BuildKit, the default since Docker 23, or Podman.
 FROM rust:1.100-slim-trixie AS build
 # `--build-arg PROFILE=quick` builds a slower broker in less time.
-ARG PROFILE=dist
+ARG PROFILE=dist-fat
 WORKDIR /narad
 COPY . .
 # The caches keep the dependencies for the next build.
