@@ -47,7 +47,6 @@ pub fn codecs() -> CodecSet {
 #[derive(Debug, Deserialize)]
 pub struct Manifest {
     pub name: String,
-    pub codec: String,
     pub oldest_offset: u64,
     pub next_offset: u64,
     pub high_watermark: u64,
