@@ -1,5 +1,5 @@
-//! Rejects misspelt and misplaced query parameters, because a lost `key` breaks message order. Other unknown parameters
-//! are ignored, unless the operation is strict.
+//! Refuses unknown query parameters, so that a request does what it says. Only a route that shows something other than
+//! messages ignores them, unless they look misspelt.
 
 use axum::http::Method;
 
@@ -71,8 +71,12 @@ pub(crate) fn check(route: Option<&str>, method: &Method, query: &Query) -> Resu
         if let Some(advice) = path.and_then(|path| misplaced(path, &name)) {
             return Err(ApiError::bad_request(format!("{name}: {advice}")));
         }
-        if operation.is_strict {
-            return Err(ApiError::bad_request(format!("{name}: unknown parameter")));
+        if operation.refuses_unknown_parameters() {
+            let known = known().collect::<Vec<_>>().join(", ");
+            let known = if known.is_empty() { "none" } else { &known };
+            return Err(ApiError::bad_request(format!(
+                "{name}: unknown parameter; this route takes {known}"
+            )));
         }
     }
     Ok(())

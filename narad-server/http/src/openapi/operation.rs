@@ -19,7 +19,7 @@ pub(crate) struct Operation {
     pub(super) id: &'static str,
     pub(super) summary: &'static str,
     pub(crate) query: Vec<Parameter>,
-    pub(crate) is_strict: bool,
+    pub(super) is_strict: bool,
     pub(super) is_repeatable: bool,
     pub(super) body: Option<Body>,
     pub(super) answers: Vec<Answer>,
@@ -75,9 +75,14 @@ impl Operation {
         Self { query: parameters.into(), ..self }
     }
 
-    /// Refuses unknown parameters. One such as `dry_run` must not be ignored by a request that deletes.
+    /// Lets a GET refuse unknown parameters. One such as `key` must not be ignored by a request for messages.
     pub(super) fn strict(self) -> Self {
         Self { is_strict: true, ..self }
+    }
+
+    /// Returns true if an unknown parameter gets 400. A request that changes something never ignores one, such as `dry_run`.
+    pub(crate) fn refuses_unknown_parameters(&self) -> bool {
+        self.is_strict || self.method != "get"
     }
 
     /// Says that it takes an `Idempotency-Key`.

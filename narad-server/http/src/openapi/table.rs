@@ -101,7 +101,6 @@ fn of_topics() -> Vec<Operation> {
             .returns::<topics::TopicObject<'_>>(200, "The topic"),
         post("/v1/topics/{topic}/trim", trim::trim)
             .named("trim", "Delete the messages of a partition below an offset")
-            .strict()
             .takes::<trim::TrimBody>()
             .returns::<trim::Trimmed>(200, "Where the partition begins now")
             .errors(&[409]),
@@ -144,12 +143,10 @@ fn of_topics() -> Vec<Operation> {
             .errors(&[409]),
         post("/v1/topics/{topic}/compact", compaction::compact)
             .named("compactTopic", "Compact all messages that were accepted before")
-            .strict()
             .returns::<compaction::Done>(200, "It is done")
             .errors(&[409]),
         post("/v1/topics/{topic}/erase", compaction::erase)
             .named("eraseKey", "Remove all messages of a key from a compacted topic")
-            .strict()
             .takes::<compaction::EraseBody>()
             .returns::<compaction::Erased>(200, "No read finds them any more")
             .errors(&[409]),
@@ -195,6 +192,7 @@ fn of_topics() -> Vec<Operation> {
             .returns::<stored::Accepted>(202, "They are synced to disk")
             .errors(&[409, 415, 422]),
         get(CONSUME, messages::consume)
+            .strict()
             .without_head()
             .named(
                 "consume",
@@ -235,6 +233,7 @@ fn of_topics() -> Vec<Operation> {
             )
             .errors(&[409, 410]),
         get("/v1/topics/{topic}/offsets", replay::offset_at)
+            .strict()
             .named("findOffset", "Find the first message that was committed at or after a time")
             .query([PARTITION, Parameter::new("time", LONG, "The time, in Unix milliseconds")])
             .returns::<replay::FoundOffset>(200, "Where it is, or the end of the partition"),
@@ -282,13 +281,11 @@ fn of_topics() -> Vec<Operation> {
             .errors(&[409, 410]),
         post("/v1/topics/{topic}/purge", seek::purge)
             .named("purge", "Delete all messages of a topic")
-            .strict()
             .may_take::<seek::PurgeBody>()
             .returns::<seek::Purged>(200, "How many messages it deletes")
             .errors(&[409]),
         post("/v1/topics/{topic}/seek", seek::seek)
             .named("seek", "Move a consumer group to the start, the end, an offset or a time")
-            .strict()
             .takes::<seek::SeekBody>()
             .returns::<seek::SeekAnswer>(200, "What the group skips and repeats")
             .errors(&[409]),
@@ -299,7 +296,6 @@ fn of_topics() -> Vec<Operation> {
                 Kind::Flag,
                 "True to change nothing, and only list the changes",
             )])
-            .strict()
             .body(Body::Toml)
             .returns::<narad_broker::internal::Applied>(200, "The changes")
             .errors(&[404, 409]),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use reqwest::Method;
+use serde_json::json;
 use test_support::http_support::Narad;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -131,13 +132,13 @@ async fn a_produce_refuses_what_only_the_other_form_takes_in_its_query() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_parameter_is_ignored_unless_it_is_a_misspelling() {
+async fn a_misspelt_parameter_is_named_and_one_of_the_client_is_ignored() {
     let narad = Narad::start().await;
     narad.create("t").await;
     for (target, meant) in [
         ("produce?kye=a", "key"),
         ("produce?KEY=a", "key"),
-        ("produce?id=7&ke=a", "key"),
+        ("produce?_id=7&ke=a", "key"),
         ("produce?%6bey%20=a", "key"),
         ("produce?deliver-after=5s", "deliver_after"),
         ("produce?deliverAfter=5s", "deliver_after"),
@@ -146,15 +147,45 @@ async fn an_unknown_parameter_is_ignored_unless_it_is_a_misspelling() {
         assert!(error.ends_with(&format!("unknown parameter; did you mean {meant}?")), "{target}: {error}");
     }
     assert_eq!(narad.send(Method::HEAD, "/v1/topics?limt=2", "").await.status, 400);
-    narad.post("/v1/topics/t/produce?key=k&request_id=7&request_id=8&%zz=%zz&_key=a", "x").await.is(202);
-    narad.post("/v1/topics/t/produce/batch?client=a", r#"{"messages":[{"payload":1}]}"#).await.is(202);
-    for target in ["/v1/topics/t/consume?wait=10s&consumer=a", "/v1/topics?t=2", "/v1/cluster/members?x=1"] {
+    narad.post("/v1/topics/t/produce?key=k&_request_id=7&_request_id=8&_%zz=%zz&_key=a", "x").await.is(202);
+    narad.post("/v1/topics/t/produce/batch?_client=a", r#"{"messages":[{"payload":1}]}"#).await.is(202);
+    for target in ["/v1/topics/t/consume?wait=10s&_consumer=a", "/v1/topics?t=2", "/v1/cluster/members?x=1"] {
         narad.get(target).await.is(200);
     }
     narad.post("/v1/topics/t/produce?_colour=red&_colour=blue&_%zz&_", "x").await.is(202);
     for target in ["/healthz?x=1", "/readyz?x=1", "/metrics?x=1"] {
         narad.get(target).await.is(200);
     }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_for_messages_or_for_a_change_with_an_unknown_parameter_does_nothing() {
+    let narad = Narad::start().await;
+    narad.create_single("t", json!({})).await;
+    narad.put("t", "key=apple", "1").await.is(202);
+    narad.put("t", "key=pear", "2").await.is(202);
+    let apple = narad.take_next("t", "").await;
+    let ack = format!("/ack?receipt_handle={}", apple["receipt_handle"].as_str().unwrap());
+
+    for (method, rest, body, name) in [
+        (Method::POST, format!("{ack}&nack=true"), "", "nack"),
+        (Method::POST, format!("{ack}&visibility=5m"), "", "visibility"),
+        (Method::GET, "/consume?key=pear".into(), "", "key"),
+        (Method::GET, "/offsets?partition=0&time=0&group=g".into(), "", "group"),
+        (Method::POST, "/produce?ttl=5s".into(), "3", "ttl"),
+        (Method::POST, "/produce/batch?ttl=5s".into(), r#"{"messages":[{"payload":3}]}"#, "ttl"),
+        (Method::POST, "/redrive?dry_run=true".into(), "{}", "dry_run"),
+        (Method::DELETE, "?dry_run=true".into(), "", "dry_run"),
+    ] {
+        let error = narad.send(method, &format!("/v1/topics/t{rest}"), body).await.error(400);
+        assert!(error.starts_with(&format!("{name}: unknown parameter; this route takes ")), "{error}");
+    }
+
+    narad.settle("t", &apple, "").await.is(204);
+    let pear = narad.take_next("t", "").await;
+    assert_eq!(pear["key"], "pear");
+    assert_eq!(narad.take("t", "").await, None);
     narad.stop().await;
 }
 
