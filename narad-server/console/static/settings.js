@@ -61,7 +61,7 @@ function fields(topic = {}) {
     isNew && durationField("Lease", "visibility_timeout_ms", undefined, "1000", "How long a consumer has to ack a message until others get it."),
     isNew && field("Keep the order of each key", h("input", { name: "ordered", type: "checkbox" }), "Consumers get one message of a key at a time. The number of partitions is then fixed."),
     field("Compaction", h("input", { name: "compaction", autocomplete: "off", placeholder: "none", value: policyText(topic.compaction) }),
-      "latest keeps the last message of each key. tombstones keeps all until a tombstone deletes their key."),
+      "latest keeps the last message of each key, for ever unless you have set a retention. tombstones keeps all until a tombstone deletes their key."),
     field("Dead-letter topic", other("dead_letter"), "It gets the messages that consumers reject or never ack. Create it first."),
     field("Deliveries until then", number("max_deliveries", { min: 0, placeholder: "0" }), "0 moves only messages that consumers reject."),
     h("details", {}, h("summary", {}, "More settings"),

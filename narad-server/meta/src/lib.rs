@@ -33,6 +33,7 @@ mod names;
 mod reads;
 mod record;
 mod reserve;
+mod retention;
 mod schemas;
 mod store;
 mod table;
@@ -58,6 +59,7 @@ pub use self::{
     journal::{Changed, Key},
     link::{check_link, check_retention},
     reads::records_read,
+    retention::has_default_retention,
     topic::{expects_default_group, is_queue},
     user::{external_user, is_external},
 };

@@ -8,7 +8,7 @@ use std::{
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{MetaError, Topic, failure::Failure, reads};
+use crate::{MetaError, Topic, failure::Failure, reads, retention};
 
 /// The newest layout that this program reads. Earlier layouts only lack fields. Raise it with a
 /// field that an earlier release must not overlook. Topics also travel between nodes, so raise the
@@ -58,7 +58,8 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
 
 /// Decodes the topic `name`.
 pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
-    let topic: Topic = read(bytes, LAYOUT).map_err(|reason| unreadable(name, reason))?;
+    let mut topic: Topic = read(bytes, LAYOUT).map_err(|reason| unreadable(name, reason))?;
+    retention::upgrade(&mut topic);
     Ok(Topic { name: name.into(), ..topic })
 }
 

@@ -32,6 +32,10 @@ pub struct Topic {
     /// Its settings.
     #[serde(flatten)]
     pub settings: TopicSettings,
+    /// True if its retention is a default, which no request has asked for. `None` in records of releases up to 0.5.0,
+    /// until the retention changes.
+    #[serde(default, skip_serializing_if = "is_zero", rename = "default_retention")]
+    pub is_retention_default: Option<bool>,
     /// The codecs that older frames may be written with, each once.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub former_codecs: Vec<Value>,
@@ -97,6 +101,7 @@ impl Topic {
             name: name.0,
             id,
             settings,
+            is_retention_default: Some(false),
             former_codecs: Vec::new(),
             schema_version: 0,
             record_version: 0,
@@ -148,6 +153,9 @@ pub struct TopicChange {
     /// The new settings. A number of partitions below the current one is ignored, so that two concurrent requests
     /// cannot shrink a topic.
     pub settings: GivenSettings,
+    /// True if the retention in `settings` only goes back to the default.
+    #[serde(default)]
+    pub is_retention_default: bool,
     /// The codec of topics that have none of their own. Required with a new codec, because such a topic's older frames
     /// may use it.
     pub default_codec: Option<Value>,
@@ -222,6 +230,9 @@ impl TopicChange {
             remember(&mut topic.former_codecs, before, codec);
         }
         topic.record_version = self.record_version.unwrap_or_default().max(topic.record_version);
+        if self.settings.names_retention() {
+            topic.is_retention_default = Some(self.is_retention_default);
+        }
         let partitions = topic.settings.partitions;
         // In a cluster, only the move of its last local partition changes the durability of a topic.
         let durability = self.settings.durability.filter(|&given| {

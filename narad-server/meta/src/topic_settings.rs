@@ -150,6 +150,11 @@ pub struct GivenSettings {
 }
 
 impl GivenSettings {
+    /// Returns true if it has `retention_ms` or `retention`.
+    pub fn names_retention(&self) -> bool {
+        self.retention_ms.is_some() || self.retention.is_some()
+    }
+
     /// Replaces each 0 that means the default.
     #[must_use]
     pub fn with_defaults(mut self, defaults: &TopicSettings) -> Self {

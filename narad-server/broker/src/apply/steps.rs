@@ -5,7 +5,7 @@ mod retention;
 
 use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
-use narad_meta::{GivenSettings, TableChange, Topic};
+use narad_meta::{GivenSettings, TableChange, Topic, keeps_latest};
 use serde_json::{Map, Value};
 
 use super::{
@@ -103,8 +103,9 @@ impl Comparison<'_> {
 
     async fn of_existing(&self, declared: &DeclaredTopic, topic: &Topic) -> Result<Difference, BrokerError> {
         let topics = &self.session.parts().topics;
-        let mut wanted =
-            topics.settings_with(self.session.caller(), topic, given(declared.settings.clone())?).await?;
+        let new_table = declared.table.applied_to(&topic.table)?;
+        let asked = topics.settings_for(topic, &new_table, given(declared.settings.clone())?);
+        let mut wanted = topics.settings_with(self.session.caller(), topic, asked).await?;
         if wanted.dead_letter.is_none()
             && declared.settings.get("max_deliveries").is_some_and(|most| *most != 0)
         {
@@ -125,7 +126,9 @@ impl Comparison<'_> {
             changed.iter().any(|one| one.key.trim_end_matches("_ms") == key.trim_end_matches("_ms"))
         };
         let mut settings = declared.settings.clone();
-        settings.retain(|key, _| differs(key));
+        // The file's retention may equal the default, which the topic would lose unless the change names it.
+        let gets_latest = keeps_latest(&new_table) && !keeps_latest(&topic.table);
+        settings.retain(|key, _| differs(key) || gets_latest && key.starts_with("retention"));
         let mut edit = TopicEdit { settings: given(settings)?, ..TopicEdit::default() };
         let mut steps = Vec::new();
         // A topic moves to the bucket in a step of its own.
@@ -150,7 +153,7 @@ impl Comparison<'_> {
             }
         }
         let mut table = TableChange::default();
-        let policy = narad_meta::compaction_in(&declared.table.applied_to(&topic.table)?);
+        let policy = narad_meta::compaction_in(&new_table);
         if policy != topic.compaction() {
             table = declared.table.clone();
             changed.push(ChangedSetting::new("compaction", topic.compaction(), policy));

@@ -1,6 +1,6 @@
 //! Checks the compaction policy that a topic is to get, also against its links and dead letters.
 
-use narad_meta::{GivenSettings, Table, Topic, UpTo, keeps_latest};
+use narad_meta::{GivenSettings, Table, Topic, UpTo, has_default_retention, keeps_latest};
 use narad_security::Caller;
 
 use super::{Planned, Topics};
@@ -24,6 +24,16 @@ impl Topics {
             }
             None => Ok(()),
         }
+    }
+
+    /// Returns the settings that `topic` is given together with its new `table`. A topic that gets the policy `latest`
+    /// loses a default retention, which would delete its latest values.
+    pub(crate) fn settings_for(&self, topic: &Topic, table: &Table, given: GivenSettings) -> GivenSettings {
+        let default_ms = self.configuration().topic.default_retention_age_ms;
+        if keeps_latest(&topic.table) || !has_default_retention(topic, default_ms) {
+            return given;
+        }
+        without_default_retention(given, table)
     }
 
     /// Checks that the policy of `topic`, or its lack of one, fits its parent, its children, and the topics that send
@@ -69,7 +79,7 @@ pub(super) fn check_parent_of(child: &Topic, parent: &Topic) -> Result<(), Broke
     Err(BrokerError::invalid("compaction", reason))
 }
 
-/// Makes a new topic with the policy `latest` keep its messages for ever, unless `settings` name a retention.
+/// Makes a topic with the policy `latest` keep its messages for ever, unless `settings` name a retention.
 pub(super) fn without_default_retention(mut settings: GivenSettings, table: &Table) -> GivenSettings {
     if settings.retention.is_none() && keeps_latest(table) {
         settings.retention_ms = settings.retention_ms.or(Some(UpTo::ZERO));

@@ -14,7 +14,11 @@ use narad_security::{Caller, quotas::Exceeded};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use super::{Planned, TopicEntry, Topics, old_delays::DELAYED_UNTIL, table::sets_policy};
+use super::{
+    Planned, TopicEntry, Topics,
+    old_delays::DELAYED_UNTIL,
+    table::{is_of_front_end, sets_policy},
+};
 use crate::{
     BrokerError, node,
     routing::{
@@ -260,15 +264,22 @@ impl Topics {
         table: &TableChange,
         edit: &TopicEdit,
     ) -> Result<TopicChange, BrokerError> {
+        // A front end goes back to the default by naming its value, as when a client of Kafka deletes `retention.ms`.
+        let default_ms = self.configuration().topic.default_retention_age_ms;
+        let is_retention_default =
+            is_of_front_end(table) && edit.settings.retention_ms.map(u64::from) == Some(default_ms);
+        let mut edit = edit.clone();
         if sets_policy(table) {
             let mut changed = entry.record();
             changed.table = table.applied_to(&changed.table)?;
             self.check_compaction_routes(caller, &changed, &Planned::default()).await?;
-            if *edit == TopicEdit::default() {
+            edit.settings = self.settings_for(&entry.topic, &changed.table, edit.settings);
+            if edit == TopicEdit::default() {
                 return Ok(TopicChange::default());
             }
         }
-        self.change_of(caller, &entry.topic, edit, &Planned::default()).await
+        let change = self.change_of(caller, &entry.topic, &edit, &Planned::default()).await?;
+        Ok(TopicChange { is_retention_default, ..change })
     }
 
     /// Adds to `table` what an update of `topic` means for the broker's own keys.

@@ -103,8 +103,10 @@ impl Topics {
         if sets_policy(table) {
             self.check_compaction_routes(caller, &changed, planned).await?;
         }
-        if *edit != TopicEdit::default() {
-            let change = self.change_of(caller, topic, edit, planned).await?;
+        let mut edit = edit.clone();
+        edit.settings = self.settings_for(topic, &changed.table, edit.settings);
+        if edit != TopicEdit::default() {
+            let change = self.change_of(caller, topic, &edit, planned).await?;
             if let Some(schema) = &change.schema {
                 changed.schema_version = schema.after.saturating_add(1);
                 self.pass_schema_on(topic, schema, planned).await?;

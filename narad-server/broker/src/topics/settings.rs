@@ -28,6 +28,7 @@ impl Topics {
         name: &str,
         given: GivenSettings,
     ) -> Result<Topic, BrokerError> {
+        let is_retention_default = !given.names_retention();
         let mut settings = self.configuration().topic.settings();
         let given = self.checked(caller, given, &settings).await?;
         let valid = TopicName::new(name).map_err(|_| BrokerError::TopicName(name.to_owned()))?;
@@ -40,6 +41,7 @@ impl Topics {
         check_visibility_timeout(settings.visibility_timeout_ms)?;
         let mut topic = Topic::new(valid, id, settings, self.runtime.clock().unix_ms());
         topic.owner = caller.name().cloned();
+        topic.is_retention_default = Some(is_retention_default);
         Ok(topic)
     }
 

@@ -27,6 +27,11 @@ pub(super) fn sets_policy(table: &TableChange) -> bool {
     table.keys().any(|key| key == COMPACTION)
 }
 
+/// Returns true if `table` changes the keys of a front end.
+pub(super) fn is_of_front_end(table: &TableChange) -> bool {
+    table.keys().any(|key| !key.starts_with(OWN))
+}
+
 impl Topics {
     /// Changes the table of `topic`, and in the same step its settings.
     pub(crate) async fn update_table(

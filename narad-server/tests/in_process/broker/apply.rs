@@ -172,3 +172,19 @@ async fn a_child_is_compared_with_the_schema_that_its_parent_will_give_it() {
     assert_eq!([applied.changes.len(), applied.left.len()], [1, 1]);
     assert_eq!(narad.session.topic("c").await.unwrap().schema_version, 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_gets_latest_keeps_only_a_retention_that_the_file_names() {
+    let narad = Simulated::start().await;
+    apply(&narad.session, &file("[topics.a]\n[topics.b]"), false).await.unwrap();
+    let compacted =
+        file("[topics.a]\ncompaction = 'latest'\n[topics.b]\ncompaction = 'latest'\nretention = '7d'");
+
+    let applied = apply(&narad.session, &compacted, false).await.unwrap();
+
+    for (name, retention_ms) in [("a", 0), ("b", 604_800_000)] {
+        assert_eq!(narad.session.topic(name).await.unwrap().settings.retention_ms, retention_ms, "{name}");
+    }
+    assert!(format!("{applied:?}").contains("retention_ms"), "{applied:?}");
+    assert!(apply(&narad.session, &compacted, false).await.unwrap().changes.is_empty());
+}

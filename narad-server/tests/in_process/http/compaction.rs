@@ -15,7 +15,7 @@ async fn cp_47_a_topic_gets_a_policy_keeps_it_and_loses_it() {
 
     let changed = narad.edit("t", json!({"compaction": policy, "max_bytes": 7})).await.is(200).json();
     assert_eq!([&changed["compaction"], &changed["max_bytes"]], [&policy, &json!(7)]);
-    assert_eq!(changed["retention_ms"], 604_800_000);
+    assert_eq!(changed["retention_ms"], 0);
     narad.edit("t", json!({"compaction": null, "max_bytes": 0})).await.is(200);
     let narad = Narad::start_in(narad.stop().await, |_| ()).await;
     assert_eq!(narad.get("/v1/topics/t").await.json()["compaction"], policy);
@@ -60,6 +60,33 @@ async fn cp_03_a_new_topic_with_latest_has_no_retention_unless_it_names_one() {
     }
     let sized = json!({"name": "d", "compaction": "latest", "retention": "consumed"});
     assert_eq!(narad.create_with(sized).await.is(201).json()["retention"], "consumed");
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cp_03_a_topic_that_gets_latest_keeps_only_a_retention_that_was_asked_for() {
+    const WEEK: u64 = 604_800_000;
+    let narad = Narad::start().await;
+    for name in ["default", "erasable", "edited", "together"] {
+        narad.create(name).await;
+    }
+    narad.create_with(json!({"name": "created", "retention_ms": WEEK})).await.is(201);
+    narad.edit("edited", json!({"retention_ms": WEEK})).await.is(200);
+    let narad = Narad::start_in(narad.stop().await, |_| ()).await;
+
+    for (name, change, retention_ms) in [
+        ("default", json!({"compaction": "latest"}), 0),
+        ("erasable", json!({"compaction": "tombstones"}), WEEK),
+        ("erasable", json!({"compaction": "latest"}), 0),
+        ("created", json!({"compaction": "latest"}), WEEK),
+        ("edited", json!({"compaction": "latest"}), WEEK),
+        ("together", json!({"compaction": "latest", "retention_ms": WEEK}), WEEK),
+    ] {
+        narad.edit(name, change).await.is(200);
+
+        let topic = narad.get(&format!("/v1/topics/{name}")).await.json();
+        assert_eq!(topic["retention_ms"], retention_ms, "{name}");
+    }
     narad.stop().await;
 }
 

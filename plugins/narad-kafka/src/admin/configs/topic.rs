@@ -167,8 +167,9 @@ impl TopicConfigs {
             let reason = "the topic has a retention policy of Narad's own; change it with `narad topic edit`";
             return Err(invalid(if new.ignores_retention() { CLEANUP_POLICY } else { RETENTION_MS }, reason));
         }
-        // A new topic with `latest` would not get the default retention by itself.
-        if retention == self.retention() && (self.table.is_some() || policy.is_none()) {
+        // A topic that gets `latest` has no default retention unless the request names it, as `compact,delete` must.
+        let gets_latest = new.compaction != self.compaction && policy.is_some();
+        if retention == self.retention() && (self.has_foreign_retention || !gets_latest) {
             return Ok((GivenSettings::default(), table));
         }
         let sizes = if retention.bytes == self.retention().bytes { self.sizes.as_slice() } else { &[] };

@@ -294,6 +294,26 @@ async fn ka_44_a_kept_retention_takes_effect_when_delete_is_added() {
 }
 
 #[tokio::test]
+async fn ka_44_compact_and_delete_keep_the_default_retention() {
+    let (bed, mut client) = start(&[]).await;
+
+    assert_eq!(alter(&mut client, &[(APPEND, "cleanup.policy", "compact")]).await, None);
+
+    assert_eq!(policies(&bed).await, json!([WEEK, null, { "name": "latest" }]));
+}
+
+#[tokio::test]
+async fn ka_44_latest_in_v1_ends_a_default_retention_that_a_client_has_gone_back_to() {
+    let (bed, mut client) = start(&[("retention.ms", "7200000")]).await;
+    assert_eq!(alter(&mut client, &[(DELETE, "retention.ms", "")]).await, None);
+
+    edit_in_v1(&bed, json!({}), Some(json!("latest"))).await;
+
+    assert_eq!(policies(&bed).await, json!([0, null, "latest"]));
+    assert_eq!(given(&mut client).await, json!({ "cleanup.policy": "compact" }));
+}
+
+#[tokio::test]
 async fn ka_44_a_change_in_v1_is_shown_and_survives_a_change_of_another_setting() {
     let (bed, mut client) = start(&[("cleanup.policy", "compact"), ("retention.ms", "7200000")]).await;
     let all = json!({ "name": "all", "of": ["forever"] });
