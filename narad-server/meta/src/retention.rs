@@ -2,6 +2,8 @@
 //!
 //! A correction must never make a topic keep less.
 
+use serde_json::{Value, json};
+
 use crate::{Topic, TopicSettings, keeps_latest};
 
 /// Returns true if no request has asked for the retention of `topic`. Releases up to 0.5.0 did not record that. Their
@@ -17,6 +19,7 @@ pub fn has_default_retention(topic: &Topic, default_ms: u64) -> bool {
 pub(crate) fn upgrade(topic: &mut Topic) {
     if topic.is_retention_default.is_none() {
         keep_latest_values(topic);
+        keep_retention_bytes(topic);
     }
 }
 
@@ -30,6 +33,19 @@ fn keep_latest_values(topic: &mut Topic) {
     }
 }
 
+/// Makes a lower bound of the upper one that stood for Kafka's `retention.bytes`, alone or beside an age.
+fn keep_retention_bytes(topic: &mut Topic) {
+    let bytes = set_by_kafka(topic, "retention.bytes").and_then(|text| text.parse::<u64>().ok());
+    let Some(bytes) = bytes.map(|bytes| bytes.max(1)) else { return };
+    let Some(policy) = &mut topic.settings.retention else { return };
+    let place = if policy.get("name").and_then(Value::as_str) == Some("any") { "/of/1" } else { "" };
+    if let Some(size) = policy.pointer_mut(place)
+        && *size == json!({ "name": "size", "max": bytes })
+    {
+        *size = json!({ "name": "size", "min": bytes });
+    }
+}
+
 /// Returns the value that a client of Kafka has given to a setting. The broker may run without that front end.
 fn set_by_kafka<'a>(topic: &'a Topic, name: &str) -> Option<&'a str> {
     let from_v1 = topic.table.get("kafka.from_v1");
@@ -39,8 +55,6 @@ fn set_by_kafka<'a>(topic: &'a Topic, name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
-
     use super::*;
     use crate::record;
 
@@ -83,6 +97,27 @@ mod tests {
             (in_kafka("retention.bytes"), WEEK),
         ] {
             assert_eq!(stored(fields.clone()).settings.retention_ms, retention_ms, "{fields}");
+        }
+    }
+
+    #[test]
+    fn an_old_upper_bound_becomes_a_lower_one_only_if_a_client_of_kafka_has_set_it() {
+        let size = |key: &str| json!({ "name": "size", key: 5000 });
+        let with_age =
+            |key: &str| json!({ "name": "any", "of": [{ "name": "age", "retention_ms": WEEK }, size(key)] });
+        let of_kafka = json!({ "kafka.retention.bytes": "5000" });
+        let of_v1 = json!({ "kafka.retention.bytes": "5000", "kafka.from_v1": "retention.bytes" });
+
+        for (policy, table, expected) in [
+            (size("max"), of_kafka.clone(), size("min")),
+            (with_age("max"), of_kafka, with_age("min")),
+            (size("max"), of_v1, size("max")),
+            (size("max"), json!({ "kafka.retention.bytes": "7000" }), size("max")),
+            (size("max"), json!({}), size("max")),
+        ] {
+            let topic = stored(json!({ "retention_ms": 0, "retention": policy, "table": table }));
+
+            assert_eq!(topic.settings.retention, Some(expected), "{table}");
         }
     }
 }

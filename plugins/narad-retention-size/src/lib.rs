@@ -2,7 +2,7 @@
 //!
 //! | name | deletes | configuration |
 //! | --- | --- | --- |
-//! | `size` | the oldest segments of a partition, while it holds more than its bound | `max`: the bound of each partition; `topic_max`: the bound of the topic, shared equally. Bytes, or a size such as `"10GiB"` |
+//! | `size` | the oldest segments of a partition, while it holds more than its bound | `max`: the bound of each partition; `topic_max`: the bound of the topic, shared equally; `min`, instead of these: what each partition keeps at least. Bytes, or a size such as `"10GiB"` |
 //!
 //! ```
 //! use narad_core::{identity::LogIdentity, plugin::{PluginContext, Registry}};

@@ -1,4 +1,4 @@
-//! The policy that keeps a partition, or a whole topic, below a size.
+//! The policy that keeps a partition, or a whole topic, near a size.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -13,29 +13,38 @@ use narad_core::plugin::{RetentionDecision, RetentionPolicy, RetentionView};
 /// can hold more than its bound: one segment, and what is written before the next sweep, which
 /// runs once a minute.
 ///
+/// With [`at_least`](Self::at_least) the bound is a lower one: a segment expires only if the newer ones reach it.
+///
 /// The policy does not wait for consumers: unsettled records expire too. To wait for them, combine it with `consumed`
 /// in the policy `all` of `narad-retention`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
     pub(crate) max: Option<NonZeroU64>,
     pub(crate) topic_max: Option<NonZeroU64>,
+    /// Never set together with another bound.
+    pub(crate) min: Option<NonZeroU64>,
 }
 
 impl Size {
     /// Keeps at most `max_bytes` in each partition.
     pub const fn new(max_bytes: NonZeroU64) -> Self {
-        Self { max: Some(max_bytes), topic_max: None }
+        Self { max: Some(max_bytes), topic_max: None, min: None }
     }
 
     /// Keeps at most `max_bytes` in the topic.
     pub const fn of_topic(max_bytes: NonZeroU64) -> Self {
-        Self { max: None, topic_max: Some(max_bytes) }
+        Self { max: None, topic_max: Some(max_bytes), min: None }
     }
 
-    /// Returns how many bytes one of the topic's partitions may hold.
+    /// Keeps at least `min_bytes` in each partition.
+    pub const fn at_least(min_bytes: NonZeroU64) -> Self {
+        Self { max: None, topic_max: None, min: Some(min_bytes) }
+    }
+
+    /// Returns the bound of one of the topic's partitions, in bytes.
     fn bound(&self, partitions: u32) -> u64 {
         let share = self.topic_max.map(|max| max.get() / u64::from(partitions.max(1)));
-        self.max.map(NonZeroU64::get).into_iter().chain(share).min().unwrap_or(u64::MAX)
+        self.max.or(self.min).map(NonZeroU64::get).into_iter().chain(share).min().unwrap_or(u64::MAX)
     }
 }
 
@@ -57,11 +66,12 @@ impl RetentionPolicy for Size {
     fn decide(&self, view: &RetentionView<'_>) -> RetentionDecision {
         let bound = self.bound(view.partitions);
         let mut held = 0_u64;
-        let fitting = view.segments.iter().rev().take_while(|segment| {
+        let staying = view.segments.iter().rev().take_while(|segment| {
+            let newer = held;
             held = held.saturating_add(segment.bytes);
-            held <= bound
+            if self.min.is_some() { newer < bound } else { held <= bound }
         });
-        let kept = fitting.count().max(1);
+        let kept = staying.count().max(1);
         match view.segments.len().saturating_sub(kept) {
             0 => RetentionDecision::KEEP,
             expired => RetentionDecision::expire(expired, "size"),

@@ -75,6 +75,7 @@ async fn a_start_takes_the_retention_that_keeps_more_and_ends_if_it_cannot_tell(
         (size("900MiB"), size("1GiB")),
         (size("1GiB"), "'forever'".to_owned()),
         (day_or_size, "'2d'".to_owned()),
+        ("{ name = 'size', min = '100MiB' }".to_owned(), size("1GiB")),
     ];
 
     for (number, (less, more)) in pairs.iter().enumerate() {

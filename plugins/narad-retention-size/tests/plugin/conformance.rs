@@ -11,5 +11,6 @@ fn size_of_every_size() {
         let max_bytes = NonZeroU64::new(max_bytes).unwrap();
         conformance::retention_policy(|| Arc::new(Size::new(max_bytes)));
         conformance::retention_policy(|| Arc::new(Size::of_topic(max_bytes)));
+        conformance::retention_policy(|| Arc::new(Size::at_least(max_bytes)));
     }
 }

@@ -38,6 +38,19 @@ proptest! {
     }
 
     #[test]
+    fn a_minimum_stays_and_no_segment_more_than_it_needs(
+        min in 1_u64..10_000,
+        sizes in prop::collection::vec(0_u64..3_000, 0..40),
+    ) {
+        let segments = segments(&sizes);
+        let view = RetentionView::new(0, &segments, Offset::MAX);
+        let expired = Size::at_least(NonZeroU64::new(min).unwrap_or(NonZeroU64::MIN)).decide(&view).expire;
+        let kept = &sizes[expired..];
+        prop_assert!(expired == 0 || kept.iter().sum::<u64>() >= min);
+        prop_assert!(kept.iter().skip(1).sum::<u64>() < min, "one more could go");
+    }
+
+    #[test]
     fn a_larger_maximum_never_keeps_less(
         (small, large) in (1_u64..10_000).prop_flat_map(|small| (Just(small), small..20_000)),
         sizes in prop::collection::vec(0_u64..3_000, 0..40),

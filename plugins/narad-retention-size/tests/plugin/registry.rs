@@ -21,6 +21,8 @@ fn a_size_is_written_as_people_write_it() {
         let bytes = NonZeroU64::new(built).unwrap();
         let of_partition = build(json!({ "name": "size", "max": max })).unwrap();
         let of_topic = build(json!({ "name": "size", "topic_max": max })).unwrap();
+        let at_least = build(json!({ "name": "size", "min": max })).unwrap();
+        assert_eq!(format!("{at_least:?}"), format!("{:?}", Size::at_least(bytes)));
         assert_eq!(format!("{of_partition:?}"), format!("{:?}", Size::new(bytes)));
         assert_eq!(format!("{of_topic:?}"), format!("{:?}", Size::of_topic(bytes)));
     }
@@ -33,12 +35,14 @@ fn what_is_no_size_is_refused_by_name() {
         let refused = build(json!({ "name": "size", "max": max }));
         assert!(matches!(refused, Err(RegistryError::Config { .. })), "{max}: {refused:?}");
     }
-    for key in ["max", "topic_max"] {
+    for key in ["max", "topic_max", "min"] {
         let nothing = build(json!({ "name": "size", key: 0 })).unwrap_err().to_string();
         assert!(nothing.contains(&format!("{key} is 0")) && nothing.contains("forever"), "{nothing}");
     }
     let missing = build(json!("size")).unwrap_err().to_string();
     assert!(missing.contains("`max`") && missing.contains("`topic_max`"), "{missing}");
+    let both = build(json!({ "name": "size", "min": 5, "max": 9 })).unwrap_err().to_string();
+    assert!(both.contains("`min` cannot"), "{both}");
     let misspelt = build(json!({ "name": "size", "max_bytes": 5 })).unwrap_err().to_string();
-    assert!(misspelt.contains("expected `max`"), "{misspelt}");
+    assert!(misspelt.contains("expected one of `max`"), "{misspelt}");
 }

@@ -59,7 +59,8 @@ impl<'a> Retention<'a> {
     }
 
     fn bytes(self, key: &str) -> Option<u64> {
-        match self.policy.get(key) {
+        // `min` deletes at the same size as `max`, and keeps at most one segment more.
+        match self.policy.get(key).or_else(|| self.policy.get("min").filter(|_| key == "max")) {
             None => Some(NO_LIMIT),
             Some(Value::String(text)) => size::parse(text).ok(),
             Some(number) => number.as_u64(),

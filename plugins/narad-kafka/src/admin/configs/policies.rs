@@ -67,7 +67,7 @@ impl Retention {
             "age" => Some(Self::by_age(policy.get("retention_ms")?.as_u64()?)),
             "size" => {
                 let share = bytes("topic_max").and_then(|all| all.checked_div(partitions.into()));
-                Some(Self { ms: None, bytes: least(bytes("max"), share) })
+                Some(Self { ms: None, bytes: least(bytes("max"), share).or(bytes("min")) })
             }
             "any" => {
                 policy.get("of")?.as_array()?.iter().try_fold(Self::default(), |all, policy| {
@@ -82,7 +82,7 @@ impl Retention {
     pub(super) fn settings(self, sizes: &[Value]) -> Result<GivenSettings> {
         let mut settings = GivenSettings::default();
         let size = match sizes {
-            [] => json!({ "name": "size", "max": self.bytes }),
+            [] => json!({ "name": "size", "min": self.bytes }),
             [size] => size.clone(),
             _ => json!({ "name": "any", "of": sizes }),
         };

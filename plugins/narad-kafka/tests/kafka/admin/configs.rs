@@ -98,7 +98,7 @@ async fn start(configs: &[(&str, &str)]) -> (Bed, Client) {
 #[tokio::test]
 async fn ka_43_ka_44_settings_become_policies_at_a_create_and_at_a_change_and_are_shown_as_set() {
     let (bed, mut client) = start(&[]).await;
-    let size = json!({ "name": "size", "max": 5000 });
+    let size = json!({ "name": "size", "min": 5000 });
     let both = json!({ "name": "any", "of": [{ "name": "age", "retention_ms": WEEK }, size] });
     let latest = json!({ "name": "latest" });
     let short = |ms: u64| json!({ "name": "any", "of": [{ "name": "age", "retention_ms": ms }] });
@@ -108,7 +108,7 @@ async fn ka_43_ka_44_settings_become_policies_at_a_create_and_at_a_change_and_ar
         (&[("retention.ms", "-1")], json!([0, null, null])),
         (&[("retention.ms", "600000")], json!([0, short(600_000), null])),
         (&[("retention.ms", "0")], json!([0, short(1), null])),
-        (&[("retention.bytes", "0"), ("retention.ms", "-1")], json!([0, { "name": "size", "max": 1 }, null])),
+        (&[("retention.bytes", "0"), ("retention.ms", "-1")], json!([0, { "name": "size", "min": 1 }, null])),
         (&[("retention.bytes", "-2")], json!([WEEK, null, null])),
         (&[("cleanup.policy", ""), ("retention.ms", "7200000")], json!([0, null, null])),
         (&[("cleanup.policy", "compact,delete"), ("retention.ms", "5")], json!([0, short(5), latest])),
