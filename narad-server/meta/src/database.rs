@@ -13,14 +13,18 @@ use std::{
     time::Duration,
 };
 
-use narad_core::{disk::Disk, identity::Incarnation, internal::trace::step};
+use narad_core::{
+    disk::Disk,
+    identity::Incarnation,
+    internal::{parent_of, trace::step},
+};
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError};
 use tokio::sync::watch;
 
 use crate::{
-    MetaError, MetaStore, Topic, deleted::DeletedNames, failure::Failure, file, journal::Journal,
-    lookups::Lookups, reserve::Reserve, tables::NUMBERS, writing::Writing,
+    MetaError, MetaStore, PasswordHash, Topic, deleted::DeletedNames, failure::Failure, file,
+    journal::Journal, lookups::Lookups, reserve::Reserve, rewrite, tables::NUMBERS, users, writing::Writing,
 };
 
 /// How often to try to refill a reserve that was used up.
@@ -39,6 +43,8 @@ struct Inner {
     /// `None` once closed, and after a failure. After a failed file operation, redb refuses everything, even when the
     /// cause is gone. So the next call reopens the file.
     database: RwLock<Option<Database>>,
+    /// True from the rename of a rewritten file until its directory is synced.
+    is_name_unsynced: AtomicBool,
     /// Writers wait here and not inside redb, so that the version advances in the order of the commits.
     writer: Mutex<()>,
     /// See [`RedbMetaStore::topic_in_turn`].
@@ -93,6 +99,7 @@ impl RedbMetaStore {
             reserve,
             refilling: AtomicBool::new(false),
             database: RwLock::new(Some(database)),
+            is_name_unsynced: AtomicBool::new(false),
             writer: Mutex::new(()),
             turn: tokio::sync::Mutex::default(),
             lookups: Lookups::default(),
@@ -102,6 +109,42 @@ impl RedbMetaStore {
             deleted_names: Mutex::default(),
             closed: AtomicBool::new(false),
         })))
+    }
+
+    /// Replaces the keys for SCRAM of each user for which `convert` returns new ones. Afterwards the file has no trace of
+    /// replaced or removed keys. Call it before the store is shared. Blocks.
+    ///
+    /// # Errors
+    /// As each change. After an error or a crash, all keys are replaced or none, and the next call does the rest.
+    pub fn convert_scram_keys(
+        &self,
+        convert: impl Fn(&PasswordHash) -> Option<PasswordHash>,
+    ) -> Result<(), MetaError> {
+        let must_rewrite = self.0.run(|inner, database| {
+            let mut converted = Vec::new();
+            for mut user in read(database, users::all).map_err(Failure::of_read)? {
+                if let Some(keys) = user.scram.as_ref().and_then(&convert) {
+                    user.scram = Some(keys);
+                    converted.push(user);
+                }
+            }
+            if !converted.is_empty() {
+                inner.write(database, |transaction| {
+                    converted.iter().try_for_each(|user| users::put_with_new_keys(transaction, user))
+                })?;
+            }
+            read(database, |transaction| rewrite::is_requested(&transaction.open_table(NUMBERS)?))
+        })?;
+        if must_rewrite { self.0.rewrite_file() } else { Ok(()) }
+    }
+
+    /// Replaces the file by one that has only the current records. All other calls wait meanwhile.
+    pub(super) async fn rewrite_file(&self) -> Result<(), MetaError> {
+        let inner = Arc::clone(&self.0);
+        match tokio::task::spawn_blocking(move || inner.rewrite_file()).await {
+            Ok(outcome) => outcome,
+            Err(stopped) => Err(MetaError::Failed { source: Arc::new(stopped) }),
+        }
     }
 
     /// Runs `work` in a read-only transaction.
@@ -198,21 +241,7 @@ impl RedbMetaStore {
         &self,
         work: Arc<impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static>,
     ) -> Result<T, MetaError> {
-        self.on_database(move |inner, database| {
-            let _one_at_a_time = inner.writer.lock();
-            let transaction = file::begin_write(database)?;
-            let version = {
-                let mut numbers = transaction.open_table(NUMBERS)?;
-                let version = numbers.get("version")?.map_or(0, |stored| stored.value()).saturating_add(1);
-                numbers.insert("version", version)?;
-                version
-            };
-            let answer = work(&Writing::new(&transaction, &inner.journal, version))?;
-            transaction.commit()?;
-            inner.version.send_replace(version);
-            Ok(answer)
-        })
-        .await
+        self.on_database(move |inner, database| inner.write(database, &*work)).await
     }
 
     pub(super) fn watch_version(&self) -> watch::Receiver<u64> {
@@ -269,6 +298,42 @@ impl Inner {
         outcome.map_err(MetaError::from)
     }
 
+    /// Runs `work` in a write transaction, syncs it, and advances the version. Blocks.
+    fn write<T>(
+        &self,
+        database: &Database,
+        work: impl FnOnce(&Writing<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let _one_at_a_time = self.writer.lock();
+        let transaction = file::begin_write(database)?;
+        let version = {
+            let mut numbers = transaction.open_table(NUMBERS)?;
+            let version = numbers.get("version")?.map_or(0, |stored| stored.value()).saturating_add(1);
+            numbers.insert("version", version)?;
+            version
+        };
+        let answer = work(&Writing::new(&transaction, &self.journal, version))?;
+        transaction.commit()?;
+        self.version.send_replace(version);
+        Ok(answer)
+    }
+
+    /// See [`RedbMetaStore::rewrite_file`]. A crash leaves the old file or the new one, with the same records. Blocks.
+    fn rewrite_file(&self) -> Result<(), MetaError> {
+        let mut slot = self.database.write();
+        self.open_into(&mut slot)?;
+        let Some(database) = slot.take() else { return Ok(()) };
+        let copy = file::write_copy(&*self.disk, &self.path, &database);
+        // Also after a failure, because redb refuses everything after a failed read.
+        drop(database);
+        let replaced = copy.and_then(|copy| {
+            self.is_name_unsynced.store(true, Ordering::Release);
+            self.disk.rename(&copy, &self.path).map_err(Failure::from)
+        });
+        self.open_into(&mut slot)?;
+        replaced.map_err(MetaError::from)
+    }
+
     /// Reopens the file after a failure. Never creates a new one.
     ///
     /// After a failed sync, this may read data that is in the system's memory but not on the disk. That is safe: a
@@ -278,21 +343,37 @@ impl Inner {
             return Ok(());
         }
         let mut slot = self.database.write();
+        let has_failed = slot.is_none();
+        self.open_into(&mut slot)?;
+        if has_failed {
+            tracing::info!(path = %self.path.display(), "opened the metastore again after a failure");
+        }
+        Ok(())
+    }
+
+    /// Opens the file, unless `slot` has it. The caller holds the lock of `database`.
+    fn open_into(&self, slot: &mut Option<Database>) -> Result<(), MetaError> {
         // Checked under the lock, so that no close comes in between.
         if self.closed.load(Ordering::Acquire) {
             return Err(MetaError::Closed);
         }
-        if slot.is_none() {
-            let (database, version) = with_version(file::open(&*self.disk, &self.path), &self.path)?;
-            *slot = Some(database);
-            // A change that was reported as failed may have been made.
-            self.version.send_if_modified(|known| {
-                let is_new = *known < version;
-                *known = version.max(*known);
-                is_new
-            });
-            tracing::info!(path = %self.path.display(), "opened the metastore again after a failure");
+        if slot.is_some() {
+            return Ok(());
         }
+        // Otherwise a power loss could bring the old file back, without the changes that follow.
+        if self.is_name_unsynced.load(Ordering::Acquire) {
+            let synced = self.disk.sync_dir(parent_of(&self.path));
+            synced.map_err(|error| Failure::from(error).of_open(&self.path))?;
+            self.is_name_unsynced.store(false, Ordering::Release);
+        }
+        let (database, version) = with_version(file::open(&*self.disk, &self.path), &self.path)?;
+        *slot = Some(database);
+        // A change that was reported as failed may have been made.
+        self.version.send_if_modified(|known| {
+            let is_new = *known < version;
+            *known = version.max(*known);
+            is_new
+        });
         Ok(())
     }
 }

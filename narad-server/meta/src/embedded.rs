@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::{
     Change, Group, Link, MetaError, MetaStore, RedbMetaStore, SchemaVersion, Topic, TopicChange, User,
+    UserChange,
     change::answer,
     coordinators,
     deleted::is_deleted,
@@ -23,7 +24,7 @@ use crate::{
     group, history,
     journal::Changed,
     link::check_retention,
-    linking, moves, record, schemas,
+    linking, moves, record, rewrite, schemas,
     tables::{DELETED, TOPICS, USERS},
     users,
     writing::{Topics, Writing},
@@ -167,6 +168,21 @@ impl RedbMetaStore {
         .await
     }
 
+    async fn change_user(&self, name: String, change: UserChange) -> Result<User, MetaError> {
+        // A leaked password must be changeable on a full disk too.
+        let updated = self.making_room(move |transaction| {
+            let user = users::update(transaction, &name, &change)?;
+            let numbers = transaction.numbers()?;
+            let must_rewrite = rewrite::is_requested(&numbers)?;
+            Ok((user, must_rewrite))
+        });
+        let (user, must_rewrite) = updated.await?;
+        if must_rewrite && let Err(error) = self.rewrite_file().await {
+            tracing::error!(%error, "removed keys for SCRAM stay in the metastore's file; the next start tries again");
+        }
+        Ok(user)
+    }
+
     async fn create_group_once(&self, topic: String, group: Group) -> Result<Group, MetaError> {
         let (_turn, found) = self.topic_in_turn(&topic, group.topic).await;
         if found.is_some()
@@ -262,10 +278,7 @@ impl MetaStore for RedbMetaStore {
             Change::CreateUser(user) => {
                 answer(self.writing(move |transaction| users::create(transaction, &user)).await)
             }
-            // A leaked password must be changeable on a full disk too.
-            Change::UpdateUser(name, change) => {
-                answer(self.making_room(move |transaction| users::update(transaction, &name, &change)).await)
-            }
+            Change::UpdateUser(name, change) => answer(self.change_user(name, change).await),
             Change::DeleteUser(name) => {
                 answer(self.removing(move |transaction| users::delete(transaction, &name)).await)
             }

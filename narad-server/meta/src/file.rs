@@ -17,6 +17,7 @@ use redb::{Builder, Database, ReadableDatabase, WriteTransaction};
 use crate::{
     backend::{DiskBackend, PAGE_BYTES},
     failure::Failure,
+    rewrite,
     tables::{FOLDED, NUMBERS, TOPICS},
 };
 
@@ -82,21 +83,51 @@ pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Database, Failure> {
     Ok(database)
 }
 
+/// Writes the records of `database`, which is open at `path`, to a file beside it. Returns the path of that file, which
+/// is synced and checked. The caller renames it.
+pub(super) fn write_copy(disk: &dyn Disk, path: &Path, database: &Database) -> Result<PathBuf, Failure> {
+    let unfinished = path.with_file_name(UNFINISHED_NAME);
+    let write = || -> Result<(), Failure> {
+        let from = database.begin_read()?;
+        write_new(disk, &unfinished, |to| rewrite::copy_all(&from, to))?;
+        Ok(open(disk, &unfinished)?.close()?)
+    };
+    if let Err(failure) = write() {
+        // The disk may be full.
+        _ = disk.remove_file(&unfinished);
+        return Err(failure);
+    }
+    Ok(unfinished)
+}
+
 fn create(disk: &dyn Disk, path: &Path) -> Result<(), Failure> {
     let unfinished = path.with_file_name(UNFINISHED_NAME);
-    match disk.remove_file(&unfinished) {
+    write_new(disk, &unfinished, |transaction| {
+        transaction.open_table(TOPICS)?;
+        transaction.open_table(FOLDED)?;
+        transaction.open_table(NUMBERS)?;
+        Ok(())
+    })?;
+    disk.rename(&unfinished, path)?;
+    Ok(())
+}
+
+/// Writes a new file at `path`, in place of a leftover one. `fill` makes its only commit.
+fn write_new(
+    disk: &dyn Disk,
+    path: &Path,
+    fill: impl FnOnce(&WriteTransaction) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    match disk.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
         _ => {}
     }
-    let file = disk.open(&unfinished, OpenMode::CreateNew)?;
-    let database = Builder::new().create_with_backend(DiskBackend::new(file, unfinished.clone()))?;
+    let file = disk.open(path, OpenMode::CreateNew)?;
+    let database = Builder::new().create_with_backend(DiskBackend::new(file, path.to_owned()))?;
     let transaction = begin_write(&database)?;
-    transaction.open_table(TOPICS)?;
-    transaction.open_table(FOLDED)?;
-    transaction.open_table(NUMBERS)?;
+    fill(&transaction)?;
     transaction.commit()?;
     database.close()?;
-    disk.rename(&unfinished, path)?;
     Ok(())
 }
 

@@ -34,6 +34,7 @@ mod reads;
 mod record;
 mod reserve;
 mod retention;
+mod rewrite;
 mod schemas;
 mod store;
 mod table;

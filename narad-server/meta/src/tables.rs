@@ -1,4 +1,6 @@
 //! The tables of the embedded metastore. Their names and types are part of the file format.
+//!
+//! Name each new table in `rewrite.rs` too.
 
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
@@ -24,7 +26,7 @@ pub(super) const FOLDED: TableDefinition<'_, &str, &str> = TableDefinition::new(
 pub(super) const DELETED: TableDefinition<'_, &str, &str> = TableDefinition::new("topics_deleted");
 /// User records by name. Missing in old files.
 pub(super) const USERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("users");
-/// The store's own numbers: `version` and `id`.
+/// The store's own numbers: `version`, `id` and `rewrite`.
 pub(super) const NUMBERS: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers");
 /// Schema texts by hexadecimal incarnation and version, counted from 1. Missing in old files.
 pub(super) const SCHEMAS: TableDefinition<'_, (&str, u32), &str> = TableDefinition::new("topic_schemas");

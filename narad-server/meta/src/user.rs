@@ -18,7 +18,7 @@ pub struct User {
     pub root: bool,
     /// The hash of the user's password.
     pub password: PasswordHash,
-    /// The keys that check this password in a login by SCRAM, if the broker has made them.
+    /// The keys that check this password in a login by SCRAM, if the broker has made them. They can be sealed.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub scram: Option<PasswordHash>,
     /// What the user may do.
@@ -115,6 +115,8 @@ pub struct UserChange {
     pub password: Option<PasswordHash>,
     /// The keys of the new password for SCRAM. Those of the old one end with it.
     pub scram: Option<PasswordHash>,
+    /// True to remove the keys for SCRAM, although the password stays.
+    pub removes_scram: bool,
     /// Refuses the change unless this is still the current password.
     pub if_password: Option<PasswordHash>,
     /// A token to add or to remove.
@@ -127,6 +129,9 @@ impl UserChange {
     pub(super) fn apply(&self, user: &mut User) {
         if let Some(grants) = &self.grants {
             user.grants.clone_from(grants);
+        }
+        if self.removes_scram {
+            user.scram = None;
         }
         if let Some(password) = &self.password {
             user.password = password.clone();

@@ -5,7 +5,7 @@ use redb::{ReadTransaction, ReadableTable};
 use crate::{
     MetaError, PasswordHash, User, UserChange,
     failure::Failure,
-    record,
+    record, rewrite,
     tables::{USERS, open_if_there},
     user_record,
     writing::Writing,
@@ -48,10 +48,21 @@ pub(super) fn update(transaction: &Writing<'_>, name: &str, change: &UserChange)
     if !change.if_password.as_ref().is_none_or(is_as_expected) {
         return Err(Failure::Refused(MetaError::UserChanged { name: name.to_owned() }));
     }
+    let had_keys = user.scram.is_some();
     change.apply(&mut user);
+    if had_keys && user.scram.is_none() {
+        rewrite::request(transaction)?;
+    }
     user.version = transaction.version();
     users.insert(name, user_record::encode(&user)?.as_slice())?;
     Ok(user)
+}
+
+/// Stores `user`, whose keys for SCRAM have another form now.
+pub(super) fn put_with_new_keys(transaction: &Writing<'_>, user: &User) -> Result<(), Failure> {
+    let user = User { version: transaction.version(), ..user.clone() };
+    transaction.user(&user.name)?.insert(&*user.name, user_record::encode(&user)?.as_slice())?;
+    rewrite::request(transaction)
 }
 
 /// Deletes the user, and removes it as the owner of its topics.

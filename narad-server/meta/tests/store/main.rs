@@ -8,6 +8,7 @@ mod full_disk;
 mod links;
 mod redb;
 mod repeats;
+mod rewrites;
 mod schemas;
 mod support;
 mod syncs;
