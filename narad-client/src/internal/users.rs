@@ -15,6 +15,8 @@ struct NewPassword<'a> {
     new_password: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     current_password: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    scram: bool,
 }
 
 impl Client {
@@ -52,13 +54,13 @@ impl Client {
         self.json(self.request(Method::PATCH, &["users", name, "limits"])?.json(limits)).await
     }
 
-    /// Changes a user's password. For the client's own user, also sends the current one.
-    pub async fn set_password(&self, name: &str, password: &Secret) -> Result<()> {
+    /// Changes a user's password. For the client's own user, also sends the current one. `scram` asks for keys for SCRAM.
+    pub async fn set_password(&self, name: &str, password: &Secret, scram: bool) -> Result<()> {
         let current_password = match &self.credentials {
             Some(Credentials::Password(user, current)) if user == name => Some(text(current)?),
             _ => None,
         };
-        let body = NewPassword { new_password: text(password)?, current_password };
+        let body = NewPassword { new_password: text(password)?, current_password, scram };
         let request = self.request(Method::PUT, &["users", name, "password"])?.json(&body);
         self.send(request.expecting(Success::NO_CONTENT)).await.map(drop)
     }

@@ -37,9 +37,11 @@ pub struct BrokerSettings {
     pub max_waiting_messages: Option<u64>,
     /// Over how many shards a single broker spreads new topics; 0 counts as 1. A cluster has its own number.
     pub shards: u32,
-    /// The secrets of access keys are made from this. Without it, the broker makes no keys.
+    /// The secrets of access keys are made from this. Without it, the broker makes no such keys. It also seals the
+    /// keys for SCRAM.
     pub access_key_secret: Option<narad_core::units::secret::Secret>,
-    /// If true, each new password also gets the keys for a login by SCRAM. They are cheaper to attack than its hash.
+    /// If true, each new password also gets the keys for a login by SCRAM. They are cheaper to attack than its hash, so
+    /// without `access_key_secret` an admin gets them only on request.
     pub makes_scram_keys: bool,
     /// The memory budget that all front ends share, in bytes; `None` means 256 MiB. Unsent responses get as much again.
     pub max_request_memory_bytes: Option<u64>,

@@ -86,6 +86,10 @@ pub struct LimitArgs {
 pub struct PasswdArgs {
     /// The user
     name: String,
+    /// Make keys for a login by SCRAM in any case. An admin needs it on a broker without NARAD_ACCESS_KEY_SECRET; its
+    /// password is then much cheaper to guess from a backup
+    #[arg(long)]
+    scram: bool,
     #[command(flatten)]
     password: PasswordSource,
 }
@@ -120,7 +124,7 @@ pub(super) async fn run(
         }
         UserCommand::Passwd(args) => {
             let password = args.password.read_new(&args.name)?.expose().into();
-            client.set_password(&args.name, &password).await?;
+            client.set_password(&args.name, &password, args.scram).await?;
             confirm(&args.name, "changed", out)?;
         }
     }

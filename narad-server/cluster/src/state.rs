@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The version of the keys and of the calls between nodes.
-pub(crate) const PROTOCOL: u32 = 3;
+pub(crate) const PROTOCOL: u32 = 4;
 /// The most shards that a cluster can have.
 pub(crate) const MAX_SHARDS: u32 = 4096;
 pub(crate) const BUCKET: &str = "bucket";

@@ -13,7 +13,13 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use crate::{
-    AccessKey, Caller, access_key, guesses::Guesses, hasher, hasher::Hasher, quotas::whole_seconds, scram,
+    AccessKey, Caller, access_key,
+    guesses::Guesses,
+    hasher,
+    hasher::Hasher,
+    quotas::whole_seconds,
+    scram,
+    seal::{seal, unseal},
     token,
 };
 
@@ -137,7 +143,7 @@ impl Authenticator {
         trying.await.map_err(|_| AuthError::Stopped)?
     }
 
-    /// Begins a login by SCRAM. An unknown user gets a challenge too.
+    /// Begins a login by SCRAM. An unknown user gets a challenge too. `master` is the broker's master secret.
     ///
     /// # Errors
     /// A failure of the metastore.
@@ -145,8 +151,9 @@ impl Authenticator {
         &self,
         mechanism: scram::Mechanism,
         name: &str,
+        master: Option<&Secret>,
     ) -> Result<scram::Challenge, AuthError> {
-        let keys = self.find(name).await?.and_then(|user| user.scram.clone());
+        let keys = self.find(name).await?.and_then(|user| unseal(user.scram.as_ref()?, master));
         Ok(scram::Challenge::new(mechanism, name, keys.as_ref(), &self.0.key))
     }
 
@@ -158,14 +165,27 @@ impl Authenticator {
         &self,
         challenge: &scram::Challenge,
         proof: scram::Proof<'_>,
+        master: Option<&Secret>,
     ) -> Result<Option<(Arc<User>, Vec<u8>)>, AuthError> {
         let Some(user) = self.find(&challenge.name).await? else { return Ok(None) };
         let Some(keys) = &user.scram else {
-            tracing::warn!(user = %user.name, "this user can log in by SCRAM only after its password is set again");
+            tracing::warn!(
+                user = %user.name,
+                "this user has no keys for SCRAM: set its password again, with `narad user passwd --scram`"
+            );
+            return Ok(None);
+        };
+        let Some(keys) = unseal(keys, master) else {
+            tracing::warn!(
+                user = %user.name,
+                "this user's keys for SCRAM are sealed, and NARAD_ACCESS_KEY_SECRET {}: start the broker with the former \
+                 value, or set the password again",
+                if master.is_some() { "has changed" } else { "is missing" }
+            );
             return Ok(None);
         };
         let Some(mut known) = self.0.known.get_mut(&user.name) else { return Ok(None) };
-        let checked = known.scram.check(keys, challenge.mechanism, proof, self.0.clock.monotonic());
+        let checked = known.scram.check(&keys, challenge.mechanism, proof, self.0.clock.monotonic());
         let signature = checked.map_err(|wait| throttled(&user, wait))?;
         Ok(signature.map(|signature| (user, signature)))
     }
@@ -257,16 +277,22 @@ impl Authenticator {
         self.0.hasher.run(move || hasher::hash(&password)).await?
     }
 
-    /// Makes the keys of `password` for SCRAM, for a user's record that has the `former` ones.
+    /// Makes the keys of `password` for SCRAM, for a user's record that has the `former` ones. Seals them with `master`.
     ///
     /// # Errors
-    /// `Busy`.
+    /// `Busy`, `Hash`.
     pub async fn scram_keys(
         &self,
         password: Secret,
         former: Option<PasswordHash>,
+        master: Option<&Secret>,
     ) -> Result<PasswordHash, AuthError> {
-        self.0.hasher.run(move || scram::make_keys(&password, former.as_ref())).await
+        let former = former.and_then(|former| unseal(&former, master));
+        let keys = self.0.hasher.run(move || scram::make_keys(&password, former.as_ref())).await?;
+        match master {
+            Some(master) => seal(&keys, master).ok_or(AuthError::Hash),
+            None => Ok(keys),
+        }
     }
 
     /// Returns how many hashes were computed since the start.

@@ -17,6 +17,7 @@ pub mod login;
 mod password_file;
 pub mod quotas;
 pub mod scram;
+pub mod seal;
 pub mod secrets;
 mod throttle;
 mod token;

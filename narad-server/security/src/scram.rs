@@ -1,6 +1,7 @@
 //! The keys of SCRAM (RFC 5802), with which a client proves that it knows a password without sending it.
 //!
-//! The keys are made when a password is set. They let nobody log in, but are cheaper to attack than its hash.
+//! The keys are made when a password is set. They let nobody log in, but are cheaper to attack than its hash. So
+//! they are stored under a [seal](crate::seal) where possible. This module gets them in clear.
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 

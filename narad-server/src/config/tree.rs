@@ -59,8 +59,8 @@ pub struct Config {
     /// `NARAD_CLUSTER_ETCD_PASSWORD`: the password of `cluster.etcd_user`.
     #[serde(skip)]
     pub(crate) etcd_password: Option<Secret>,
-    /// `NARAD_ACCESS_KEY_SECRET`: the secrets of access keys are made from it. It comes only from the environment and is
-    /// never shown.
+    /// `NARAD_ACCESS_KEY_SECRET`: the secrets of access keys are made from it, and it seals the keys for SCRAM. It
+    /// comes only from the environment and is never shown.
     #[serde(skip)]
     pub access_key_secret: Option<Secret>,
     /// The [sections](narad_broker::front_end::Section) of front ends, such as `sqs`, by name. A missing one has its

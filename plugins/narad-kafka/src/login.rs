@@ -219,7 +219,9 @@ impl Login {
         let proof = Proof { messages: messages.as_bytes(), bytes: &bytes };
         let Some((caller, signature)) = self.broker.authenticate_proof(&exchange.challenge, proof).await?
         else {
-            return Ok(self.refuse("wrong user or password, or the password must be set again for SCRAM"));
+            return Ok(
+                self.refuse("wrong user or password, or no usable keys for SCRAM: see the broker's log")
+            );
         };
         self.caller = Some(caller);
         Ok(Ok(scram::confirmation(&signature)))

@@ -166,14 +166,15 @@ impl Broker {
         self.0.users.log_in_with_token(token).instrument(step("login")).await
     }
 
-    /// Begins a login by SCRAM. Only stored users can end it, and only if their passwords were set with
+    /// Begins a login by SCRAM. Only stored users can end it, and only if their passwords have keys for it: see
     /// [`makes_scram_keys`](BrokerSettings::makes_scram_keys).
     ///
     /// # Errors
     /// As [`check_login`](Self::check_login); a failure of the metastore.
     pub async fn challenge(&self, mechanism: Mechanism, name: &str) -> Result<Challenge, BrokerError> {
         self.check_login()?;
-        Ok(self.0.users.authenticator.challenge(mechanism, name).await?)
+        let users = &self.0.users;
+        Ok(users.authenticator.challenge(mechanism, name, users.access_key_secret.as_ref()).await?)
     }
 
     /// Returns the caller for a proof of SCRAM, with the signature that the client expects. `None` if the proof is wrong.
@@ -185,8 +186,9 @@ impl Broker {
         challenge: &Challenge,
         proof: Proof<'_>,
     ) -> Result<Option<(Caller, Vec<u8>)>, BrokerError> {
-        let found =
-            self.0.users.authenticator.verify_proof(challenge, proof).instrument(step("login")).await?;
+        let users = &self.0.users;
+        let check = users.authenticator.verify_proof(challenge, proof, users.access_key_secret.as_ref());
+        let found = check.instrument(step("login")).await?;
         Ok(found.map(|(user, signature)| (Caller::user(user), signature)))
     }
 

@@ -202,11 +202,9 @@ impl Session {
                     self.check_admin()?;
                     forbid_if(caller.is(&user), "you cannot change your own grants")?;
                     self.check_may_give(&grants)?;
-                    forbid_if(users.get(&user).await?.root, "root needs no grants")?;
-                    users
-                        .edit(user, UserChange { grants: Some(grants), ..UserChange::default() })
-                        .await?
-                        .into()
+                    let user = users.get(&user).await?;
+                    forbid_if(user.root, "root needs no grants")?;
+                    users.set_grants(user, grants).await?.into()
                 }
                 Request::SetPassword { user, password } => {
                     self.password_owner(&user, password.is_confirmed).await?;

@@ -1,13 +1,13 @@
 //! The session's calls to read and change users.
 
 use narad_core::units::secret::Secret;
-use narad_meta::{Action, GivenUserLimits, Grant, User};
+use narad_meta::{GivenUserLimits, Grant, User};
 use narad_security::{audit::Change, check_grants};
 
 use super::{Session, requests::Request};
 use crate::{
     BrokerError,
-    users::{NewUser, check_password},
+    users::{NewUser, check_password, has_admin},
 };
 
 impl Session {
@@ -55,7 +55,8 @@ impl Session {
         self.change(change, Request::SetLimits { user: name.to_owned(), limits }).await
     }
 
-    /// Replaces the grants of a user. They apply from the user's next request.
+    /// Replaces the grants of a user. They apply from the user's next request. A new admin loses its keys for SCRAM,
+    /// unless they are sealed.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin. Also for the caller's own grants, for those of root, and for `admin`
@@ -77,13 +78,39 @@ impl Session {
         new: Secret,
         current: Option<Secret>,
     ) -> Result<(), BrokerError> {
-        let (change, name) = (Change::new("user.set_password", name), name.to_owned());
+        self.replace_password(name, new, current, false).await
+    }
+
+    /// Like [`set_password`](Self::set_password), but the password gets keys for SCRAM in any case. If the broker has no
+    /// `access_key_secret` to seal them with, they make the password much cheaper to guess from a backup.
+    ///
+    /// # Errors
+    /// As [`set_password`](Self::set_password).
+    pub async fn set_password_with_scram(
+        &self,
+        name: &str,
+        new: Secret,
+        current: Option<Secret>,
+    ) -> Result<(), BrokerError> {
+        self.replace_password(name, new, current, true).await
+    }
+
+    async fn replace_password(
+        &self,
+        name: &str,
+        new: Secret,
+        current: Option<Secret>,
+        asks_for_scram: bool,
+    ) -> Result<(), BrokerError> {
+        let change = Change::new("user.set_password", name).with("scram", asks_for_scram.then_some(true));
+        let name = name.to_owned();
         self.audited(change, |session| async move {
             let users = &session.parts.users;
             session.check_self_or_admin(&name)?;
             check_password("new_password", &new)?;
             let user = session.password_owner(&name, current.is_some()).await?;
-            let password = users.prepare_password(&session.caller, user, &new, current).await?;
+            let password =
+                users.prepare_password(&session.caller, user, &new, current, asks_for_scram).await?;
             let user = session.submit(Request::SetPassword { user: name, password }).await?;
             users.authenticator.changed(&user, &new);
             Ok(())
@@ -142,8 +169,4 @@ impl Session {
 
 pub(super) fn forbid_if(is_forbidden: bool, reason: &str) -> Result<(), BrokerError> {
     if is_forbidden { Err(BrokerError::forbidden(reason)) } else { Ok(()) }
-}
-
-fn has_admin(grants: &[Grant]) -> bool {
-    grants.iter().any(|grant| grant.action == Action::Admin)
 }

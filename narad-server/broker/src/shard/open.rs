@@ -22,6 +22,7 @@ use narad_queue::{
     leases::{DeadLetters, Queues},
     partitions::Partitions,
 };
+use narad_security::seal::seal;
 use rustix::process::{Resource, getrlimit};
 
 use super::{
@@ -383,6 +384,7 @@ fn open_files(
             Some(metadata) => (metadata, None),
             None => {
                 let own = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
+                seal_scram_keys(&own, common);
                 (Arc::clone(&own) as Arc<dyn MetaStore>, Some(own))
             }
         };
@@ -390,6 +392,14 @@ fn open_files(
     };
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
     start().inspect_err(|_| warn_if_unclean(store.close()))
+}
+
+/// Seals the keys that release 0.5.0 has stored, or a broker without the secret. A full disk must not stop the start. Blocks.
+fn seal_scram_keys(metastore: &RedbMetaStore, common: &Common) {
+    let master = common.settings.access_key_secret.as_ref();
+    if let Err(error) = metastore.convert_scram_keys(|keys| seal(keys, master?)) {
+        tracing::error!(%error, "backups may still get unsealed keys for SCRAM; the next start tries again");
+    }
 }
 
 /// Completes the options of the journal for one shard. Call it in a context of tokio.

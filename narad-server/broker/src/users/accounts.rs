@@ -3,8 +3,8 @@
 use std::{path::PathBuf, sync::Arc};
 
 use narad_core::units::secret::{MAX_PASSWORD_BYTES, Secret};
-use narad_meta::{GivenUserLimits, Grant, MetaError, PasswordHash, User, UserChange, UserName};
-use narad_security::{Caller, generate_password};
+use narad_meta::{Action, GivenUserLimits, Grant, MetaError, PasswordHash, User, UserChange, UserName};
+use narad_security::{Caller, generate_password, seal::is_sealed};
 use serde::{Deserialize, Serialize};
 
 use super::Users;
@@ -68,7 +68,7 @@ impl Users {
             None => file.remove(),
         });
         written.await?.map_err(|error| narad_core::Error::io("write", path, error))?;
-        let mut root = self.record(user_name(ROOT)?, password).await?;
+        let mut root = self.record(user_name(ROOT)?, password, self.gives_scram_keys(true)).await?;
         root.root = true;
         match self.meta.create_user(root).await {
             // The nodes of a new cluster start together, and another one was quicker.
@@ -99,7 +99,8 @@ impl Users {
             // The name is reserved for root, also while security is off and root does not exist yet.
             return Err(BrokerError::UserExists(new.name));
         }
-        let mut user = self.unless_revoked(caller, self.record(name, new.password)).await??;
+        let with_scram = self.gives_scram_keys(has_admin(&new.grants));
+        let mut user = self.unless_revoked(caller, self.record(name, new.password, with_scram)).await??;
         user.grants = new.grants;
         user.limits.set(new.limits);
         Ok(user)
@@ -144,6 +145,18 @@ impl Users {
         self.shards.change(change).await
     }
 
+    /// Replaces the grants of `user`. A new admin loses its unsealed keys for SCRAM, because it has not asked for them.
+    pub(crate) async fn set_grants(
+        self: &Arc<Self>,
+        user: User,
+        grants: Vec<Grant>,
+    ) -> Result<User, BrokerError> {
+        let is_promoted = has_admin(&grants) && !has_admin(&user.grants);
+        let removes_scram = is_promoted && user.scram.as_ref().is_some_and(|keys| !is_sealed(keys));
+        let change = UserChange { grants: Some(grants), removes_scram, ..UserChange::default() };
+        self.edit(user.name.to_string(), change).await
+    }
+
     /// Hashes `new` for `user`. With `current`, only if that is the user's password.
     ///
     /// # Errors
@@ -154,14 +167,16 @@ impl Users {
         user: User,
         new: &Secret,
         current: Option<Secret>,
+        asks_for_scram: bool,
     ) -> Result<NewPassword, BrokerError> {
+        let with_scram = asks_for_scram || self.gives_scram_keys(user.root || has_admin(&user.grants));
         let hashing = async {
             if let Some(current) = &current
                 && self.authenticator.verify(&user.name, current).await?.is_none()
             {
                 return Err(BrokerError::forbidden("current_password: wrong password"));
             }
-            self.hashes(new.clone(), user.scram.clone()).await
+            self.hashes(new.clone(), user.scram.clone(), with_scram).await
         };
         let is_own = caller.is(&user.name);
         let (hash, scram) =
@@ -239,25 +254,37 @@ impl Users {
         Ok(hashed)
     }
 
-    async fn record(&self, name: UserName, password: Secret) -> Result<User, BrokerError> {
-        let (hash, scram) = self.hashes(password, None).await?;
+    /// Returns true if a new password gets keys for SCRAM without a request. Unsealed keys would let the reader of a backup
+    /// guess an admin's password cheaply.
+    fn gives_scram_keys(&self, is_admin: bool) -> bool {
+        self.shards.common.settings.makes_scram_keys && (!is_admin || self.access_key_secret.is_some())
+    }
+
+    async fn record(&self, name: UserName, password: Secret, with_scram: bool) -> Result<User, BrokerError> {
+        let (hash, scram) = self.hashes(password, None, with_scram).await?;
         let mut user = User::new(name, hash, self.clock.unix_ms());
         user.scram = scram;
         Ok(user)
     }
 
-    /// Returns the hash of a password, and its keys for SCRAM if the broker makes such.
+    /// Returns the hash of a password, and its keys for SCRAM if `with_scram` is true.
     async fn hashes(
         &self,
         password: Secret,
         former_keys: Option<PasswordHash>,
+        with_scram: bool,
     ) -> Result<(PasswordHash, Option<PasswordHash>), BrokerError> {
         let hash = self.authenticator.hash(password.clone()).await?;
-        if !self.shards.common.settings.makes_scram_keys {
+        if !with_scram {
             return Ok((hash, None));
         }
-        Ok((hash, Some(self.authenticator.scram_keys(password, former_keys).await?)))
+        let master = self.access_key_secret.as_ref();
+        Ok((hash, Some(self.authenticator.scram_keys(password, former_keys, master).await?)))
     }
+}
+
+pub(crate) fn has_admin(grants: &[Grant]) -> bool {
+    grants.iter().any(|grant| grant.action == Action::Admin)
 }
 
 fn user_name(text: &str) -> Result<UserName, BrokerError> {
@@ -299,7 +326,7 @@ mod tests {
         let before = root.user("ann").await.unwrap();
         root.set_password("ann", "reset".into(), None).await.unwrap();
 
-        let own = broker.0.users.prepare_password(&ann, before, &"own".into(), None).await.unwrap();
+        let own = broker.0.users.prepare_password(&ann, before, &"own".into(), None, false).await.unwrap();
         let own = broker.0.users.set_password("ann", own).await;
 
         assert!(matches!(own, Err(BrokerError::UserChanged(_))), "{own:?}");

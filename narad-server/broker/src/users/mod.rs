@@ -9,6 +9,6 @@ mod tokens;
 
 pub use self::{accounts::NewUser, tokens::NewToken};
 pub(crate) use self::{
-    accounts::{NewPassword, check_password},
+    accounts::{NewPassword, check_password, has_admin},
     state::Users,
 };

@@ -33,7 +33,7 @@ pub(crate) struct Users {
     pub(super) shards: Arc<Shards>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) password_file: PasswordFile,
-    pub(super) access_key_secret: Option<narad_core::units::secret::Secret>,
+    pub(crate) access_key_secret: Option<narad_core::units::secret::Secret>,
     /// Held while tokens are counted and changed.
     pub(super) token_changes: Mutex<()>,
     /// The users that `quotas` knows. Locked while they are read, so that stale limits never replace newer ones.

@@ -155,6 +155,8 @@ pub(crate) struct PasswordBody {
     #[schemars(with = "Option<String>")]
     #[serde(default)]
     current_password: Option<Secret>,
+    /// True to make keys for a login by SCRAM in any case. An admin needs it on a broker without `NARAD_ACCESS_KEY_SECRET`.
+    scram: Option<bool>,
 }
 
 pub(crate) async fn set_password(
@@ -163,6 +165,10 @@ pub(crate) async fn set_password(
     body: Bytes,
 ) -> Result<StatusCode, ApiError> {
     let body: PasswordBody = json_body(&body)?;
-    session.set_password(&name, body.new_password, body.current_password).await?;
+    if body.scram == Some(true) {
+        session.set_password_with_scram(&name, body.new_password, body.current_password).await?;
+    } else {
+        session.set_password(&name, body.new_password, body.current_password).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -72,7 +72,7 @@ async fn users_are_managed_and_no_password_is_an_argument() {
         ("NARAD_PASS", "from a file"),
         ("NARAD_NEW_PASSWORD", "her own"),
     ];
-    bed.run(&own, &["user", "passwd", "ann"], "").await.ok();
+    bed.run(&own, &["user", "passwd", "ann", "--scram"], "").await.ok();
     bed.narad.ask("ann", "her own", Method::GET, "/v1/topics", &Value::Null).await.is(200);
     bed.run(&own, &["user", "ls"], "").await.fails(1, "401");
 

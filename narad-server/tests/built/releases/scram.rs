@@ -1,6 +1,6 @@
 //! Logins by SCRAM (RFC 5802), with the keys that a release has stored.
 
-use std::net::SocketAddr;
+use std::{fs, net::SocketAddr, path::Path};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kafka_protocol::{
@@ -9,6 +9,8 @@ use kafka_protocol::{
 };
 use ring::{digest::digest, hmac, pbkdf2};
 use test_support::kafka_client::{Client, text};
+
+use super::{RELEASES, Stored, WITH_JOURNAL, listening_on};
 
 /// The owner of all transactional ids. No test sends its password, so the broker cannot make new keys from it.
 const USER: &str = "teller";
@@ -71,4 +73,21 @@ async fn say(client: &mut Client, message: String) -> Result<String, ResponseErr
         Some(error) => Err(error),
         None => Ok(String::from_utf8(answer.auth_bytes.to_vec()).unwrap()),
     }
+}
+
+fn has_unsealed_keys(data_dir: &Path) -> bool {
+    fs::read(data_dir.join("meta/meta.redb")).unwrap().windows(6).any(|bytes| bytes == b"16384$")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_unsealed_keys_of_0_5_0_log_in_and_reach_no_new_backup() {
+    let stored = Stored::unpack(RELEASES[WITH_JOURNAL], "clean");
+    let backup = stored.scratch.path().join("new-backup");
+    assert!(has_unsealed_keys(&stored.dir));
+
+    let served = stored.serve(&stored.dir).await;
+    served.run("/v1/backups", serde_json::json!({ "to": backup })).await;
+
+    assert!(!has_unsealed_keys(&backup.join("data")));
+    assert_logs_in(listening_on(&served.broker, "kafka").await).await;
 }

@@ -7,7 +7,8 @@ use kafka_protocol::{
     ResponseError::{SaslAuthenticationFailed, TopicAuthorizationFailed, UnsupportedSaslMechanism},
     messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest},
 };
-use narad_broker::{Action, security::Access};
+use narad_broker::{Action, GivenUserLimits, Grant, NewUser, security::Access, settings::BrokerSettings};
+use narad_kafka::Settings;
 use ring::{digest::digest, hmac, pbkdf2};
 
 use crate::rig::{Batch, Bed, Client, text};
@@ -91,14 +92,34 @@ async fn failure(bed: &Bed, user: &str, password: &str) -> Option<Failure> {
     Login::begin(bed, SHA_256, 1).await.finish(user, password).await.err()
 }
 
+fn without_secret(broker: &mut BrokerSettings, _: &mut Settings) {
+    broker.access = Access::Users;
+    broker.makes_scram_keys = true;
+}
+
+fn with_secret(broker: &mut BrokerSettings, kafka: &mut Settings) {
+    without_secret(broker, kafka);
+    broker.access_key_secret = Some("the secret of the broker".into());
+}
+
+fn with_another_secret(broker: &mut BrokerSettings, kafka: &mut Settings) {
+    without_secret(broker, kafka);
+    broker.access_key_secret = Some("another secret of the broker".into());
+}
+
 async fn with_ann() -> Bed {
-    let bed = Bed::start_with(|broker, _| {
-        broker.access = Access::Users;
-        broker.makes_scram_keys = true;
-    })
-    .await;
+    let bed = Bed::start_with(with_secret).await;
     bed.user("ann", &[(Action::Produce, "t")]).await;
     bed
+}
+
+/// Returns true if the metastore's file, which a backup copies whole, has unsealed keys anywhere.
+fn stores_cheap_keys(bed: &Bed) -> bool {
+    bed.disk.contents("/data/meta/meta.redb").unwrap().windows(6).any(|bytes| bytes == b"16384$")
+}
+
+fn admin_grants() -> Vec<Grant> {
+    vec![Grant { action: Action::Admin, patterns: Vec::new() }]
 }
 
 #[tokio::test]
@@ -178,4 +199,67 @@ async fn ka_70_scram_needs_security_and_a_password_that_was_set_for_it() {
     );
     assert_eq!(without_keys.session.user("ann").await.unwrap().scram, None);
     assert_eq!(failure(&without_keys, "ann", PASSWORD).await, Some(Failure::Refused));
+}
+
+#[tokio::test]
+async fn ka_70_with_a_secret_all_keys_are_sealed_and_need_that_secret() {
+    let bed = with_ann().await;
+    bed.broker.seed_root(Some("root".into())).await.unwrap();
+    assert!(!stores_cheap_keys(&bed));
+    assert_eq!(failure(&bed, "admin", "root").await, None);
+
+    let bed = bed.restart_with(without_secret).await;
+    assert_eq!(failure(&bed, "ann", PASSWORD).await, Some(Failure::Refused));
+    let bed = bed.restart_with(with_another_secret).await;
+    assert_eq!(failure(&bed, "ann", PASSWORD).await, Some(Failure::Refused));
+    assert_eq!(bed.client().await.log_in("ann", PASSWORD).await.error_code, 0);
+    bed.session.set_password("admin", "new".into(), None).await.unwrap();
+    assert_eq!(failure(&bed, "admin", "new").await, None);
+
+    let bed = bed.restart_with(with_secret).await;
+    assert_eq!(failure(&bed, "ann", PASSWORD).await, None);
+}
+
+#[tokio::test]
+async fn ka_70_the_first_start_with_a_secret_seals_the_stored_keys() {
+    let bed = Bed::start_with(without_secret).await;
+    bed.user("ann", &[]).await;
+    assert!(stores_cheap_keys(&bed));
+
+    let bed = bed.restart_with(with_secret).await;
+
+    assert!(!stores_cheap_keys(&bed));
+    assert_eq!(failure(&bed, "ann", PASSWORD).await, None);
+}
+
+#[tokio::test]
+async fn ka_70_without_a_secret_an_admin_has_keys_only_on_request() {
+    let bed = Bed::start_with(without_secret).await;
+    let limits = GivenUserLimits::default();
+    let bob = NewUser { name: "bob".to_owned(), password: "p".into(), grants: admin_grants(), limits };
+    bed.broker.seed_root(Some("root".into())).await.unwrap();
+    bed.session.create_user(bob).await.unwrap();
+    assert!(!stores_cheap_keys(&bed));
+    assert_eq!(failure(&bed, "admin", "root").await, Some(Failure::Refused));
+
+    bed.session.set_password_with_scram("admin", "root".into(), None).await.unwrap();
+    assert_eq!(failure(&bed, "admin", "root").await, None);
+
+    bed.session.set_password("admin", "root".into(), None).await.unwrap();
+    assert!(!stores_cheap_keys(&bed));
+}
+
+#[tokio::test]
+async fn ka_70_a_new_admin_keeps_only_sealed_keys() {
+    let sealed = with_ann().await;
+    let unsealed = Bed::start_with(without_secret).await;
+    unsealed.user("ann", &[]).await;
+    assert_eq!(failure(&unsealed, "ann", PASSWORD).await, None);
+
+    sealed.session.set_grants("ann", admin_grants()).await.unwrap();
+    unsealed.session.set_grants("ann", admin_grants()).await.unwrap();
+
+    assert_eq!(failure(&sealed, "ann", PASSWORD).await, None);
+    assert_eq!(failure(&unsealed, "ann", PASSWORD).await, Some(Failure::Refused));
+    assert!(!stores_cheap_keys(&unsealed));
 }

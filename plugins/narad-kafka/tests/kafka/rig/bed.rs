@@ -141,6 +141,11 @@ impl Bed {
         self.restart_after(|| ()).await
     }
 
+    /// Like [`restart`](Self::restart), with other settings.
+    pub(crate) async fn restart_with(self, adjust: fn(&mut BrokerSettings, &mut Settings)) -> Self {
+        Self { adjust, ..self }.restart().await
+    }
+
     /// Like [`restart`](Self::restart), with the broker of [`open_sweeping`].
     pub(crate) async fn restart_sweeping(self) -> Self {
         self.kafka.stop().await;
