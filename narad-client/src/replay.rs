@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    ops::Range,
     time::{Duration, SystemTime},
 };
 
@@ -14,6 +13,7 @@ use crate::{
     internal::{
         ClientError,
         cursor::{Cursor, Found, MAX_RUN},
+        ends::{Ends, refusal},
     },
     start::unix_ms,
 };
@@ -27,6 +27,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Reads a topic, one partition after the other. It does not move any consumer group.
 ///
 /// It ends where the topic ended at the first call of [`next`](Self::next), unless it [follows](Self::follow) the topic.
+/// At an open transaction of Kafka, it waits until that is committed or aborted.
 ///
 /// ```no_run
 /// # async fn example(client: narad_client::Client) -> Result<(), narad_client::Error> {
@@ -108,6 +109,7 @@ impl Replay {
     /// `Skipped` names offsets that retention has deleted, or that are damaged. Those that compaction has removed are no
     /// error. `NotFound` if there is no such topic, and `Invalid` for an offset without a partition. `Conflict` for an
     /// offset beyond the end, as after the restore of a backup: new messages will get offsets that the caller has passed.
+    /// `Conflict` also if a partition loses its end during the replay.
     pub async fn next(&mut self) -> Result<Option<Message>, Error> {
         if matches!(self.begin, Begin::Offset(_)) && self.partition.is_none() {
             return Err(Error::new(ErrorKind::Invalid, "offset needs a partition"));
@@ -149,6 +151,12 @@ impl Replay {
             };
             if let Some(found) = cursor.next(MAX_RUN).await? {
                 return Ok(Some((partition, found)));
+            }
+            // A replay that follows reads the other partitions meanwhile, and comes back to this one.
+            if !*follows && !cursor.is_finished() {
+                let ends = Ends::new(&client.api, client.retry(), topic, partition);
+                Box::pin(ends.until_readable(cursor.position() + 1)).await?;
+                continue;
             }
             if let Some(next) = progress.next.get_mut(partition as usize) {
                 *next = Some(cursor.position());
@@ -208,33 +216,29 @@ async fn open(
     end: Option<u64>,
 ) -> Result<Cursor, ClientError> {
     let api = &client.api;
-    let stored = || client.retry().run(move || stored_offsets(client, topic, partition));
+    let ends = Ends::new(api, client.retry(), topic, partition);
     let end = match end {
         Some(end) => end,
-        None => stored().await.0?.end,
+        None => ends.stored().await?.end,
     };
     let first = match begin {
         // Retention may have deleted messages while earlier partitions were read.
-        Begin::Oldest => stored().await.0?.start,
+        Begin::Oldest => ends.stored().await?.start,
         Begin::Offset(offset) if offset > end => {
             let reason =
                 format!("offset {offset} lies beyond the end of partition {partition}, which is {end}");
             return Err(refusal(StatusCode::CONFLICT, reason));
         }
         Begin::Offset(offset) => offset,
-        Begin::Time(time) => client.retry().run(|| api.offset_at(topic, partition, unix_ms(time))).await.0?,
+        Begin::Time(time) => {
+            let search = move || api.offset_at(topic, partition, unix_ms(time));
+            let mut found = client.retry().run(search).await.0?;
+            if found.is_short_of(end) {
+                ends.until_readable(end).await?;
+                found = client.retry().run(search).await.0?;
+            }
+            found.offset
+        }
     };
     Ok(Cursor::new(api, client.retry(), topic, partition, first..end))
-}
-
-/// Returns the offsets that a partition has. Fails with 503, as a read would, if it is unavailable.
-async fn stored_offsets(client: &Client, topic: &str, partition: u32) -> Result<Range<u64>, ClientError> {
-    let stats = client.api.topic(topic, Some(partition)).await?.partition_stats.pop();
-    stats.and_then(|stats| Some(stats.oldest_offset.unwrap_or(0)..stats.high_watermark?)).ok_or_else(|| {
-        refusal(StatusCode::SERVICE_UNAVAILABLE, format!("partition {partition} of {topic} is unavailable"))
-    })
-}
-
-fn refusal(status: StatusCode, message: String) -> ClientError {
-    ClientError::Refused { status, message, retry_after: None }
 }

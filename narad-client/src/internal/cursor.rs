@@ -48,6 +48,8 @@ pub struct Cursor {
     fetched_to: u64,
     /// True if compaction has removed the offsets that the last answer leaves out. They are no loss.
     is_compacted: bool,
+    /// True if the last answer had no message, and the caller has not heard that yet.
+    has_run_dry: bool,
 }
 
 impl Cursor {
@@ -61,11 +63,14 @@ impl Cursor {
             fetched: VecDeque::new(),
             fetched_to: 0,
             is_compacted: false,
+            has_run_dry: false,
         }
     }
 
-    /// Returns what comes next, or `None` at the end of the offsets or of the partition. If it must ask the broker, it
-    /// asks for up to `most` messages, 1 to 1000.
+    /// Returns what comes next. If it must ask the broker, it asks for up to `most` messages, 1 to 1000.
+    ///
+    /// Returns `None` at the end of the offsets, and where the broker has no more for now: at the end of the partition, or
+    /// at an open transaction. The next call then asks again.
     pub async fn next(&mut self, most: u64) -> Result<Option<Found>, ClientError> {
         while !self.left.is_empty() {
             let resume = self.fetched.front().map_or(self.fetched_to, |message| message.offset);
@@ -76,6 +81,8 @@ impl Cursor {
             } else if let Some(message) = self.fetched.pop_front() {
                 self.left.start += 1;
                 return Ok(Some(Found::Message(message)));
+            } else if std::mem::take(&mut self.has_run_dry) {
+                break;
             } else {
                 self.fetch(most).await?;
             }
@@ -84,16 +91,19 @@ impl Cursor {
     }
 
     /// Returns the first offset that was neither returned nor skipped.
-    pub(crate) fn position(&self) -> u64 {
+    pub fn position(&self) -> u64 {
         self.left.start
+    }
+
+    /// Returns true if all offsets were returned or skipped.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.left.is_empty()
     }
 
     async fn fetch(&mut self, most: u64) -> Result<(), ClientError> {
         let Run { messages, next_offset, is_compacted } = self.read_run(most).await?;
         self.is_compacted = is_compacted;
-        if messages.is_empty() {
-            self.left.end = self.left.end.min(next_offset);
-        }
+        self.has_run_dry = messages.is_empty();
         self.fetched = messages.into();
         self.fetched_to = next_offset;
         Ok(())

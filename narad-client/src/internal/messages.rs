@@ -16,6 +16,21 @@ use super::{
 
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
+/// The result of a search by time.
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub struct FoundOffset {
+    /// The offset of the message. Without one, the end of the partition, or the start of its oldest open transaction.
+    pub offset: u64,
+    timestamp_ms: Option<i64>,
+}
+
+impl FoundOffset {
+    /// Returns true if the search has stopped before `end` without a message, as it does at an open transaction.
+    pub fn is_short_of(self, end: u64) -> bool {
+        self.timestamp_ms.is_none() && self.offset < end
+    }
+}
+
 /// The destination of a produced message.
 #[derive(Debug, Clone, Default)]
 pub struct Target {
@@ -211,16 +226,12 @@ impl Client {
         self.json(request.json(&json!({ "offsets": next }))).await
     }
 
-    /// Returns the offset of the first message that was committed at or after `unix_ms`, or the end of the partition.
-    pub async fn offset_at(&self, topic: &str, partition: u32, unix_ms: u64) -> Result<u64> {
-        #[derive(Deserialize)]
-        struct Found {
-            offset: u64,
-        }
+    /// Finds the first message that was committed at or after `unix_ms`.
+    pub async fn offset_at(&self, topic: &str, partition: u32, unix_ms: u64) -> Result<FoundOffset> {
         let request = self
             .request(Method::GET, &["topics", topic, "offsets"])?
             .query(&[("partition", u64::from(partition)), ("time", unix_ms)]);
-        self.json(request).await.map(|Found { offset }| offset)
+        self.json(request).await
     }
 
     /// Settles up to 100 receipts independently. The results are in the order of `receipts`.

@@ -8,6 +8,7 @@ pub mod batch;
 pub mod cluster;
 mod compaction;
 pub mod cursor;
+pub mod ends;
 mod error;
 mod http;
 mod message;
@@ -32,7 +33,7 @@ pub use self::{
     compaction::Compacted,
     error::ClientError,
     message::{Message, Run},
-    messages::{Group, Leased, Poll, Settle, Settled, Target},
+    messages::{FoundOffset, Group, Leased, Poll, Settle, Settled, Target},
     repeat::{Prepared, Repeater},
     secret::Secret,
     tls::TlsFiles,

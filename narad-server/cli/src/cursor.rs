@@ -24,8 +24,8 @@ impl Cursor {
         }
     }
 
-    /// Returns the next message, or `None` at the end of the offsets or of the partition. If it must ask the broker, it
-    /// asks for up to `most` messages, 1 to 1000.
+    /// Returns the next message, or `None` at the end of the offsets, of the partition, or at an open transaction. If it
+    /// must ask the broker, it asks for up to `most` messages, 1 to 1000.
     pub(super) async fn next(&mut self, most: u64, out: &Output) -> Result<Option<Message>, ClientError> {
         while let Some(found) = self.inner.next(most).await? {
             match found {
@@ -35,6 +35,11 @@ impl Cursor {
             self.has_skipped = true;
         }
         Ok(None)
+    }
+
+    /// Returns the first offset that was neither returned nor skipped.
+    pub(super) fn position(&self) -> u64 {
+        self.inner.position()
     }
 
     pub(super) fn has_skipped(&self) -> bool {

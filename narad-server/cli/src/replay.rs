@@ -4,10 +4,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use narad_core::{internal::time, units::duration};
-use serde_json::Value;
 
 use crate::{
-    client::{Client, cursor::MAX_RUN, model::PartitionStats},
+    client::{Client, cursor::MAX_RUN, ends::Ends},
     cursor::Cursor,
     error::{CliError, Outcome},
     output::Output,
@@ -19,9 +18,9 @@ use crate::{
 /// What to read.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Ends at --to, at an open transaction, or at the end of the partition. Records that aged out or cannot be read \
-        are reported on standard error, each run of them on a line, and passed over, and make the exit status 1. So does a --from \
-        beyond the end. Output is as with `narad sub`."
+    after_help = "Ends at --to, or at the end of the partition. Waits at an open transaction until it is committed or aborted. \
+        Records that aged out or cannot be read are reported on standard error, each run of them on a line, and passed over, and \
+        make the exit status 1. So does a --from beyond the end. Output is as with `narad sub`."
 )]
 pub struct ReplayArgs {
     /// The topic
@@ -49,18 +48,37 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
     let mut complete = true;
     let (topic, _) = Retry::FIRST.run(|| client.topic(&args.topic, args.partition)).await;
     for stats in topic?.partition_stats {
-        // A partition that cannot be read has no known end. Reading it reports the cause.
-        let is_empty = stats.high_watermark.is_some() && stats.high_watermark == stats.oldest_offset;
-        if is_empty && args.partition.is_none() {
+        let partition = stats.index;
+        let ends = Ends::new(client, Retry::LATER, &args.topic, partition);
+        let stored = match stats.high_watermark {
+            Some(end) => stats.oldest_offset.unwrap_or(0)..end,
+            // The partition was unavailable. This waits for it, or reports the cause.
+            None => ends.stored().await?,
+        };
+        if stored.is_empty() && args.partition.is_none() {
             continue;
         }
-        let from = first_offset(&args, &stats, client).await?;
+        let end = stored.end;
         let to = args.to.unwrap_or(i64::MAX as u64);
+        // The replay is complete only once it has got here. It also shows later messages, but waits for none.
+        let goal = end.min(to.saturating_add(1));
+        let from = match args.from_time {
+            Some(time) => {
+                let topic = args.topic.as_str();
+                let search = move || client.offset_at(topic, partition, time);
+                let mut found = Retry::LATER.run(search).await.0?;
+                if found.is_short_of(goal) {
+                    wait(ends, partition, goal, out).await?;
+                    found = Retry::LATER.run(search).await.0?;
+                }
+                found.offset
+            }
+            None => args.from.unwrap_or(stored.start),
+        };
         if from > to {
             return Err(CliError::Usage(format!("nothing lies from offset {from} to offset {to}")));
         }
-        if let Some(end) = stats.high_watermark.filter(|&end| args.from.is_some_and(|from| from >= end)) {
-            let partition = stats.index;
+        if args.from.is_some() && from >= end {
             if from > end {
                 out.complain(format_args!(
                     "offset {from} lies beyond the end of partition {partition}, which is {end}"
@@ -71,30 +89,26 @@ pub(super) async fn run(args: ReplayArgs, client: &Client, out: &mut Output) -> 
                 "nothing is at offset {from} yet: the end of partition {partition} is {end}"
             ));
         }
-        let mut cursor = Cursor::new(client, &args.topic, stats.index, from..to.saturating_add(1));
-        while let Some(message) = cursor.next(MAX_RUN, out).await? {
-            style.write(&message, out)?;
+        let mut cursor = Cursor::new(client, &args.topic, partition, from..to.saturating_add(1));
+        loop {
+            match cursor.next(MAX_RUN, out).await? {
+                Some(message) => style.write(&message, out)?,
+                None if cursor.position() < goal => wait(ends, partition, cursor.position() + 1, out).await?,
+                None => break,
+            }
         }
         complete &= !cursor.has_skipped();
-        if let Some(open) = stats.rest.get("open_transaction")
-            && open.get("stable_offset").and_then(Value::as_u64) <= Some(to)
-        {
-            out.remark(format_args!("partition {}: {}", stats.index, transaction_text(open)));
-        }
     }
     Ok(Outcome::of(complete))
 }
 
-/// Returns the offset at which to begin in a partition.
-async fn first_offset(args: &ReplayArgs, stats: &PartitionStats, client: &Client) -> Result<u64, CliError> {
-    match (args.from, args.from_time) {
-        (Some(from), _) => Ok(from),
-        (None, Some(time)) => {
-            let found = Retry::LATER.run(|| client.offset_at(&args.topic, stats.index, time)).await;
-            Ok(found.0?)
-        }
-        (None, None) => Ok(stats.oldest_offset.unwrap_or(0)),
+/// Waits until no open transaction keeps readers from reaching `end`, and tells the user which one does.
+async fn wait(ends: Ends<'_>, partition: u32, end: u64, out: &mut Output) -> Result<(), CliError> {
+    out.flush()?;
+    if let Some(open) = ends.holder(end).await? {
+        out.remark(format_args!("partition {partition}: {}", transaction_text(&open)));
     }
+    Ok(ends.until_readable(end).await?)
 }
 
 /// Parses an age or a point in time. Returns Unix milliseconds.

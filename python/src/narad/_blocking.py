@@ -235,6 +235,7 @@ class Client:
         """Reads the messages that a topic has now, one partition after the other, and takes no lease.
 
         It begins at the oldest message, at the time `since`, or at the `offset` of one `partition`. With `follow`, it waits for more.
+        At an open transaction of Kafka, it waits until that is committed or aborted.
         It raises `MessagesMissing` at offsets that are deleted or damaged, but not at those that compaction has removed.
         After that, and after `Unavailable`, the same iterator can go on.
         """

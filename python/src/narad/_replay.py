@@ -15,6 +15,8 @@ RUN = 1000
 WAIT = "1s"
 # The shortest time between two waits for new messages, in seconds. A broker that stops does not wait.
 LOOK_AGAIN = 0.1
+# The time between two questions whether a transaction has ended, in seconds.
+TRANSACTION_PAUSE = 0.25
 
 
 class Replay:
@@ -74,13 +76,19 @@ class Replay:
         partition = self._left[0]["index"]
         if "high_watermark" not in self._left[0]:
             self._left[0] = await self._stats(partition)
-        end = _end(self._left[0])
+        end = self._left[0]["high_watermark"]
         if partition not in self._at:
-            self._at[partition] = await self._start(partition)
+            self._at[partition] = await self._start(partition, end)
         elif self._at[partition] > end:
             raise Refused(409, f"offset {self._at[partition]} lies beyond the end of partition {partition}, which is {end}")
-        has_read = self._at[partition] < end and await self._read(partition, min(RUN, end - self._at[partition]))
-        if not has_read or self._at[partition] >= end:
+        at = self._at[partition]
+        if at < end:
+            await self._read(partition, end)
+        is_held = at == self._at[partition] < end
+        # A replay that follows reads the other partitions meanwhile, and comes back to this one.
+        if is_held and not self._follow:
+            await self._until_readable(partition, at + 1)
+        elif is_held or self._at[partition] >= end:
             self._left.popleft()
 
     def take(self, at_end: type[Exception]) -> Message:
@@ -97,37 +105,52 @@ class Replay:
         await self.fetch()
         return self.take(StopAsyncIteration)
 
-    async def _read(self, partition: int, most: int) -> bool:
-        """Adds one run of messages to `fetched`. Returns false if the partition has no more."""
+    async def _read(self, partition: int, end: int) -> None:
+        """Adds one run of the messages below `end` to `fetched`. The broker ends a run at an open transaction."""
         at = self._at[partition]
-        query: Query = {"partition": partition, "offset": at, "max": most, "wait": WAIT}
+        query: Query = {"partition": partition, "offset": at, "max": min(RUN, end - at), "wait": WAIT}
         answer = await self._http.request("GET", topic_path(self._topic, "consume"), query)
         messages, rest = read_messages(self._topic, answer)
         is_compacted = rest["compacted"]
         for message, _ in messages:
+            if message.offset >= end:
+                break
             if message.offset > at and not is_compacted:
                 self.fetched.append(MessagesMissing(self._topic, partition, at, message.offset))
             self.fetched.append(message)
             at = message.offset + 1
-        if rest["next_offset"] > at and not is_compacted:
-            self.fetched.append(MessagesMissing(self._topic, partition, at, rest["next_offset"]))
-        self._at[partition] = max(at, rest["next_offset"])
-        return bool(messages)
+        next_offset = min(rest["next_offset"], end)
+        if next_offset > at and not is_compacted:
+            self.fetched.append(MessagesMissing(self._topic, partition, at, next_offset))
+        self._at[partition] = max(at, next_offset)
 
-    async def _start(self, partition: int) -> int:
+    async def _start(self, partition: int, end: int) -> int:
         if self._since_ms is None:
             # Retention may have deleted messages while earlier partitions were read.
             return int((await self._stats(partition)).get("oldest_offset", 0))
-        query = {"partition": partition, "time": self._since_ms}
-        return int(read_object(await self._http.request("GET", topic_path(self._topic, "offsets"), query), "offset")["offset"])
+        found = await self._search(partition, self._since_ms)
+        # A search also stops at an open transaction. Older messages can lie behind that.
+        if "timestamp_ms" not in found and found["offset"] < end:
+            await self._until_readable(partition, end)
+            found = await self._search(partition, self._since_ms)
+        return int(found["offset"])
+
+    async def _search(self, partition: int, since_ms: int) -> dict[str, Any]:
+        query = {"partition": partition, "time": since_ms}
+        return read_object(await self._http.request("GET", topic_path(self._topic, "offsets"), query), "offset")
+
+    async def _until_readable(self, partition: int, end: int) -> None:
+        """Waits until no open transaction keeps readers from reaching `end`. It begins with a pause, so a caller can repeat it."""
+        while True:
+            await asyncio.sleep(TRANSACTION_PAUSE)
+            stats = await self._stats(partition)
+            if (now_ends := stats["high_watermark"]) < end:
+                raise Refused(409, f"partition {partition} has lost its end during the replay, and now ends at offset {now_ends}")
+            if "open_transaction" not in stats or stats["open_transaction"]["stable_offset"] >= end:
+                return
 
     async def _stats(self, partition: int) -> dict[str, Any]:
         stats: dict[str, Any] = (await _topics.get(self._http, self._topic, partition=partition))["partition_stats"][0]
         if "high_watermark" not in stats:
             raise Unavailable(f"{self._topic}/{partition} is unavailable: {stats.get('reason', 'the broker gives no reason')}")
         return stats
-
-
-def _end(stats: dict[str, Any]) -> int:
-    """Returns where a partition ends once it has all accepted messages. Under load, that can be a little too high."""
-    return int(max(stats["high_watermark"], stats.get("consumer_offset", 0) + stats.get("lag_messages", 0)))

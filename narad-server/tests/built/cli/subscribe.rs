@@ -312,6 +312,19 @@ async fn a_run_of_records_that_cannot_be_read_is_one_complaint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replay_fails_if_its_partition_loses_its_end() {
+    let stub = partition().await;
+    let longer = json!({"name": "t", "id": "00000000000000aa", "partitions": 3, "retention_ms": 0,
+                        "visibility_timeout_ms": 30000, "created_at": 1_700_000_000,
+                        "partition_stats": [{"index": 1, "oldest_offset": 2, "high_watermark": 9}]});
+    stub.script("topics/t?partition=1", [Answer::body(200, &longer.to_string())]);
+
+    let ran = stub.narad(&["replay", "t", "--partition", "1", "--from", "4"], b"").await;
+
+    ran.fails(1, "partition 1 has lost its end during the replay, and now ends at offset 5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replay_from_beyond_the_end_says_so() {
     let stub = partition().await;
     let ran = stub.narad(&["replay", "t", "--partition", "1", "--from", "5"], b"").await;
@@ -370,7 +383,8 @@ async fn replay_includes_both_ends() {
 async fn ms_61_replay_begins_at_a_time_in_every_partition() {
     let stub = Stub::start(|asked| {
         let query = asked.request.rsplit_once('?').map_or("", |(_, query)| query);
-        let stats = json!([{"index": 0, "oldest_offset": 0}, {"index": 1, "oldest_offset": 0}]);
+        let stats = json!([{"index": 0, "oldest_offset": 0, "high_watermark": 5},
+                           {"index": 1, "oldest_offset": 0, "high_watermark": 9}]);
         let body = match query {
             "partition=0&time=1700000000000" => json!({"partition": 0, "offset": 4, "timestamp_ms": 1_700_000_000_500_u64}),
             "partition=1&time=1700000000000" => json!({"partition": 1, "offset": 9}),

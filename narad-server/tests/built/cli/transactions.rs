@@ -1,41 +1,89 @@
-//! What the command line shows of a topic with transactions.
+//! What the command line and the client show of a topic with transactions.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use narad_client::Replay;
 use narad_server::{
     broker::{NewRecord, Outcome, PartitionId, RecordBatch, Sequence, Transaction},
     security::Caller,
 };
 use test_support::http_support::Narad;
+use tokio::time::{sleep, timeout};
 
-use super::groups::narad;
+use super::{groups::narad, stub};
+use crate::proxy::Proxy;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn tx_18_a_replay_has_committed_messages_and_the_info_names_what_holds_it() {
+/// The producer whose transaction stays open.
+const OPEN: u64 = 3;
+
+fn transaction(producer: u64) -> Transaction {
+    Transaction::new("a coordinator", producer, 0, 1)
+}
+
+async fn end(broker: &Narad, producer: u64, outcome: Outcome) {
+    let session = broker.server.broker().session(Caller::anybody());
+    let id = session.topic("t").await.unwrap().id;
+    session.end_transaction("t", id, PartitionId(0), &transaction(producer), outcome).await.unwrap();
+}
+
+/// Starts a broker whose topic `t` has an aborted, a committed and an open transaction, and then the message `behind`.
+async fn start() -> Narad {
     let broker = Narad::start().await;
     narad(&broker, "topic add t --partitions 1").await;
     let session = broker.server.broker().session(Caller::anybody());
-    let id = session.topic("t").await.unwrap().id;
-    for (producer, outcome) in [(1, Some(Outcome::Abort)), (2, Some(Outcome::Commit)), (3, None)] {
-        let transaction = Transaction::new("a coordinator", producer, 0, 1);
+    for (producer, outcome) in [(1, Some(Outcome::Abort)), (2, Some(Outcome::Commit)), (OPEN, None)] {
         let mut batch = RecordBatch::new(
             PartitionId(0),
             vec![NewRecord::new(None, Some(format!("of {producer}").into()))],
         );
         batch.sequence = Some(Sequence::new(producer, 0, 0));
-        batch.transaction = Some(transaction.clone());
+        batch.transaction = Some(transaction(producer));
         session.appender().unwrap().begin("t", batch).await.unwrap().stored().await.unwrap();
         if let Some(outcome) = outcome {
-            session.end_transaction("t", id, PartitionId(0), &transaction, outcome).await.unwrap();
+            end(&broker, producer, outcome).await;
         }
     }
+    broker.post("/v1/topics/t/produce", "behind").await.is(202);
+    broker
+}
 
-    let replayed = narad(&broker, "--json replay t").await;
+/// Stores the message `newest`. Returns a time after all other messages, and before that one.
+async fn produce_newest(broker: &Narad) -> SystemTime {
+    // Commit times are whole milliseconds.
+    sleep(Duration::from_millis(5)).await;
+    let between = SystemTime::now();
+    sleep(Duration::from_millis(5)).await;
+    broker.post("/v1/topics/t/produce", "newest").await.is(202);
+    between
+}
+
+/// Ends the open transaction once a replay through `proxy` keeps asking for it.
+async fn end_when_awaited(broker: &Narad, proxy: &Proxy, outcome: Outcome) {
+    let awaited = async {
+        while proxy.asked("topics/t?partition=0").len() < 2 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), awaited).await.expect("no replay waits for the transaction");
+    end(broker, OPEN, outcome).await;
+}
+
+/// Returns each payload on a line, as the command does.
+async fn lines(mut replay: Replay) -> String {
+    let mut lines = String::new();
+    while let Some(message) = replay.next().await.unwrap() {
+        lines.push_str(str::from_utf8(&message.payload).unwrap());
+        lines.push('\n');
+    }
+    lines
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_18_the_info_names_the_transaction_that_holds_the_readers() {
+    let broker = start().await;
+
     let info = narad(&broker, "topic info t").await.text();
 
-    assert_eq!(Vec::from_iter(replayed.objects().iter().map(|one| one["payload"].clone())), ["of 2"]);
-    assert_eq!(replayed.stderr, "");
-    let remark = narad(&broker, "replay t").await.stderr;
-    assert!(remark.contains("partition 0: readers wait at offset 4"), "{remark}");
-    assert_eq!(narad(&broker, "replay t --partition 0 --to 3").await.stderr, "");
     assert!(
         info.contains("partition 0: readers wait at offset 4 for a transaction of producer 3, open since 2"),
         "{info}"
@@ -44,5 +92,62 @@ async fn tx_18_a_replay_has_committed_messages_and_the_info_names_what_holds_it(
         broker.get("/v1/topics/t").await.json()["partition_stats"][0]["open_transaction"]["stable_offset"],
         4
     );
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_19_the_command_waits_at_an_open_transaction_below_its_end() {
+    let broker = start().await;
+    let proxy = Proxy::start(broker.url("")).await;
+
+    let before_it = narad(&broker, "replay t --partition 0 --to 3").await;
+    let (all, ()) = tokio::join!(
+        stub::narad(&proxy.url, &["replay", "t"], b""),
+        end_when_awaited(&broker, &proxy, Outcome::Commit)
+    );
+
+    assert_eq!(before_it.stderr, "");
+    assert_eq!(before_it.ok(), "of 2\n");
+    assert!(all.stderr.contains("partition 0: readers wait at offset 4"), "{}", all.stderr);
+    assert_eq!(all.ok(), "of 2\nof 3\nbehind\n");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_19_the_command_finds_a_time_behind_an_open_transaction() {
+    let broker = start().await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let since = produce_newest(&broker).await.duration_since(UNIX_EPOCH).unwrap().as_millis().to_string();
+    let args = ["replay", "t", "--from-time", since.as_str()];
+
+    let (ran, ()) =
+        tokio::join!(stub::narad(&proxy.url, &args, b""), end_when_awaited(&broker, &proxy, Outcome::Commit));
+
+    assert_eq!(ran.ok(), "newest\n");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_19_the_client_waits_at_an_open_transaction() {
+    let broker = start().await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let replay = proxy.client().replay("t");
+
+    let (read, ()) = tokio::join!(lines(replay), end_when_awaited(&broker, &proxy, Outcome::Abort));
+
+    assert_eq!(read, "of 2\nbehind\n");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_19_the_client_finds_a_time_behind_an_open_transaction() {
+    let broker = start().await;
+    let proxy = Proxy::start(broker.url("")).await;
+    let since = produce_newest(&broker).await;
+    let replay = proxy.client().replay("t").since(since);
+
+    let (read, ()) = tokio::join!(lines(replay), end_when_awaited(&broker, &proxy, Outcome::Commit));
+
+    assert_eq!(read, "newest\n");
     broker.stop().await;
 }
