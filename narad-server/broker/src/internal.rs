@@ -1,6 +1,6 @@
 //! For Narad's own crates. Not promised: any release can change or remove these items.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 pub use narad_backup::{UNFINISHED, damaged_in_backup};
@@ -96,6 +96,11 @@ pub fn set_message_check(broker: &Broker, check: impl MessageCheck) {
 pub fn expect_records(broker: &Broker) {
     broker.0.topics.expects_records.store(true, std::sync::atomic::Ordering::Relaxed);
     broker.0.shards.common.notes_times.store(true, std::sync::atomic::Ordering::Relaxed);
+}
+
+/// Returns the monotonic time of the broker's clock. Unlike [`Broker::unix_ms`], it never goes back.
+pub fn monotonic(broker: &Broker) -> Duration {
+    broker.0.runtime.clock().monotonic()
 }
 
 /// Lets files declare SQS queues. Call it once, before any front end serves.

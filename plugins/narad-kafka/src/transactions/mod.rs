@@ -6,11 +6,13 @@
 //! | `requests`, `describe` | the handlers for producers, and for operators |
 //! | `batches` | finds the transaction of each batch in a Produce |
 //! | `upkeep` | runs the timeouts, and ends what a crash has left |
+//! | `ages` | measures open transactions on the monotonic clock |
 //! | `id` | reads the state of an id, and stores its steps |
 //! | `markers` | sends the markers of a decided transaction until each is durable |
 //! | `connections` | tells a delayed EndTxn from a current one |
 //! | `state`, `participants` | the state machine, without I/O; the partitions and groups of a transaction |
 
+mod ages;
 mod batches;
 mod connections;
 mod describe;

@@ -6,6 +6,8 @@
 //! Each step holds only if the head is unchanged. Each change of the head decides the current transaction and takes
 //! the next number. So an addition either gets a marker or fails.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError;
 use narad_broker::{Outcome, Table, TableChange, Transaction};
 use serde::{Deserialize, Serialize};
@@ -205,8 +207,12 @@ impl State {
     }
 
     /// Aborts a transaction whose time is over. Or else forgets the participants of the last one.
-    pub(super) fn tidy(&self, now: Now) -> Option<TableChange> {
-        let is_late = |began_ms: i64| now.unix_ms.saturating_sub(began_ms) > self.head.timeout_ms.into();
+    ///
+    /// The open transaction is at least `seen_for` old, whatever the wall clock says.
+    pub(super) fn tidy(&self, now: Now, seen_for: Duration) -> Option<TableChange> {
+        let seen_ms = i64::try_from(seen_for.as_millis()).unwrap_or(i64::MAX);
+        let timeout_ms = i64::from(self.head.timeout_ms);
+        let is_late = |began_ms: i64| now.unix_ms.saturating_sub(began_ms).max(seen_ms) > timeout_ms;
         if self.current().began_ms().is_some_and(is_late) {
             return Some(self.decide(self.raised(Cause::Timeout, now), now));
         }

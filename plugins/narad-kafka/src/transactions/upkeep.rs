@@ -3,10 +3,14 @@
 use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use narad_broker::{Broker, BrokerError, Outcome, Session, Transaction, front_end::Stop, security::Caller};
+use narad_broker::{
+    Broker, BrokerError, Outcome, Session, Table, Transaction, front_end::Stop, internal::monotonic,
+    security::Caller,
+};
 use tokio::time::sleep;
 
 use super::{
+    ages::Ages,
     id::{Id, PREFIX, all_states, now},
     participants::has_any,
     state::State,
@@ -32,8 +36,10 @@ const AT_ONCE: usize = 256;
 pub(crate) async fn keep_up(shared: Arc<Shared>) {
     let session = shared.broker.session(Caller::anybody());
     let mut last_ms = shared.broker.unix_ms();
+    let mut at_coordinator = Ages::default();
+    let mut at_participants = Ages::default();
     loop {
-        let bytes = end_transactions(&shared, &session).await;
+        let bytes = end_transactions(&shared, &session, &mut at_coordinator).await;
         shared.markers.forget_old();
         let now_ms = shared.broker.unix_ms();
         let is_due = !(0..MINUTE_MS).contains(&now_ms.saturating_sub(last_ms));
@@ -43,9 +49,7 @@ pub(crate) async fn keep_up(shared: Arc<Shared>) {
         if is_due {
             last_ms = now_ms;
             shared.connections.forget_old();
-            let longest_ms = i64::try_from(shared.settings.max_transaction_timeout.0.as_millis());
-            let before_ms = now_ms.saturating_sub(longest_ms.unwrap_or(i64::MAX)).saturating_sub(MINUTE_MS);
-            abort_orphans(&shared, &session, before_ms).await;
+            abort_orphans(&shared, &session, now_ms, &mut at_participants).await;
         }
         sleep(PAUSE).await;
     }
@@ -80,27 +84,42 @@ async fn until_transactions(broker: &Broker) -> bool {
 }
 
 /// Returns the size of all ids of this node.
-async fn end_transactions(shared: &Arc<Shared>, session: &Session) -> usize {
-    let mut busy = Vec::new();
+async fn end_transactions(shared: &Arc<Shared>, session: &Session, ages: &mut Ages) -> usize {
+    let mut busy: Vec<(String, Table)> = Vec::new();
     let mut bytes = 0;
     let visited = session.visit_own_tables(PREFIX, |name, table| {
         bytes += name.len() + ID_BYTES;
         busy.extend(has_any(table).then(|| (name.to_owned(), Arc::clone(table))));
     });
     _ = visited.await;
-    if !busy.is_empty()
+    let mut states: Vec<(String, State)> = Vec::new();
+    let mut open = Vec::new();
+    for (name, table) in busy {
+        let Ok(state) = State::parse(table) else { continue };
+        open.extend(state.open(&name));
+        states.push((name, state));
+    }
+    ages.note(&open, monotonic(&shared.broker));
+    let ages = &*ages;
+    if !states.is_empty()
         && let Ok(now) = now(shared, session).await
     {
-        let has_work = |state: State| state.after_restore(now).or_else(|| state.tidy(now)).is_some();
-        busy.retain(|(_, table)| State::parse(Arc::clone(table)).is_ok_and(has_work));
-        stream::iter(busy).for_each_concurrent(AT_ONCE, |(name, _)| tidy(shared, name)).await;
+        states.retain(|(name, state)| {
+            state.after_restore(now).is_some() || state.tidy(now, seen_for(ages, name, state)).is_some()
+        });
+        stream::iter(states).for_each_concurrent(AT_ONCE, |(name, _)| tidy(shared, ages, name)).await;
     }
     bytes
 }
 
-async fn tidy(shared: &Arc<Shared>, name: String) {
+/// Returns how long the current transaction of the id `name` has been seen open.
+fn seen_for(ages: &Ages, name: &str, state: &State) -> Duration {
+    state.open(name).map_or(Duration::ZERO, |open| ages.of(&open))
+}
+
+async fn tidy(shared: &Arc<Shared>, ages: &Ages, name: String) {
     let id = Id::for_upkeep(shared, name);
-    if let Ok(state) = id.take(|state, now| Ok(state.tidy(now))).await
+    if let Ok(state) = id.take(|state, now| Ok(state.tidy(now, seen_for(ages, &id.name, state)))).await
         && state.owed(&id.name).is_some()
     {
         if state.has_timed_out() {
@@ -137,10 +156,19 @@ async fn forget_unused(shared: &Arc<Shared>, session: &Session, now_ms: i64) {
     stream::iter(forgotten).for_each_concurrent(AT_ONCE, forget).await;
 }
 
-/// Aborts what has been open at this node since `before_ms`, unless its coordinator knows it.
-async fn abort_orphans(shared: &Arc<Shared>, session: &Session, before_ms: i64) {
-    for open in session.open_transactions_here().await.unwrap_or_default() {
-        if open.began_at_ms < before_ms
+/// Aborts what has been open at this node for a minute beyond the longest timeout, unless its coordinator knows it.
+async fn abort_orphans(shared: &Arc<Shared>, session: &Session, now_ms: i64, ages: &mut Ages) {
+    let in_partitions = session.open_transactions_here().await.unwrap_or_default();
+    let in_groups = session.pending_here(i64::MAX).await.unwrap_or_default();
+    let mut all = Vec::from_iter(in_partitions.iter().map(|open| open.transaction.clone()));
+    all.extend(in_groups.iter().map(|(_, transaction)| transaction.clone()));
+    ages.note(&all, monotonic(&shared.broker));
+
+    let longest = shared.settings.max_transaction_timeout.0;
+    let limit = longest.saturating_add(Duration::from_millis(MINUTE_MS.unsigned_abs()));
+    let before_ms = now_ms.saturating_sub(i64::try_from(limit.as_millis()).unwrap_or(i64::MAX));
+    for open in in_partitions {
+        if (open.began_at_ms < before_ms || ages.of(&open.transaction) > limit)
             && is_orphan(shared, &open.transaction).await
             && let Ok(topic) = session.shared_topic(&open.topic).await
         {
@@ -154,8 +182,11 @@ async fn abort_orphans(shared: &Arc<Shared>, session: &Session, before_ms: i64) 
             report(&format!("{}/{}", open.topic, open.partition), &open.transaction, &ended.await);
         }
     }
-    for (group, transaction) in session.pending_here(before_ms).await.unwrap_or_default() {
-        if is_orphan(shared, &transaction).await {
+    let old = session.pending_here(before_ms).await.unwrap_or_default();
+    for pending in in_groups {
+        let is_old = old.contains(&pending) || ages.of(&pending.1) > limit;
+        let (group, transaction) = pending;
+        if is_old && is_orphan(shared, &transaction).await {
             report(&group, &transaction, &session.end_pending(&group, &transaction, Outcome::Abort).await);
         }
     }

@@ -1,6 +1,7 @@
 //! Transactions, through the socket.
 
 mod admin;
+mod clock;
 mod cluster;
 mod coordinator;
 mod failures;
