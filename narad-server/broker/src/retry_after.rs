@@ -26,6 +26,8 @@ impl BrokerError {
             | Self::NotOwner { .. }
             | Self::Waiting(_) => 1,
             Self::Meta(MetaError::Unavailable { .. } | MetaError::CannotOpen { .. }) => 1,
+            // The file may still have the messages, even if the cause passes.
+            Self::Journal(narad_core::Error::Poisoned { .. }) => return None,
             // File descriptors become free as connections end and idle logs close.
             Self::Journal(error) | Self::Storage(error) if error.is_out_of_descriptors() => 1,
             // The file is only in the bucket, which does not answer.

@@ -214,7 +214,7 @@ async fn po_03_a_poisoned_partition_is_named_until_it_has_reopened_itself() {
     let partition = dir.path().join("topics/full/p00000/00000000000000000000.log");
     let failing = Attached::to(&broker, &["fdatasync:error=EIO"], &[partition]);
     let refused = client.produce("?partition=0", &large("refused")).await;
-    assert!([500, 503].contains(&refused.status), "{refused:?}");
+    assert_eq!(refused.status, 500, "{refused:?}");
     failing.has_injected().await;
     let begin = tokio::time::Instant::now();
     while !readiness(&client).await.contains("full/0: the log is poisoned") {

@@ -26,7 +26,7 @@ pub enum ErrorKind {
     TooMany,
     /// A retry of the request may succeed later.
     Unavailable,
-    /// The broker failed.
+    /// The broker failed. The request may have taken effect.
     Failed,
 }
 

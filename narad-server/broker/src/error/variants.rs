@@ -321,7 +321,8 @@ pub enum BrokerError {
     /// The server is shutting down.
     #[error("the server is shutting down")]
     ShuttingDown,
-    /// The journal failed and recovers by itself. Nothing was kept.
+    /// The journal or a partition failed, and recovers by itself. After `Poisoned`, the next start may find the
+    /// messages. Otherwise nothing was kept.
     #[error("the message could not be synced to disk: {0}")]
     Journal(#[source] Error),
     /// The topic is deleted, but its directory could not be moved away. Move it by hand before you create a topic of

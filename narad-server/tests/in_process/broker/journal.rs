@@ -204,6 +204,27 @@ async fn jn_43_a_produce_outlasts_a_short_failure_of_its_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn po_01_a_produce_that_may_come_back_is_not_refused() {
+    let large = "large".repeat(20_000);
+    for (file, payload) in [("t/p00000/*.log", large.as_str()), (JOURNAL, "small")] {
+        for failure in [Failure::Io, Failure::NoSpace] {
+            let narad = start(2).await;
+            narad.put("t", to(0, payload)).await;
+            narad.disk.inject(Fault::fail(CallKind::SyncData, failure).named(file).onwards());
+            narad.disk.inject(Fault::fail(CallKind::SetLen, Failure::ReadOnly).named(file).onwards());
+
+            let error = narad.while_time_passes(try_put(&narad, vec![to(0, payload)])).await.unwrap_err();
+
+            assert_eq!(error.kind(), ErrorKind::Failed, "{failure:?} of {file}: {error}");
+            if file != JOURNAL {
+                let next = narad.while_time_passes(try_put(&narad, vec![to(0, payload)])).await.unwrap_err();
+                assert_eq!(next.kind(), ErrorKind::Unavailable, "it has reached no file: {next}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn jn_44_metrics_show_the_tails_and_the_age_of_the_checkpoint() {
     let (disk, clock) = start(1).await.stop().await;
     // A sweep would flush.

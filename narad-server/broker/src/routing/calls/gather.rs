@@ -16,7 +16,7 @@ use super::{
     writes::{Origin, Stored},
 };
 use crate::{
-    BrokerError,
+    BrokerError, ErrorKind,
     routing::Shards,
     shard::{Parcel, Place, Staged},
 };
@@ -149,12 +149,25 @@ fn for_request(
     stored: &Result<Stored, BrokerError>,
     messages: Range<usize>,
 ) -> Option<Result<Vec<Place>, BrokerError>> {
-    use BrokerError::{Away, InDoubt, Overloaded, ReplicaAway, Unconfirmed};
+    use BrokerError::{Away, Overloaded, ReplicaAway};
     match stored {
         Ok(stored) => Some(Ok(stored.places.get(messages).unwrap_or_default().to_vec())),
-        Err(error @ (InDoubt(_) | Away(_) | Unconfirmed | ReplicaAway | Overloaded)) => {
-            Some(Err(error.shared()))
-        }
+        Err(error @ (Away(_) | ReplicaAway | Overloaded)) => Some(Err(error.shared())),
+        // The messages may be stored. A call of their own could store them twice, or say that nothing was kept.
+        Err(error) if error.kind() == ErrorKind::Failed => Some(Err(error.shared())),
         Err(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn po_01_requests_that_a_shared_call_may_have_stored_are_not_sent_again() {
+        let failed = BrokerError::Remote { text: String::new(), kind: ErrorKind::Failed, retry_after: None };
+
+        assert!(matches!(for_request(&Err(failed), 0..1), Some(Err(_))));
+        assert!(for_request(&Err(BrokerError::DiskFull), 0..1).is_none());
     }
 }

@@ -13,7 +13,7 @@ use super::{
     gather::{Outcome, Target},
 };
 use crate::{
-    BrokerError,
+    BrokerError, ErrorKind,
     link::wire::Ping,
     routing::{
         At, Call, HAND_OVER, RETRY, Shards, TAKEOVER, TopicRef, answered,
@@ -80,7 +80,7 @@ pub(crate) fn has_one_disk(shards: &Shards, hosted: &Hosted) -> bool {
 /// Stores messages: each shard all of its part or none. With a `key`, a shard stores its part only once.
 ///
 /// # Errors
-/// `InDoubt` and `Unconfirmed` if some may be stored. After any other error, none is.
+/// After an error of the kind `Failed`, some may be stored. After any other error, none is.
 pub(crate) fn store<'a>(
     shards: &'a Arc<Shards>,
     hosted: &'a Hosted,
@@ -307,7 +307,7 @@ pub(crate) fn want_room(shards: &Arc<Shards>, hosted: &Hosted, bytes: Option<u64
 }
 
 fn is_in_doubt(error: &BrokerError) -> bool {
-    matches!(error, BrokerError::InDoubt(_) | BrokerError::Unconfirmed)
+    error.kind() == ErrorKind::Failed
 }
 
 /// Returns the outcome of a batch from those of its parts.
@@ -474,7 +474,6 @@ answered!(Store, IsStored, ForPartition<Append>, ForTopic<WantRoom>);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ErrorKind;
 
     #[test]
     fn cl_05_a_batch_is_refused_only_if_no_part_of_it_can_be_stored() {
@@ -484,5 +483,7 @@ mod tests {
         assert_eq!(kind(vec![away(), away()]), Err(ErrorKind::Unavailable));
         assert_eq!(kind(vec![away(), Ok(true)]), Err(ErrorKind::Failed));
         assert_eq!(kind(vec![lost(), away()]), Err(ErrorKind::Failed));
+        let poisoned = narad_core::Error::Poisoned { source: Arc::new(narad_core::Error::Closed) };
+        assert_eq!(kind(vec![Err(BrokerError::Journal(poisoned)), away()]), Err(ErrorKind::Failed));
     }
 }

@@ -86,8 +86,11 @@ impl Shard {
         if let Some(state) = hosted.partition(partition).filter(|_| is_of_partition) {
             state.health.failed(&hosted.topic.name, partition, &error, Default::default());
         }
-        if is_of_request(&error) || error.is_disk_full() || matches!(error, Error::Poisoned { .. }) {
-            return in_doubt(refuse(hosted, error));
+        if matches!(error, Error::Poisoned { .. }) {
+            return in_doubt(BrokerError::Journal(error));
+        }
+        if is_of_request(&error) || error.is_disk_full() {
+            return refuse(hosted, error);
         }
         not_now(hosted, Some(partition), &error)
     }

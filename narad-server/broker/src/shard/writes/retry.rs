@@ -1,6 +1,7 @@
 //! Decides what a write does about a partition that is closed or fails: it waits, goes to another one, or fails.
 //!
-//! Messages that a failed commit may have left in a partition never go to another one.
+//! Messages that a failed commit may have left in a partition never go to another one, and no error says that they
+//! were not kept.
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
@@ -16,7 +17,7 @@ use super::{
     refusal::{is_of_request, journal_fails, not_now, refuse},
     write::{Kind, Write},
 };
-use crate::{BrokerError, tasks::blocking};
+use crate::{BrokerError, ErrorKind, tasks::blocking};
 
 /// How long a write waits for its partitions in all.
 const OPEN_WAIT: Duration = Duration::from_secs(10);
@@ -33,13 +34,23 @@ pub(super) struct Retries {
     /// When it first had to wait.
     began: Option<Instant>,
     lookups: u8,
-    /// True if a failed fsync may have left its messages in a partition.
-    may_have_left: bool,
+    /// The error of an attempt that may have left its messages in a file: its fsync or its cut has failed.
+    doubt: Option<Box<Error>>,
     /// True if it waits for a partition that has just failed.
     must_pause: bool,
 }
 
 impl Retries {
+    /// Returns the caller's error for a write that has ended with `error`. A refusal says that nothing was kept, which
+    /// must hold for all attempts.
+    pub(super) fn final_error(&mut self, error: BrokerError) -> BrokerError {
+        let is_true = error.kind() == ErrorKind::Failed || matches!(error, BrokerError::NoTopic(_));
+        match self.doubt.take() {
+            Some(doubt) if !is_true => BrokerError::Journal(*doubt),
+            _ => error,
+        }
+    }
+
     fn began(&mut self) -> Instant {
         *self.began.get_or_insert_with(Instant::now)
     }
@@ -148,6 +159,9 @@ impl Write<'_> {
         logs: &[Log],
         notes: Option<&Log>,
     ) -> Result<(), BrokerError> {
+        if matches!(error, Error::Poisoned { .. }) {
+            self.retries.doubt = Some(Box::new(error.clone()));
+        }
         let judged = match error {
             // If the store is closed, the next lookup says so.
             Error::Closed if self.retries.may_look_again() => return Ok(()),
@@ -172,7 +186,6 @@ impl Write<'_> {
 
     /// Finds the parts that have made a commit fail.
     fn blame(&mut self, error: Error, logs: &[Log], has_notes: bool) -> Result<(), BrokerError> {
-        self.retries.may_have_left |= matches!(error, Error::Poisoned { .. });
         if logs.len() == 1 && !has_notes {
             return self.part_failed(0, error, Duration::ZERO);
         }
@@ -223,7 +236,8 @@ impl Write<'_> {
     /// Returns the next partition of this shard that is not known to fail, if the messages of `part` may go there.
     fn substitute(&self, part: LaidOut) -> Option<PartitionId> {
         let Self { shard, hosted, staged, .. } = *self;
-        if self.retries.may_have_left || staged.iter().any(|one| one.pinned && one.partition == part.asked) {
+        if self.retries.doubt.is_some() || staged.iter().any(|one| one.pinned && one.partition == part.asked)
+        {
             return None;
         }
         behind(part, hosted.topic.settings.partitions).find(|&partition| {

@@ -39,7 +39,7 @@ impl Shard {
     ///
     /// # Errors
     /// `Waiting` if a partition does not open within 10 s, or has failed for 3 s and its messages cannot go to another.
-    /// After `Unconfirmed`, the messages may be stored.
+    /// After an error of the kind `Failed`, the messages may be stored.
     pub(crate) async fn store(
         &self,
         hosted: &Hosted,
@@ -51,7 +51,7 @@ impl Shard {
         }
         let _running = hosted.state.writes.begin();
         let mut write = Write::new(self, hosted, &staged, Kind::Produce(&first_runs));
-        let offsets = write.run().await?;
+        let offsets = write.run().await.map_err(|error| write.retries.final_error(error))?;
         let Write { layout, is_local, .. } = write;
         if !first_runs.is_empty() {
             idempotency::accepted(self, first_runs, &layout, &offsets, is_local);
@@ -93,7 +93,8 @@ impl Shard {
         if write.layout.parts.len() != 1 {
             return Err(BrokerError::invalid("messages", "they must be for one partition"));
         }
-        write.run().await?.first().map(|offsets| offsets.start).ok_or(BrokerError::Stopped)
+        let offsets = write.run().await.map_err(|error| write.retries.final_error(error))?;
+        offsets.first().map(|offsets| offsets.start).ok_or(BrokerError::Stopped)
     }
 
     /// Waits until the writes that have begun have their outcome.
