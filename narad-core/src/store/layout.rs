@@ -154,7 +154,9 @@ pub const RESTORING: &str = "~restoring-";
 /// generated password, narad-bucket's local state and set-aside files, topics being restored, and `lost+found`. The
 /// data directories below `shards` belong to other stores.
 pub(super) fn is_of_the_machine(path: &Path) -> bool {
-    ["LOCK", "admin-password", "BUCKET", "set-aside", "shards"].iter().any(|name| path == Path::new(name))
+    ["LOCK", "admin-password", "BUCKET", "BUCKET-FOLDERS", "set-aside", "shards"]
+        .iter()
+        .any(|name| path == Path::new(name))
         || path.file_name().is_some_and(|name| {
             name == "lost+found" || name.to_str().is_some_and(|name| name.starts_with(RESTORING))
         })

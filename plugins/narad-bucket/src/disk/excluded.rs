@@ -218,6 +218,7 @@ impl Shared {
         let _names = self.names.lock();
         let dir = self.dir.join(name);
         if id_of(&*self.local, &dir)? == Some(id) {
+            self.list_folders(&self.folders_from(name));
             unmark(&*self.local, &dir)?;
         }
         let mut state = self.state.lock();

@@ -5,6 +5,7 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     pin::Pin,
+    slice,
     sync::Arc,
     time::Duration,
 };
@@ -190,6 +191,7 @@ impl Disk for BucketDisk {
                 let id = shared.mark_new(path)?;
                 shared.record(Kind::Exclude(Exclude { path: name.clone(), id }))?;
             }
+            shared.list_folders(slice::from_ref(&name));
             shared.record(Kind::CreateDir(name.clone()))
         })
     }
@@ -243,10 +245,15 @@ impl Disk for BucketDisk {
         if shared.get(&to_name).is_some() {
             shared.take_inventory();
         }
+        // The process may die during the rename, so the list has both names meanwhile.
+        let folders = shared.folders_from(&from_name);
+        let renamed: Vec<String> = folders.iter().map(|old| old.replacen(&from_name, &to_name, 1)).collect();
+        shared.list_folders(&renamed);
         let moved = shared.in_kept_dir(parent_of(to), || shared.local.rename(from, to));
         if self.unless_copy_is_missing(&from_name, moved)?.is_none() && shared.find(&to_name).is_some() {
             if_there(shared.local.remove_file(to))?;
         }
+        shared.unlist_folders(&folders);
         shared.record(Kind::Rename(Rename { from: from_name, to: to_name }))
     }
 
@@ -277,6 +284,7 @@ impl Disk for BucketDisk {
         }
         shared.take_inventory();
         self.unless_copy_is_missing(&name, shared.local.remove_dir(path))?;
+        shared.unlist_folders(slice::from_ref(&name));
         shared.record(Kind::Remove(name))
     }
 

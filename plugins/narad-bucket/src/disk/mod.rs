@@ -35,6 +35,7 @@ mod excluded;
 mod extents;
 mod figures;
 mod file;
+mod folders;
 mod found;
 mod hand_over;
 mod handle;

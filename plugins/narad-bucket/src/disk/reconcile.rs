@@ -1,6 +1,6 @@
 //! Makes the local directory match the tree at a start. Reads no content: each later read checks what it gets.
 
-use std::{io, path::Path};
+use std::{collections::BTreeSet, io, path::Path};
 
 use narad_core::{
     disk::{Disk, FileKind, Metadata, OpenMode},
@@ -9,7 +9,7 @@ use narad_core::{
 
 use super::{
     copy::complete,
-    excluded,
+    excluded, folders,
     state::{SET_ASIDE, is_local_only, is_of_file_system},
     tree::{FileState, Name, Tree, below, is_index, is_segment},
 };
@@ -33,6 +33,14 @@ impl Keep {
             Self::Everything => true,
         }
     }
+}
+
+/// What a start knows about the local directory.
+struct Known {
+    keep: Keep,
+    may_be_ahead: bool,
+    /// The folders that were copies of the bucket when the last process here ended.
+    copies: BTreeSet<String>,
 }
 
 /// Returns what a local directory holds, except for the files that belong to the machine.
@@ -66,7 +74,8 @@ pub(super) fn reconcile(
     may_be_ahead: bool,
 ) -> io::Result<Vec<String>> {
     let mut originals = Vec::new();
-    reconcile_dir(disk, root, "", tree, keep, may_be_ahead, &mut originals)?;
+    let known = Known { keep, may_be_ahead, copies: folders::read(disk, root) };
+    reconcile_dir(disk, root, "", tree, &known, &mut originals)?;
     for (path, _) in tree.names().filter(|(_, name)| *name == Name::Dir) {
         match disk.create_dir(&root.join(path)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -81,10 +90,10 @@ fn reconcile_dir(
     root: &Path,
     dir: &str,
     tree: &mut Tree,
-    keep: Keep,
-    may_be_ahead: bool,
+    known: &Known,
     originals: &mut Vec<String>,
 ) -> io::Result<()> {
+    let Known { keep, may_be_ahead, .. } = *known;
     for entry in disk.list(&root.join(dir))? {
         let name = entry.name.to_string_lossy();
         if is_of_file_system(&name) || (dir.is_empty() && is_local_only(&name)) {
@@ -115,7 +124,12 @@ fn reconcile_dir(
             continue;
         }
         if is_dir {
-            reconcile_dir(disk, root, &name, tree, keep, may_be_ahead, originals)?;
+            let is_copy = tree.get(&name) == Some(Name::Dir) || known.copies.contains(&name);
+            if !is_copy && has_files(disk, &path)? {
+                set_aside_or_leave(disk, root, &path)?;
+                continue;
+            }
+            reconcile_dir(disk, root, &name, tree, known, originals)?;
             // A file system may be mounted there.
             if tree.get(&name) != Some(Name::Dir) && disk.list(&path)?.is_empty() {
                 disk.remove_dir(&path)?;
@@ -123,8 +137,8 @@ fn reconcile_dir(
             continue;
         }
         if may_be_ahead && is_segment(&name) && !is_index(&name) {
-            let known = if let Some(Name::File(file)) = tree.get(&name) { tree.file(file) } else { None };
-            if disk.metadata(&path)?.len > known.map_or(0, |file| file.len) {
+            let stored = if let Some(Name::File(file)) = tree.get(&name) { tree.file(file) } else { None };
+            if disk.metadata(&path)?.len > stored.map_or(0, |file| file.len) {
                 set_aside(disk, root, &path)?;
                 continue;
             }
@@ -145,6 +159,30 @@ fn reconcile_dir(
     Ok(())
 }
 
+/// Returns true if there is a file at any depth of `dir`.
+fn has_files(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    for entry in disk.list(dir)? {
+        if is_of_file_system(&entry.name.to_string_lossy()) {
+            continue;
+        }
+        if entry.kind != FileKind::Directory || has_files(disk, &dir.join(&entry.name))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Sets a folder aside that a user has added. It stays if it is on another file system.
+fn set_aside_or_leave(disk: &dyn Disk, root: &Path, path: &Path) -> io::Result<()> {
+    match set_aside(disk, root, path) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy) => {
+            tracing::warn!(path = %path.display(), %error, "this is not a copy of what the bucket has; it stays in place");
+            Ok(())
+        }
+        outcome => outcome,
+    }
+}
+
 /// Moves an entry that the bucket does not have out of the way.
 fn set_aside(disk: &dyn Disk, root: &Path, path: &Path) -> io::Result<()> {
     let folder = root.join(SET_ASIDE);
@@ -158,8 +196,9 @@ fn set_aside(disk: &dyn Disk, root: &Path, path: &Path) -> io::Result<()> {
     for place in free {
         match disk.metadata(&place) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                disk.rename(path, &place)?;
                 tracing::warn!(path = %path.display(), to = %place.display(), "this is not a copy of what the bucket has; it was set aside");
-                return disk.rename(path, &place);
+                return Ok(());
             }
             Err(error) => return Err(error),
             Ok(_) => {}

@@ -141,6 +141,7 @@ impl Shared {
             // The bucket lacks the existing local files until this is done.
             shared.checkpoint().await?;
         }
+        shared.renew_folders();
         let progress = Some(shared.log.progress().await);
         note::write(&*shared.note.file, &Note { progress, ..opened }).map_err(local_error)?;
         if let Some(boot) = boot {

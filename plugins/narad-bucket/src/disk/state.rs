@@ -33,8 +33,16 @@ use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
 /// see. Each directory below `shards` has a prefix of its own.
-const LOCAL_ONLY: [&str; 7] =
-    ["LOCK", "admin-password", "journal-local", "ingress-local", "shards", SET_ASIDE, super::note::NAME];
+const LOCAL_ONLY: [&str; 8] = [
+    "LOCK",
+    "admin-password",
+    "journal-local",
+    "ingress-local",
+    "shards",
+    SET_ASIDE,
+    super::note::NAME,
+    super::folders::NAME,
+];
 /// The folder to which startup moves local entries that the bucket does not have.
 pub(super) const SET_ASIDE: &str = "set-aside";
 /// Writes block while more than this many bytes are queued for the bucket.

@@ -1,5 +1,6 @@
 //! What the tests of a directory in a bucket share, and the tests of a start.
 
+mod added_folders;
 mod checkpoint;
 mod costs;
 mod hand_overs;

@@ -201,7 +201,7 @@ impl Tree {
     }
 
     /// Returns everything below a directory.
-    fn below(&self, dir: &str) -> impl Iterator<Item = (&str, Name)> {
+    pub(super) fn below(&self, dir: &str) -> impl Iterator<Item = (&str, Name)> {
         let folder = if dir.is_empty() { String::new() } else { format!("{dir}/") };
         let from = (Bound::Included(folder.clone()), Bound::Unbounded);
         let rest = self.names.range::<String, _>(from);

@@ -52,7 +52,7 @@ fn files(disk: &dyn Disk, root: &Path, dir: &Path, found: &mut Files) -> io::Res
         let path = dir.join(&entry.name);
         if entry.kind == FileKind::Directory {
             files(disk, root, &path, found)?;
-        } else if entry.name != "BUCKET" {
+        } else if entry.name != "BUCKET" && entry.name != "BUCKET-FOLDERS" {
             let mut content = disk.read_small(&path, 16 << 20)?;
             if path.extension().is_some_and(|end| end == "log") {
                 content.truncate(content.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1));

@@ -1,0 +1,91 @@
+//! Tests what a start does with a local folder that the bucket lacks.
+
+use super::*;
+use crate::disk::folders;
+
+/// Returns a bucket with the folder `topics/old`, and its owner on `disk`.
+async fn with_a_topic(disk: &SimDisk) -> (SimBucket, BucketDisk) {
+    let bucket = SimBucket::new(0, Faults::default());
+    let owned = owner(disk, &bucket).await;
+    for dir in ["topics", "topics/old", "topics/old/p0"] {
+        owned.create_dir(&path(dir)).unwrap();
+    }
+    create(&owned, "topics/old/p0/0.log", b"deleted");
+    owned.shared.checkpoint().await.unwrap();
+    (bucket, owned)
+}
+
+/// Deletes a topic as a store does.
+async fn delete(owned: &BucketDisk, topic: &str) {
+    owned.rename(&path(topic), &path("topics/doomed")).unwrap();
+    owned.remove_file(&path("topics/doomed/p0/0.log")).unwrap();
+    owned.remove_dir(&path("topics/doomed/p0")).unwrap();
+    owned.remove_dir(&path("topics/doomed")).unwrap();
+    owned.shared.checkpoint().await.unwrap();
+}
+
+fn segments(disk: &SimDisk) -> Vec<PathBuf> {
+    disk.paths().into_iter().filter(|path| path.ends_with("0.log")).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_folder_that_was_moved_in_is_set_aside_also_under_the_name_of_a_deleted_one() {
+    for name in ["new", "old"] {
+        let disk = SimDisk::new(0);
+        let (bucket, first) = with_a_topic(&disk).await;
+        delete(&first, "topics/old").await;
+        disk.plant(path(&format!("topics/{name}/p0/0.log")), "the only copy");
+        disk.crash_process();
+
+        owner(&disk, &bucket).await;
+
+        assert_eq!(segments(&disk), [path(&format!("set-aside/{name}/p0/0.log"))]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_folder_that_was_moved_in_outlasts_one_that_another_owner_has_deleted() {
+    let disk = SimDisk::new(0);
+    let (bucket, _first) = with_a_topic(&disk).await;
+    disk.crash_process();
+    delete(&owner(&SimDisk::new(1), &bucket).await, "topics/old").await;
+    disk.plant(path("topics/new/p0/0.log"), "the only copy");
+
+    owner(&disk, &bucket).await;
+
+    assert_eq!(segments(&disk), [path("set-aside/new/p0/0.log")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_folder_that_was_moved_in_and_included_is_a_copy_under_each_later_name() {
+    let disk = SimDisk::new(0);
+    let (bucket, first) = with_a_topic(&disk).await;
+    disk.plant(path("topics/new/p0/0.log"), "adopted");
+    disk.plant(path("topics/other/p0/0.log"), "adopted");
+    first.shared.include("topics/new".into()).await.unwrap();
+    first.shared.include("topics/other".into()).await.unwrap();
+    first.rename(&path("topics/other"), &path("topics/renamed")).unwrap();
+    first.shared.checkpoint().await.unwrap();
+    disk.crash_process();
+    let second = owner(&SimDisk::new(1), &bucket).await;
+    delete(&second, "topics/new").await;
+    delete(&second, "topics/renamed").await;
+
+    owner(&disk, &bucket).await;
+
+    assert_eq!(segments(&disk), [path("topics/old/p0/0.log")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_lists_the_folders_of_the_bucket_durably() {
+    let (bucket, _first) = with_a_topic(&SimDisk::new(0)).await;
+    for seed in 1..20 {
+        let disk = SimDisk::new(seed);
+
+        owner(&disk, &bucket).await;
+        disk.power_loss();
+
+        let listed = Vec::from_iter(folders::read(&disk, Path::new(DIR)));
+        assert_eq!(listed, ["topics/old", "topics/old/p0"], "seed {seed}");
+    }
+}
