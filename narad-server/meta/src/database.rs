@@ -322,6 +322,11 @@ impl Inner {
     fn rewrite_file(&self) -> Result<(), MetaError> {
         let mut slot = self.database.write();
         self.open_into(&mut slot)?;
+        // A copy that cannot fit would take the last room from messages, and from a running backup.
+        let needed = self.disk.metadata(&self.path).map_err(Failure::from)?.len;
+        if self.disk.available_bytes(&self.path).map_err(Failure::from)? < needed {
+            return Err(Failure::from(io::Error::from(io::ErrorKind::StorageFull)).into());
+        }
         let Some(database) = slot.take() else { return Ok(()) };
         let copy = file::write_copy(&*self.disk, &self.path, &database);
         // Also after a failure, because redb refuses everything after a failed read.

@@ -16,7 +16,6 @@ use tokio::sync::watch;
 
 use crate::{
     Change, Group, Link, MetaError, MetaStore, RedbMetaStore, SchemaVersion, Topic, TopicChange, User,
-    UserChange,
     change::answer,
     coordinators,
     deleted::is_deleted,
@@ -25,7 +24,7 @@ use crate::{
     journal::Changed,
     link::check_retention,
     linking, moves, record, rewrite, schemas,
-    tables::{DELETED, TOPICS, USERS},
+    tables::{DELETED, NUMBERS, TOPICS, USERS},
     users,
     writing::{Topics, Writing},
 };
@@ -168,19 +167,15 @@ impl RedbMetaStore {
         .await
     }
 
-    async fn change_user(&self, name: String, change: UserChange) -> Result<User, MetaError> {
-        // A leaked password must be changeable on a full disk too.
-        let updated = self.making_room(move |transaction| {
-            let user = users::update(transaction, &name, &change)?;
-            let numbers = transaction.numbers()?;
-            let must_rewrite = rewrite::is_requested(&numbers)?;
-            Ok((user, must_rewrite))
-        });
-        let (user, must_rewrite) = updated.await?;
-        if must_rewrite && let Err(error) = self.rewrite_file().await {
+    /// Rewrites the file if a change of a user has asked for that. The change holds also if this fails.
+    async fn drop_removed_keys(&self) {
+        let is_requested =
+            self.reading(|transaction| rewrite::is_requested(&transaction.open_table(NUMBERS)?));
+        if let Ok(true) = is_requested.await
+            && let Err(error) = self.rewrite_file().await
+        {
             tracing::error!(%error, "removed keys for SCRAM stay in the metastore's file; the next start tries again");
         }
-        Ok(user)
     }
 
     async fn create_group_once(&self, topic: String, group: Group) -> Result<Group, MetaError> {
@@ -278,9 +273,17 @@ impl MetaStore for RedbMetaStore {
             Change::CreateUser(user) => {
                 answer(self.writing(move |transaction| users::create(transaction, &user)).await)
             }
-            Change::UpdateUser(name, change) => answer(self.change_user(name, change).await),
+            // A leaked password must be changeable on a full disk too.
+            Change::UpdateUser(name, change) => {
+                let user =
+                    self.making_room(move |transaction| users::update(transaction, &name, &change)).await?;
+                self.drop_removed_keys().await;
+                answer(Ok(user))
+            }
             Change::DeleteUser(name) => {
-                answer(self.removing(move |transaction| users::delete(transaction, &name)).await)
+                self.removing(move |transaction| users::delete(transaction, &name)).await?;
+                self.drop_removed_keys().await;
+                answer(Ok(()))
             }
         }
     }

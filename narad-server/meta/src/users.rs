@@ -68,7 +68,9 @@ pub(super) fn put_with_new_keys(transaction: &Writing<'_>, user: &User) -> Resul
 /// Deletes the user, and removes it as the owner of its topics.
 pub(super) fn delete(transaction: &Writing<'_>, name: &str) -> Result<(), Failure> {
     let mut users = transaction.user(name)?;
-    expect(&users, name)?;
+    if expect(&users, name)?.scram.is_some() {
+        rewrite::request(transaction)?;
+    }
     users.remove(name)?;
     let mut topics = transaction.topics()?;
     let mut owned = Vec::new();

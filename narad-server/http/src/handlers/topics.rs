@@ -226,7 +226,7 @@ struct ContentFields {
     open_transaction: Option<TransactionFields>,
     /// The oldest offset that is not acked.
     consumer_offset: u64,
-    /// Messages from `consumer_offset` to the high watermark, and accepted ones that have not reached the partition.
+    /// Messages from `consumer_offset` to the high watermark.
     lag_messages: u64,
     /// Messages that the group's consumers hold. Absent if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]

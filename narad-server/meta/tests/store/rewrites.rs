@@ -52,6 +52,17 @@ async fn removed_keys_leave_the_file() {
 }
 
 #[tokio::test]
+async fn the_keys_of_a_deleted_user_leave_the_file() {
+    let disk = disk(1);
+    let store = with_ann(&disk).await;
+
+    store.delete_user("ann").await.unwrap();
+
+    assert!(!has_weak_keys(&disk));
+    assert_eq!(names(&store).await, ["t"]);
+}
+
+#[tokio::test]
 async fn a_conversion_that_fails_anywhere_loses_nothing_and_the_next_one_ends_it() {
     for nth in 1.. {
         let disk = disk(nth);

@@ -76,6 +76,7 @@ async fn a_start_takes_the_retention_that_keeps_more_and_ends_if_it_cannot_tell(
         (size("1GiB"), "'forever'".to_owned()),
         (day_or_size, "'2d'".to_owned()),
         ("{ name = 'size', min = '100MiB' }".to_owned(), size("1GiB")),
+        (size("100MiB"), "{ name = 'size', min = '100MiB' }".to_owned()),
     ];
 
     for (number, (less, more)) in pairs.iter().enumerate() {

@@ -3,8 +3,8 @@
 //! A start can find a folder that the bucket lacks. If it is listed, an owner has deleted it, or the bucket never
 //! confirmed it. Otherwise a user has added it, and it may have the only copy of messages.
 //!
-//! Each entry is a zero byte, `+` or `-`, and a path. Later entries replace earlier ones. They are not synced, so the
-//! list can lack folders, and a start then keeps too much. The top level is left out: a start removes nothing unknown
+//! Each entry is a zero byte, `+` or `-`, and a path. Later entries replace earlier ones. Only removals are synced, so
+//! the list can lack folders, and a start then keeps too much. The top level is left out: a start removes nothing unknown
 //! there.
 
 use std::{collections::BTreeSet, io, iter, path::Path};
@@ -77,12 +77,12 @@ impl Shared {
 
     /// Adds folders to the list.
     pub(super) fn list_folders(&self, folders: &[String]) {
-        warn_if_failed(self.append_folders(&entries('+', folders.iter())));
+        warn_if_failed(self.append_folders('+', folders));
     }
 
     /// Takes folders off the list.
     pub(super) fn unlist_folders(&self, folders: &[String]) {
-        let outcome = self.append_folders(&entries('-', folders.iter()));
+        let outcome = self.append_folders('-', folders);
         if outcome.is_err() {
             // Otherwise a start would delete what a user adds under these names. The next change writes a new list.
             _ = self.local.remove_file(&self.dir.join(NAME));
@@ -96,7 +96,8 @@ impl Shared {
         folders.map(|(path, _)| path.to_owned()).collect()
     }
 
-    fn append_folders(&self, text: &str) -> io::Result<()> {
+    fn append_folders(&self, sign: char, folders: &[String]) -> io::Result<()> {
+        let text = entries(sign, folders.iter());
         if text.is_empty() {
             return Ok(());
         }
@@ -106,7 +107,8 @@ impl Shared {
             self.rewrite_folders(&self.all_folders())?;
         }
         let file = self.local.open(&path, OpenMode::ReadWrite)?;
-        file.write_all_at(text.as_bytes(), file.len()?).map_err(|(_, error)| error)
+        file.write_all_at(text.as_bytes(), file.len()?).map_err(|(_, error)| error)?;
+        if sign == '-' { file.sync_data() } else { Ok(()) }
     }
 
     /// Replaces the list durably, so that a power loss can take only later entries.

@@ -250,11 +250,16 @@ impl Disk for BucketDisk {
         let renamed: Vec<String> = folders.iter().map(|old| old.replacen(&from_name, &to_name, 1)).collect();
         shared.list_folders(&renamed);
         let moved = shared.in_kept_dir(parent_of(to), || shared.local.rename(from, to));
-        if self.unless_copy_is_missing(&from_name, moved)?.is_none() && shared.find(&to_name).is_some() {
+        let moved = self.unless_copy_is_missing(&from_name, moved).inspect_err(|_| {
+            shared.unlist_folders(&renamed);
+        })?;
+        if moved.is_none() && shared.find(&to_name).is_some() {
             if_there(shared.local.remove_file(to))?;
         }
+        // First, because a list that is written anew comes from the tree.
+        shared.record(Kind::Rename(Rename { from: from_name, to: to_name }))?;
         shared.unlist_folders(&folders);
-        shared.record(Kind::Rename(Rename { from: from_name, to: to_name }))
+        Ok(())
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -284,8 +289,9 @@ impl Disk for BucketDisk {
         }
         shared.take_inventory();
         self.unless_copy_is_missing(&name, shared.local.remove_dir(path))?;
-        shared.unlist_folders(slice::from_ref(&name));
-        shared.record(Kind::Remove(name))
+        shared.record(Kind::Remove(name.clone()))?;
+        shared.unlist_folders(&[name]);
+        Ok(())
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

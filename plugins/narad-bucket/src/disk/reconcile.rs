@@ -172,10 +172,11 @@ fn has_files(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Sets a folder aside that a user has added. It stays if it is on another file system.
+/// Sets a folder aside that a user has added. It stays if it is on another file system, or if the disk is full.
 fn set_aside_or_leave(disk: &dyn Disk, root: &Path, path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{CrossesDevices, QuotaExceeded, ResourceBusy, StorageFull};
     match set_aside(disk, root, path) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy) => {
+        Err(error) if matches!(error.kind(), CrossesDevices | ResourceBusy | StorageFull | QuotaExceeded) => {
             tracing::warn!(path = %path.display(), %error, "this is not a copy of what the bucket has; it stays in place");
             Ok(())
         }

@@ -1,6 +1,6 @@
 //! Says whether one retention keeps every message that another one keeps.
 
-use narad_core::units::size;
+use narad_core::{log::SEGMENT_BYTES, units::size};
 use narad_meta::TopicSettings;
 use serde_json::Value;
 
@@ -35,7 +35,11 @@ impl<'a> Retention<'a> {
             (_, "any") => other.parts().any(|part| self.keeps_all_of(part)),
             ("age", "age") => is_at_least(self.age(), other.age()),
             ("size", "size") => {
-                ["max", "topic_max"].iter().all(|key| is_at_least(self.bytes(key), other.bytes(key)))
+                // `max` can keep a segment less than it says, and `min` never does.
+                let loses_floor = other.policy.get("min").is_some() && self.policy.get("min").is_none();
+                let slack = if loses_floor { SEGMENT_BYTES } else { 0 };
+                is_at_least(self.bytes("max"), other.bytes("max").map(|bytes| bytes.saturating_add(slack)))
+                    && is_at_least(self.bytes("topic_max"), other.bytes("topic_max"))
             }
             _ => false,
         }

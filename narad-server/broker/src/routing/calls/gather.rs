@@ -149,10 +149,12 @@ fn for_request(
     stored: &Result<Stored, BrokerError>,
     messages: Range<usize>,
 ) -> Option<Result<Vec<Place>, BrokerError>> {
-    use BrokerError::{Away, Overloaded, ReplicaAway};
+    use BrokerError::{Away, Journal, Overloaded, ReplicaAway};
     match stored {
         Ok(stored) => Some(Ok(stored.places.get(messages).unwrap_or_default().to_vec())),
         Err(error @ (Away(_) | ReplicaAway | Overloaded)) => Some(Err(error.shared())),
+        // One request's record has been refused, and nothing was written.
+        Err(Journal(narad_core::Error::Plugin { .. } | narad_core::Error::RecordTooLarge { .. })) => None,
         // The messages may be stored. A call of their own could store them twice, or say that nothing was kept.
         Err(error) if error.kind() == ErrorKind::Failed => Some(Err(error.shared())),
         Err(_) => None,
