@@ -126,8 +126,8 @@ async fn a_redrive_moves_only_the_chosen_group_and_reason() {
     narad.post("/v1/topics/dead/produce/batch", batch.to_string()).await.is(202);
     for reason in ["timeout+1", "no+user", "timeout+2", "timeout+3"] {
         narad.put("t", "", reason).await.is(202);
-        for group in ["", "group=g&start=earliest"] {
-            let message = narad.take_next("t", group).await;
+        for (group, start) in [("", ""), ("group=g", "start=earliest")] {
+            let message = narad.take_next("t", &format!("{group}&{start}")).await;
             narad.settle("t", &message, &format!("{group}&extend=0&reason={reason}")).await.is(204);
         }
     }
