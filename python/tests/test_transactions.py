@@ -67,7 +67,7 @@ def test_a_replay_finds_a_time_behind_an_open_transaction(relay: Relay, relayed:
     time.sleep(0.005)
     since = datetime.datetime.now(datetime.UTC)
     time.sleep(0.005)
-    fill(client, topic, ["newest"])
+    fill(client, topic, [3])
     committed = hold_at(relay, 1)
 
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
@@ -75,7 +75,7 @@ def test_a_replay_finds_a_time_behind_an_open_transaction(relay: Relay, relayed:
         until(lambda: read.done() or is_waiting(relay))
         committed.set()
 
-    assert read.result() == ["newest"]
+    assert read.result() == [3]
 
 
 def test_a_replay_fails_if_its_partition_loses_its_end(relay: Relay, relayed: narad.Client, client: narad.Client, topic: str) -> None:
