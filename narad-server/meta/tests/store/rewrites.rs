@@ -1,7 +1,7 @@
 //! Keys for SCRAM that were replaced or removed leave the file, and all other records stay.
 
 use narad_core::{
-    internal::testkit::{Failure, Fault},
+    internal::testkit::{CallKind, Failure, Fault},
     testkit::{SimDisk, Survival},
 };
 use narad_meta::{MetaStore, PasswordHash, RedbMetaStore, User, UserChange, UserName};
@@ -105,4 +105,20 @@ async fn a_change_after_a_failed_conversion_survives_a_power_loss() {
             break;
         }
     }
+}
+
+#[tokio::test]
+async fn a_rewrite_that_cannot_fit_writes_nothing_and_the_next_start_does_it() {
+    let disk = disk(1);
+    let store = with_ann(&disk).await;
+    disk.set_capacity(Some(disk.used_bytes() + disk.contents(FILE).unwrap().len() as u64 / 2));
+    let created = disk.count(CallKind::Create);
+
+    store.delete_user("ann").await.unwrap();
+
+    assert_eq!(disk.count(CallKind::Create), created);
+    disk.crash_process();
+    disk.set_capacity(None);
+    open(&disk).unwrap().convert_scram_keys(seal).unwrap();
+    assert!(!has_weak_keys(&disk));
 }

@@ -1,5 +1,7 @@
 //! Tests what a start does with a local folder that the bucket lacks.
 
+use narad_core::testkit::Survival;
+
 use super::*;
 use crate::disk::folders;
 
@@ -88,4 +90,43 @@ async fn a_start_lists_the_folders_of_the_bucket_durably() {
         let listed = Vec::from_iter(folders::read(&disk, Path::new(DIR)));
         assert_eq!(listed, ["topics/old", "topics/old/p0"], "seed {seed}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_power_loss_puts_no_deleted_folder_back_on_the_list() {
+    let (bucket, _first) = with_a_topic(&SimDisk::new(0)).await;
+    let disk = SimDisk::new(1);
+    delete(&owner(&disk, &bucket).await, "topics/old").await;
+
+    disk.power_loss_keeping(Survival::Nothing);
+
+    assert_eq!(Vec::from_iter(folders::read(&disk, Path::new(DIR))), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_target_of_a_failed_rename_is_no_copy() {
+    let disk = SimDisk::new(0);
+    let (bucket, first) = with_a_topic(&disk).await;
+    disk.inject(Fault::fail(CallKind::Rename, Failure::Io));
+    first.rename(&path("topics/old"), &path("topics/new")).unwrap_err();
+    disk.clear_faults();
+    disk.plant(path("topics/new/p0/0.log"), "the only copy");
+    disk.crash_process();
+
+    owner(&disk, &bucket).await;
+
+    assert!(segments(&disk).contains(&path("set-aside/new/p0/0.log")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_room_to_set_a_folder_aside_a_start_leaves_it_in_place() {
+    let disk = SimDisk::new(0);
+    let (bucket, _first) = with_a_topic(&disk).await;
+    disk.plant(path("topics/new/p0/0.log"), "the only copy");
+    disk.crash_process();
+    disk.inject(Fault::fail(CallKind::Rename, Failure::NoSpace).named("new").onwards());
+
+    owner(&disk, &bucket).await;
+
+    assert!(segments(&disk).contains(&path("topics/new/p0/0.log")));
 }
