@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use narad_broker::{
-    Action, Broker, GivenUserLimits, Grant, NewTopic, NewUser, Readiness, Session,
+    Action, Broker, BrokerError, GivenUserLimits, Grant, NewTopic, NewUser, Readiness, Session,
     front_end::{Address, FrontEnd, Section, Socket, Stopper},
     internal::Opening,
     internal::backup::{BackupDir, Manifest, restore},
@@ -85,13 +85,22 @@ impl Bed {
     }
 
     async fn open(disk: SimDisk, clock: ManualClock, adjust: fn(&mut BrokerSettings, &mut Settings)) -> Self {
+        Self::try_open(disk, clock, adjust).await.unwrap()
+    }
+
+    /// Starts on the data that `disk` has. Fails if the broker refuses them.
+    pub(crate) async fn try_open(
+        disk: SimDisk,
+        clock: ManualClock,
+        adjust: fn(&mut BrokerSettings, &mut Settings),
+    ) -> Result<Self, BrokerError> {
         let mut settings = BrokerSettings::default();
         let mut kafka = Settings::default();
         settings.access = Access::Loopback;
         adjust(&mut settings, &mut kafka);
-        let broker = open_broker(&disk, &clock, settings).await;
+        let broker = open_as(Opening::default(), &disk, &clock, settings).await?;
         let kafka = Listening::on(&broker, kafka).await;
-        Self { kafka, session: broker.session(Caller::anybody()), broker, clock, disk, adjust }
+        Ok(Self { kafka, session: broker.session(Caller::anybody()), broker, clock, disk, adjust })
     }
 
     /// Connects without a login.
@@ -210,13 +219,13 @@ pub(crate) fn registry() -> Registry {
 
 /// Opens a broker, and waits until it is ready.
 pub(crate) async fn open_broker(disk: &SimDisk, clock: &ManualClock, settings: BrokerSettings) -> Broker {
-    open_as(Opening::default(), disk, clock, settings).await
+    open_as(Opening::default(), disk, clock, settings).await.unwrap()
 }
 
 /// Like [`open_broker`]. Retention, compaction and the closing of idle logs follow the clock within milliseconds.
 pub(crate) async fn open_sweeping(disk: &SimDisk, clock: &ManualClock) -> Broker {
     let opening = Opening::default().adjust(|options| options.sweep_interval = Duration::from_millis(2));
-    open_as(opening, disk, clock, BrokerSettings::default()).await
+    open_as(opening, disk, clock, BrokerSettings::default()).await.unwrap()
 }
 
 async fn open_as(
@@ -224,14 +233,14 @@ async fn open_as(
     disk: &SimDisk,
     clock: &ManualClock,
     mut settings: BrokerSettings,
-) -> Broker {
+) -> Result<Broker, BrokerError> {
     let mut options = RuntimeOptions::default();
     options.disk = Arc::new(disk.process());
     options.clock = Arc::new(clock.clone());
     settings.storage.data_dir = "/data".into();
-    let broker = opening.open(Runtime::new(options), registry(), settings).await.unwrap();
+    let broker = opening.open(Runtime::new(options), registry(), settings).await?;
     until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
-    broker
+    Ok(broker)
 }
 
 /// Waits until `holds` returns true.

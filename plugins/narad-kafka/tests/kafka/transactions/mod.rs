@@ -4,6 +4,7 @@ mod admin;
 mod clock;
 mod cluster;
 mod coordinator;
+mod directories;
 mod failures;
 mod history;
 mod offsets;

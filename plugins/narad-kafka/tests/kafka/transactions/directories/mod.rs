@@ -1,0 +1,73 @@
+//! The fuzzer of whole data directories. It harms each file and folder that a crashed broker has left, one at a time.
+//!
+//! `past.rs` makes the directory, `harm.rs` lists the harms, and `oracle.rs` judges the next broker.
+//! `NARAD_HARM=text` runs all harms whose description has that text.
+
+mod harm;
+mod oracle;
+mod past;
+
+use std::{any::Any, env, thread};
+
+use narad_core::internal::testkit::{is_sampled, seed};
+use parking_lot::Mutex;
+
+use self::{
+    harm::{Harm, harms},
+    past::Past,
+};
+
+/// How many brokers run at a time.
+const WORKERS: usize = 4;
+
+#[test]
+fn after_any_harm_to_a_crashed_directory_all_is_right_or_the_broker_says_what_is_wrong() {
+    let seed = seed();
+    let past = block_on(Past::live(seed));
+    block_on(oracle::judge_whole(&past, &past.crashed));
+    let filter = env::var("NARAD_HARM").ok();
+    let is_chosen = |(number, harm): &(u64, Harm)| match &filter {
+        Some(text) => harm.to_string().contains(text),
+        None => is_sampled(number + seed % 4),
+    };
+    let chosen = Vec::from_iter((0..).zip(harms(&past, seed)).filter(is_chosen).map(|(_, harm)| harm));
+
+    let failures = failures(&past, &chosen);
+
+    assert!(!chosen.is_empty());
+    assert!(
+        failures.is_empty(),
+        "{} of {} harms fail with NARAD_SEED={seed}:\n{}",
+        failures.len(),
+        chosen.len(),
+        failures.join("\n")
+    );
+}
+
+/// Judges each harm on a thread of its own, so that a panic ends only that one. Returns a line for each that fails.
+fn failures(past: &Past, harms: &[Harm]) -> Vec<String> {
+    let waiting = Mutex::new(harms.iter());
+    let next = || waiting.lock().next();
+    let failures = Mutex::new(Vec::new());
+    let work = || {
+        while let Some(harm) = next() {
+            let judge = || block_on(oracle::judge(past, harm));
+            if let Err(panic) = thread::scope(|scope| scope.spawn(judge).join()) {
+                failures.lock().push(format!("{harm}: {}", message(&*panic)));
+            }
+        }
+    };
+    thread::scope(|scope| (0..WORKERS).for_each(|_| drop(scope.spawn(work))));
+    let mut failures = failures.into_inner();
+    failures.sort();
+    failures
+}
+
+fn message(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default().replace('\n', " ")
+}
+
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(Box::pin(work))
+}

@@ -1,0 +1,326 @@
+//! Judges the broker that starts on a harmed directory. Each broken rule is a panic.
+//!
+//! 1. A refused start names a file. With the right files back, all is right.
+//! 2. No offset is given twice, and none shows another record, also after an accepted loss.
+//! 3. Readers and groups get each accepted record, and groups keep their offsets. Otherwise they get an error, or
+//!    readiness names the place. A group or a child may get a record twice.
+//! 4. A transaction has one outcome in all its partitions and in its group. It ends, or readiness names the place.
+//! 5. After an accepted loss, each partition takes messages. The next start serves what this one has served.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use narad_broker::{BrokerError, Consume, Offset, PartitionId, PartitionRun, Readiness};
+use narad_core::testkit::{ManualClock, SimDisk};
+
+use super::{
+    harm::{Directory, Harm},
+    past::{GROUPS, PENDING_OFFSET, PLACES, Past, Place, append, consumer, kill, read, start, value},
+};
+use crate::{
+    rig::Bed,
+    transactions::producer::{Step, pass},
+};
+
+/// How long the broker may take for what it does in the background.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Long enough for the broker to abort a transaction that no coordinator knows.
+const LONGEST_TRANSACTION: Duration = Duration::from_secs(20 * 60);
+
+struct Trial<'a> {
+    past: &'a Past,
+    bed: Bed,
+    /// The records of the past, and those that this trial has added.
+    records: BTreeMap<Place, BTreeMap<Offset, String>>,
+    /// For each transaction that was open at the crash and whose outcome is known: true if it is committed.
+    outcomes: BTreeMap<String, bool>,
+    /// All that readiness has named.
+    degraded: BTreeSet<String>,
+    /// The errors that clients have got.
+    errors: BTreeSet<String>,
+    /// The records that readers have got.
+    served: BTreeSet<(Place, Offset)>,
+}
+
+pub(super) async fn judge(past: &Past, harm: &Harm) {
+    let (disk, clock) = machine(past, &harm.done_to(past));
+    match start(disk.clone(), clock).await {
+        Ok(bed) => drop(Box::pin(Trial::new(past, bed).run()).await),
+        Err(refusal) => {
+            assert!(refusal.to_string().contains("/data/"), "the refusal names no file: {refusal}");
+            judge_whole(past, &harm.undone_in(Directory::of(&disk), past)).await;
+        }
+    }
+}
+
+/// Demands that all is right, and that the broker complains of nothing.
+pub(super) async fn judge_whole(past: &Past, directory: &Directory) {
+    let (disk, clock) = machine(past, directory);
+    let mut trial = Trial::new(past, start(disk, clock).await.expect("the right files are refused"));
+    trial.outcomes.insert("unanswered".to_owned(), true);
+    let complaints = Box::pin(trial.run()).await;
+    assert!(complaints.is_empty(), "with the right files: {complaints:?}");
+}
+
+fn machine(past: &Past, directory: &Directory) -> (SimDisk, ManualClock) {
+    let clock = ManualClock::at(past.crashed_at_ms);
+    let disk = SimDisk::with_clock(past.seed, Arc::new(clock.clone()));
+    directory.plant(&disk);
+    (disk, clock)
+}
+
+impl<'a> Trial<'a> {
+    fn new(past: &'a Past, bed: Bed) -> Self {
+        Self {
+            past,
+            bed,
+            records: past.records.clone(),
+            outcomes: [("abandoned".to_owned(), false)].into(),
+            degraded: BTreeSet::new(),
+            errors: BTreeSet::new(),
+            served: BTreeSet::new(),
+        }
+    }
+
+    /// Returns all that the broker has said to be wrong.
+    async fn run(mut self) -> Vec<String> {
+        self.listen().await;
+        self.produce("new").await;
+        self.end_transactions().await;
+        self.check_records().await;
+        self.check_offsets().await;
+        self.check_groups().await;
+        self.check_child().await;
+        if !(self.degraded.is_empty() && self.errors.is_empty()) {
+            self.accept_loss().await;
+        }
+
+        self.bed = Box::pin(self.bed.kill()).await;
+        self.produce("after a restart").await;
+        self.check_records().await;
+        kill(self.bed).await;
+        self.degraded.into_iter().chain(self.errors).collect()
+    }
+
+    /// Notes what readiness names now.
+    async fn listen(&mut self) {
+        let Readiness::Ready { degraded } = self.bed.broker.readiness().await else {
+            panic!("it is not ready")
+        };
+        // The jumps of the clocks make running calls look slow.
+        let is_slow =
+            |line: &String| line.contains("no answer within") || line.contains("has waited for the disk");
+        self.degraded.extend(degraded.into_iter().filter(|line| !is_slow(line)));
+    }
+
+    /// Returns true if readiness has named the partition, or its whole topic.
+    fn is_named(&self, (topic, partition): Place) -> bool {
+        let names = [format!("{topic}/{partition}:"), format!("{topic}:")];
+        self.degraded.iter().any(|line| names.iter().any(|name| line.starts_with(name)))
+    }
+
+    fn are_tables_named(&self) -> bool {
+        self.degraded.iter().any(|line| line.contains("coordinators/tables"))
+    }
+
+    /// Notes an error of a client. A topic that is simply gone is no word of a loss.
+    fn note(&mut self, place: Place, error: &BrokerError) {
+        let is_gone = matches!(error, BrokerError::NoTopic(_));
+        assert!(!is_gone || self.is_named(place), "{place:?} is gone in silence; {:?}", self.degraded);
+        self.errors.insert(format!("{place:?}: {error}"));
+    }
+
+    /// Offers a message to each partition. Returns the refusals.
+    async fn produce(&mut self, value: &str) -> Vec<String> {
+        let mut refusals = Vec::new();
+        for place in PLACES {
+            match append(&self.bed, place, value).await {
+                Ok(offset) => {
+                    let old = self.records.get_mut(&place).unwrap().insert(offset, value.to_owned());
+                    let is_new = old.is_none() && offset >= self.past.ends[&place];
+                    assert!(is_new, "{place:?} gives {offset} twice, to {value:?}; {:?}", self.degraded);
+                }
+                Err(error) => {
+                    self.note(place, &error);
+                    refusals.push(format!("{place:?}: {error}"));
+                }
+            }
+        }
+        self.listen().await;
+        refusals
+    }
+
+    /// Commits one open transaction, and lets the others time out.
+    async fn end_transactions(&mut self) {
+        match self.past.survivor.clone().take(&mut self.bed.client().await, &Step::Commit).await {
+            None => drop(self.outcomes.insert("resumed".to_owned(), true)),
+            Some(error) => drop(self.errors.insert(format!("EndTxn: {error}"))),
+        }
+        pass(&self.bed, LONGEST_TRANSACTION).await;
+        let wait = Wait::new();
+        for place in PLACES {
+            while read(&self.bed, place, self.last(place), false)
+                .await
+                .is_ok_and(|run| run.stable < run.high_watermark)
+                && !(self.is_named(place) || self.are_tables_named())
+            {
+                wait.go_on(|| format!("a transaction stays open in {place:?}; {:?}", self.degraded)).await;
+                self.listen().await;
+            }
+        }
+    }
+
+    fn last(&self, place: Place) -> Offset {
+        *self.records[&place].keys().next_back().unwrap()
+    }
+
+    /// Notes that a reader sees a record with this value, or that it is hidden.
+    fn note_outcome(&mut self, value: &str, is_shown: bool, place: impl Debug) {
+        let is_committed = match value {
+            "resumed" | "abandoned" | "unanswered" => {
+                *self.outcomes.entry(value.to_owned()).or_insert(is_shown)
+            }
+            _ => !value.starts_with("aborted"),
+        };
+        assert!(is_shown == is_committed, "{place:?}: {value:?} is shown: {is_shown}; {:?}", self.degraded);
+    }
+
+    /// Reads each record, as a reader that begins at its offset.
+    async fn check_records(&mut self) {
+        for (place, records) in self.records.clone() {
+            for (offset, expected) in records {
+                if self.is_served(place, offset, &expected).await {
+                    self.served.insert((place, offset));
+                } else {
+                    let was_served = self.served.contains(&(place, offset));
+                    assert!(!was_served, "{place:?} no longer serves {offset}; {:?}", self.degraded);
+                }
+            }
+        }
+    }
+
+    async fn is_served(&mut self, place: Place, offset: Offset, expected: &str) -> bool {
+        let first = |run: &PartitionRun| run.records.first().filter(|one| one.offset == offset).map(value);
+        let run = match read(&self.bed, place, offset, false).await {
+            Ok(run) => run,
+            Err(error) => {
+                self.note(place, &error);
+                return false;
+            }
+        };
+        if let Some(found) = first(&run) {
+            assert_eq!(found, expected, "{place:?} has another record at {offset}");
+            self.note_outcome(expected, true, place);
+            return true;
+        }
+        let is_stored = read(&self.bed, place, offset, true).await.is_ok_and(|all| first(&all).is_some());
+        if is_stored && offset < run.stable {
+            self.note_outcome(expected, false, place);
+        } else if !expected.starts_with("aborted") && self.outcomes.get(expected) != Some(&false) {
+            self.listen().await;
+            let is_told = self.is_named(place) || (is_stored && self.are_tables_named());
+            assert!(is_told, "{place:?} lacks {expected:?} at {offset} in silence; {:?}", self.degraded);
+        }
+        false
+    }
+
+    /// Fetches the offsets of Kafka's groups.
+    async fn check_offsets(&mut self) {
+        let client = &mut self.bed.client().await;
+        for (group, expected) in &self.past.offsets {
+            match client.stable_offset(group).await {
+                Ok(found) => {
+                    let is_told = self.are_tables_named() || self.is_named(("in", 0));
+                    assert!(found == *expected || is_told, "{group} is at {found}; {:?}", self.degraded);
+                }
+                Err(error) => drop(self.errors.insert(format!("{group}: {error}"))),
+            }
+        }
+        for name in ["resumed", "abandoned", "unanswered"] {
+            // An error says that the outcome has not reached the group.
+            if let Ok(found) = client.stable_offset(name).await
+                && !(self.are_tables_named() || self.is_named(("in", 0)))
+            {
+                self.note_outcome(name, found == PENDING_OFFSET, "its group");
+            }
+        }
+    }
+
+    /// Leases all messages of `t`. A group gets those that readers get, unless it has acked them.
+    async fn check_groups(&mut self) {
+        for (group, &place) in
+            GROUPS.into_iter().flat_map(|group| PLACES[..3].iter().map(move |one| (group, one)))
+        {
+            let served = self.served.iter().filter(|(other, _)| *other == place).map(|(_, offset)| *offset);
+            let mut due = BTreeSet::from_iter(
+                served.filter(|offset| !self.past.acked.contains(&(group, place, *offset))),
+            );
+            let wait = Wait::new();
+            while !due.is_empty() {
+                let partition = Some(PartitionId(place.1));
+                let all = Consume { partition, max: 100, max_bytes: 1 << 20, ..Consume::default() };
+                let leased = consumer(&self.bed, group).consume(all).await;
+                let Ok(leased) = leased.inspect_err(|error| self.note(place, error)) else { break };
+                for record in leased.iter().map(|delivery| &delivery.record) {
+                    assert_eq!(self.records[&place].get(&record.offset), Some(&value(record)), "{place:?}");
+                    self.note_outcome(&value(record), true, (group, place));
+                    due.remove(&record.offset);
+                }
+                if leased.is_empty() {
+                    wait.go_on(|| {
+                        format!("group {group:?} misses {due:?} of {place:?}; {:?}", self.degraded)
+                    })
+                    .await;
+                }
+            }
+        }
+    }
+
+    /// Waits until the child has the newest message of its parent.
+    async fn check_child(&mut self) {
+        const VALUE: &str = "for the child";
+        let Ok(from) = append(&self.bed, ("copy", 0), "a mark").await else { return };
+        let Ok(offset) = append(&self.bed, ("in", 0), VALUE).await else { return };
+        self.records.get_mut(&("in", 0)).unwrap().insert(offset, VALUE.to_owned());
+        let wait = Wait::new();
+        while !read(&self.bed, ("copy", 0), from, false)
+            .await
+            .unwrap()
+            .records
+            .iter()
+            .any(|one| value(one) == VALUE)
+        {
+            wait.go_on(|| format!("the child gets no copy; {:?}", self.degraded)).await;
+            self.bed.clock.advance(Duration::from_millis(10));
+        }
+    }
+
+    async fn accept_loss(&mut self) {
+        for name in ["t", "in", "copy", "late"] {
+            if let Ok(topic) = self.bed.session.topic(name).await {
+                self.bed.session.accept_loss(&topic).await.expect("the loss cannot be accepted");
+            }
+        }
+        let refusals = self.produce("after the loss").await;
+        assert!(refusals.is_empty(), "after the accepted loss: {refusals:?}");
+        self.check_records().await;
+    }
+}
+
+/// The deadline of a loop that waits for the broker.
+struct Wait(Instant);
+
+impl Wait {
+    fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    async fn go_on(&self, failure: impl FnOnce() -> String) {
+        assert!(self.0.elapsed() < PATIENCE, "{}", failure());
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
