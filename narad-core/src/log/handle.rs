@@ -17,6 +17,7 @@ use super::{
     codecs::Codecs,
     compaction::Compaction,
     cuts::Cuts,
+    damage::Tracker,
     group_commit::GroupCommit,
     hot::HotSet,
     journal::Member,
@@ -119,6 +120,8 @@ pub(super) struct Inner {
     pub(super) cuts: Cuts,
     pub(super) screen: OnceLock<Box<Mutex<Screen>>>,
     pub(super) reported: Mutex<Reported>,
+    /// Set if the log belongs to a store.
+    pub(super) damage: Option<Tracker>,
     /// Each [`Records`](super::Records) and [`Follow`](super::Follow) holds a clone.
     pub(super) readers: Arc<()>,
     /// See [`LogOptions::lock_dir`]. It is the last field so that it is dropped last.

@@ -9,6 +9,7 @@ use super::{
     codecs::Codecs,
     compaction::{Compaction, excludes_compaction, stale_marks},
     cuts::Cuts,
+    damage::Tracker,
     group_commit::GroupCommit,
     hot::HotSet,
     indexes::remove_index,
@@ -93,6 +94,9 @@ impl Inner {
             runtime.metrics().error("storage", "damage");
         }
         let recovered = findings(&survey);
+        let has_found_damage = survey.damages > 0;
+        let has_list = survey.listed.has_damage_file;
+        let damage = options.tracks_damage.then(|| Tracker::load(disk, dir, has_list, survey.next));
         for path in &survey.overtaken {
             _ = disk.remove_file(path).inspect_err(
                 |error| tracing::warn!(path = %path.display(), %error, "could not remove an empty segment"),
@@ -167,6 +171,7 @@ impl Inner {
             cuts: Cuts::default(),
             screen: Default::default(),
             reported: Mutex::default(),
+            damage,
             readers: Arc::default(),
             dir_lock: Mutex::new(dir_lock),
         });
@@ -178,6 +183,7 @@ impl Inner {
             tracing::warn!(log = %log.options.identity, %error, "could not start a new segment after a damaged one; the next commit tries again");
         }
         log.replay()?;
+        log.check_damage(has_found_damage);
         report_open(recovered, &log.metrics, &span);
         Ok(log)
     }
@@ -243,6 +249,7 @@ impl Inner {
 
     /// Drains, syncs, writes the exact boundary and closes every file. The log is closed even if a step fails.
     pub(super) fn close(&self) -> Result<()> {
+        self.save_damage();
         if let Some(member) = &self.member {
             member.leave();
             // The flush reports a log that stays poisoned.

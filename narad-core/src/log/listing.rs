@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::{
+    damage::is_damage_file,
     files::{COMPACTION, START, UNSYNCED, is_unfinished, passed_over_base},
     tail,
 };
@@ -72,6 +73,7 @@ pub(super) struct Listed {
     pub(super) has_copies: bool,
     pub(super) has_start: bool,
     pub(super) has_marks: bool,
+    pub(super) has_damage_file: bool,
     /// True if more than the last frame may be unsynced.
     pub(super) has_unsynced: bool,
     /// The highest first offset of the segments that were set aside. All offsets before it were in use once.
@@ -98,6 +100,7 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listed> {
             tracing::debug!(dir = %dir.display(), name = ?entry.name, "not a segment");
             listed.has_start |= is_file && entry.name == START;
             listed.has_marks |= is_file && entry.name == COMPACTION;
+            listed.has_damage_file |= is_file && is_damage_file(&entry.name);
             listed.has_unsynced |= entry.name == UNSYNCED;
             listed.leftovers.extend((is_file && is_unfinished(&entry.name)).then_some(path));
             continue;

@@ -25,6 +25,7 @@ mod codecs;
 mod commit;
 mod compaction;
 mod cuts;
+mod damage;
 pub(crate) mod detached;
 mod drain;
 pub(crate) mod files;

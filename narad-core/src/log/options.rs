@@ -55,6 +55,8 @@ pub struct LogOptions {
     pub journal: Option<Journal>,
     /// Where the log begins after an accepted loss. Earlier entries of its journal get new offsets.
     pub(crate) begins_at: Offset,
+    /// True to keep a list of the records that cannot be read, in the file `damage`.
+    pub(crate) tracks_damage: bool,
     /// The pool group of its work, if that is not its name.
     pub(crate) group: Option<Arc<str>>,
 }
@@ -82,6 +84,7 @@ impl LogOptions {
             prepare_segments: true,
             journal: None,
             begins_at: Offset::ZERO,
+            tracks_damage: false,
             group: None,
         }
     }

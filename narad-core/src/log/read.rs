@@ -263,6 +263,7 @@ impl Inner {
             }
             let found = self.frame_in_file(id, wanted.clone(), window);
             if let Ok(At::Frame(frame)) = &found {
+                self.note_read(frame);
                 if frame.memory() >= least_cached {
                     self.runtime.cache().insert_read(id, frame, offset);
                 }
@@ -279,6 +280,7 @@ impl Inner {
             if self.cache_id.get() == id {
                 if let Ok(At::Lost(resume, error)) = &found {
                     self.report_unreadable(offset..self.high_watermark().min(*resume), error);
+                    self.save_new_damage();
                 }
                 return found;
             }

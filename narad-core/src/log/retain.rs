@@ -56,6 +56,7 @@ impl Log {
         self.0.detach_trimmed();
         let swept = self.0.detach_expired(frontier, wanted, hold);
         _ = self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
+        self.0.save_damage();
         if self.0.member.is_some() {
             self.release_files();
         }

@@ -38,7 +38,7 @@ pub(super) struct Screen {
 pub(super) struct Sight {
     pub(super) end: Offset,
     /// `None` if markers show too.
-    hidden: Option<Arc<Vec<Range<Offset>>>>,
+    pub(super) hidden: Option<Arc<Vec<Range<Offset>>>>,
 }
 
 impl Sight {

@@ -19,8 +19,10 @@ pub(super) struct Reported {
 }
 
 impl Inner {
-    /// Counts and logs that the offsets in `lost` cannot be read, unless an earlier read has found them.
+    /// Notes that the offsets in `lost` cannot be read. Counts and logs that, unless an earlier read has found them.
+    /// Touches no file.
     pub(super) fn report_unreadable(&self, lost: Range<Offset>, error: &Error) {
+        self.note_lost(lost.clone());
         let now = self.runtime.clock().monotonic();
         let mut reported = self.reported.lock();
         if !reported.ends.insert(lost.end) {

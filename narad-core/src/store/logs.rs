@@ -103,6 +103,17 @@ impl Store {
         found
     }
 
+    /// Returns the logs with unreadable records whose loss nobody has accepted, by topic and partition. The store keeps
+    /// these logs open. Reads only memory.
+    #[doc(hidden)]
+    pub fn damaged(&self) -> Vec<Log> {
+        let open = self.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
+        let damaged = open.filter(|open| !open.log.pending_damage().is_empty());
+        let mut logs: Vec<_> = damaged.map(|open| open.log.clone()).collect();
+        logs.sort_by_key(|log| (Arc::clone(&log.identity().name), log.identity().partition));
+        logs
+    }
+
     /// Checks again which incarnation owns a topic's directory. Call it when the topic's metadata have changed. Closes
     /// logs of other incarnations than `spec`'s, forgets their consumers' positions, and quarantines a directory of
     /// another incarnation. Idempotent. Waits while a log of the topic is being opened or closed.
@@ -183,6 +194,7 @@ impl Inner {
     pub(super) fn open_partition(&self, dir: &Path, spec: &TopicSpec, partition: PartitionId) -> Result<Log> {
         check_unlocked(&**self.runtime.disk(), dir)?;
         let mut options = spec.log_options(partition);
+        options.tracks_damage = true;
         if let Some(topic) = self.topics.get(&spec.name) {
             options.begins_at = topic.directory.remembered(spec.incarnation, partition).start;
         }

@@ -178,7 +178,7 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
         open.log.release_files();
     }
     let idle = idle.min(now.saturating_sub(*topic.wanted_at.lock()));
-    let is_needed = open.log.is_poisoned() || open.log.has_readers();
+    let is_needed = open.log.is_poisoned() || open.log.has_readers() || !open.log.pending_damage().is_empty();
     if store.options.idle_eviction.is_none_or(|limit| idle < limit) || is_needed {
         return true;
     }

@@ -88,6 +88,7 @@ mod st_06_store_descriptors;
 mod store_alone;
 mod store_background;
 mod store_consumer_state;
+mod store_damage;
 mod store_directories;
 mod store_lock;
 mod store_logs;

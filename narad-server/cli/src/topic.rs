@@ -36,7 +36,7 @@ pub enum TopicCommand {
     Trim(TrimArgs),
     /// Turn a directory below topics/ into a topic, such as restored or quarantined data
     Adopt(AdoptArgs),
-    /// Give up messages whose disk or directory is missing, and serve their partitions again
+    /// Give up messages that are damaged or whose files are missing, and serve their partitions again
     AcceptLoss {
         /// The topic
         topic: String,

@@ -52,7 +52,6 @@ pub(crate) struct Connection {
     /// The host that the client has asked for in its TLS handshake.
     pub(crate) tls_name: Option<String>,
     pub(crate) share: share::Sessions,
-    pub(crate) told_damage: crate::fetch::ToldDamage,
     /// The last transactional id that its coordinator has let a caller use here, by its name in the broker.
     pub(crate) allowed_id: Mutex<Option<(Identity, String)>>,
     has_ended: watch::Sender<bool>,
@@ -132,7 +131,6 @@ impl Connection {
             local,
             tls_name,
             share: share::Sessions::default(),
-            told_damage: Default::default(),
             allowed_id: Mutex::default(),
             has_ended: watch::Sender::new(false),
         }

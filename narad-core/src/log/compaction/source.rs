@@ -57,9 +57,15 @@ impl Pass<'_> {
                     }
                     frame.end()
                 }
-                Found::Lost(lost, Unreadable::Lost(_)) => {
+                Found::Lost(lost, why @ Unreadable::Lost(_)) => {
                     flaws.has_holes = true;
-                    lost.end.max(next.saturating_add(1))
+                    let resume = lost.end.max(next.saturating_add(1));
+                    // A file that is still being written is no part of the log.
+                    if path == source.path() {
+                        self.log.report_unreadable(next..resume, &why.error(next, path));
+                        self.log.save_new_damage();
+                    }
+                    resume
                 }
                 // The frame is intact, and may be read later with the right codec. It may replace or be replaced.
                 Found::Lost(_, why) => return Err(why.error(next, path).into()),

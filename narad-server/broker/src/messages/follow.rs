@@ -46,7 +46,8 @@ pub struct ReadFrom<'a> {
     pub from: Offset,
     /// The most bytes to return of this partition.
     pub max_bytes: usize,
-    /// True to pass over damaged records before the first readable one. Otherwise they are the error `Unreadable`.
+    /// True to pass over damaged records before the first readable one. Otherwise they are the error `Unreadable`,
+    /// until their loss is [accepted](crate::Session::accept_loss).
     pub skips_damage: bool,
     /// True to get the records of open and aborted transactions too, up to the high watermark.
     pub uncommitted: bool,

@@ -107,7 +107,8 @@ impl Session {
     /// # Errors
     /// `TooManyInFlight`; `Quota`; `NoMemory`. For a partition: `Forbidden`; `NoTopic`; `Invalid` if the topic lacks it;
     /// `NotOwner`, `Away` or `Moved` unless this node serves it; `Unserved`; `Missing`; a failure of the disk; `Unreadable`
-    /// if it begins with damaged records, unless it [`skips_damage`](ReadFrom::skips_damage).
+    /// if it begins with damaged records, unless their loss is [accepted](Self::accept_loss) or it
+    /// [`skips_damage`](ReadFrom::skips_damage).
     pub fn read_here<'a>(
         &'a self,
         partitions: &'a [ReadFrom<'a>],

@@ -172,6 +172,8 @@ impl Session {
     /// their next messages get offsets starting at the next multiple of 2^32. Changes nothing when no files are
     /// missing.
     ///
+    /// Also accepts the loss of the damaged messages that [`readiness`](Self::readiness) names. Reads by offset then pass them.
+    ///
     /// # Errors
     /// `NoTopic`, `Forbidden`, `Unserved`; a failure of the disk or the metastore, after which the call can be
     /// repeated.

@@ -15,6 +15,7 @@ mod bucket;
 mod compaction;
 mod count;
 mod create_times;
+mod damage;
 mod ends;
 mod files;
 mod journals;

@@ -127,7 +127,7 @@ impl Shard {
     }
 
     /// Reads the records from `from` on that fit into both limits, but at least one if there is any. Does not wait.
-    /// Fails with `Unreadable` if they begin with damaged ones, unless it `passes` damage.
+    /// Fails with `Unreadable` if they begin with damaged ones, unless their loss is accepted or it `passes` damage.
     pub(crate) async fn read_now(
         &self,
         hosted: &Hosted,
@@ -166,6 +166,11 @@ async fn read_past_gaps(
                 .salvage_async(run.next, 1, max_bytes)
                 .await
                 .map(|batch| (batch.records, batch.next, batch.frame_bytes)),
+            Err(Error::Corrupt { offset, .. } | Error::UnknownCodec { offset, .. })
+                if let Some(behind) = log.behind_accepted_loss(offset) =>
+            {
+                Ok((Vec::new(), behind.min(view.stable_offset()), 0))
+            }
             read => read.map(|batch| (batch.records, batch.next, batch.frame_bytes)),
         };
         match read {

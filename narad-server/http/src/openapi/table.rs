@@ -97,7 +97,7 @@ fn of_topics() -> Vec<Operation> {
             .named("deleteTopic", "Delete a topic and every message in it")
             .returns_nothing("Removed"),
         post("/v1/topics/{topic}/accept-loss", topics::accept_loss)
-            .named("acceptLoss", "Give up the messages of partitions whose files are missing")
+            .named("acceptLoss", "Give up messages that are damaged or whose files are missing")
             .returns::<topics::TopicObject<'_>>(200, "The topic"),
         post("/v1/topics/{topic}/trim", trim::trim)
             .named("trim", "Delete the messages of a partition below an offset")

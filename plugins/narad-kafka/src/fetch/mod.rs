@@ -1,9 +1,7 @@
 //! Fetch and ListOffsets. They read by offset, so they move no lease and show every message of a partition.
 
 mod compress;
-mod damage;
 mod list_offsets;
 mod request;
 
 pub(crate) use self::{list_offsets::list_offsets, request::fetch};
-pub(crate) use damage::ToldDamage;

@@ -40,8 +40,7 @@ pub(crate) async fn fetch(context: &Context, mut request: FetchRequest) -> Fetch
         return FetchResponse::default().with_error_code(ResponseError::FetchSessionIdNotFound.code());
     }
     drop_repeats(&mut request);
-    let mut wanted = wanted(&request);
-    context.connection.told_damage.allow(&mut wanted);
+    let wanted = wanted(&request);
     let fields: usize = request
         .topics
         .iter()
@@ -167,8 +166,8 @@ impl Answer<'_> {
     fn add(&mut self, wanted: &ReadFrom<'_>, run: Result<PartitionRun, BrokerError>) -> PartitionData {
         let run = match run {
             Ok(run) => run,
+            // Clients never report a gap in the offsets, and some repeat a Fetch without telling their application.
             Err(BrokerError::Unreadable { .. }) => {
-                self.context.connection.told_damage.note(wanted);
                 let code = ResponseError::CorruptMessage.code();
                 return PartitionData::default().with_error_code(code).with_high_watermark(-1);
             }

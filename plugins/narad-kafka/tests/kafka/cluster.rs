@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kafka_protocol::{
-    ResponseError::{LeaderNotAvailable, NotLeaderOrFollower, OutOfOrderSequenceNumber},
+    ResponseError::{CorruptMessage, LeaderNotAvailable, NotLeaderOrFollower, OutOfOrderSequenceNumber},
     messages::{
         CreateTopicsRequest, DeleteRecordsRequest, DescribeLogDirsRequest, ListOffsetsRequest,
         MetadataRequest, MetadataResponse,
@@ -12,7 +12,12 @@ use kafka_protocol::{
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     },
 };
-use narad_broker::{Broker, internal::Opening, security::Access, settings::BrokerSettings};
+use narad_broker::{
+    Broker, NewTopic,
+    internal::Opening,
+    security::{Access, Caller},
+    settings::BrokerSettings,
+};
 use narad_bucket::testkit::{Faults, SimBucket};
 use narad_cluster::{
     Node, Options, Services,
@@ -25,7 +30,10 @@ use narad_core::{
 };
 use narad_kafka::Settings;
 
-use crate::rig::{Batch, Client, Listening, PATIENCE, fetch_request, name, produce_request, registry, until};
+use crate::{
+    damage::{NAMED, code_at, degraded, flip},
+    rig::{Batch, Client, Listening, PATIENCE, fetch_request, name, produce_request, registry, until},
+};
 
 const PARTITIONS: i32 = 6;
 
@@ -219,4 +227,37 @@ async fn ka_24_a_node_reports_a_gap_only_after_the_producer_has_gone_back_to_its
 
     assert_eq!(client.put("t", batch(2)).await, Err(OutOfOrderSequenceNumber.code()));
     assert_eq!(client.put("t", batch(1)).await, Ok(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rc_10_the_owner_names_damage_and_another_node_takes_the_acceptance() {
+    let cluster = Surroundings::new();
+    let a = cluster.join("a").await;
+    // A bucket would repair the file.
+    let settings = serde_json::json!({"partitions": 1, "codec": "none", "durability": "local"});
+    let new = NewTopic {
+        name: "t".to_owned(),
+        settings: serde_json::from_value(settings).unwrap(),
+        ..NewTopic::default()
+    };
+    until(async || a.broker.session(Caller::anybody()).create_topic(new.clone()).await.is_ok()).await;
+    let b = cluster.join("b").await;
+    let mut client = Client::connect(a.kafka.addr).await;
+    for value in ["first", "broken", "third"] {
+        // So large a batch goes straight to a frame of its own.
+        let value = value.to_owned() + &"x".repeat(100_000);
+        until(async || client.put("t", Batch::of_values(&[&value])).await.is_ok()).await;
+    }
+    let is_segment = |path: &std::path::PathBuf| path.ends_with("t/p00000/00000000000000000000.log");
+    a.disk.alter(a.disk.paths().into_iter().find(is_segment).unwrap(), |bytes| flip(bytes));
+    let is_named = async || degraded(&a.broker).await.iter().any(|entry| entry == NAMED);
+    assert_eq!(code_at(&mut client, 1).await, CorruptMessage.code());
+    assert!(is_named().await);
+
+    let at_b = b.broker.session(Caller::anybody());
+    let topic = at_b.topic("t").await.unwrap();
+    until(async || at_b.accept_loss(&topic).await.is_ok()).await;
+
+    assert_eq!(client.get("t", 1).await.offsets, [2]);
+    assert!(!is_named().await);
 }

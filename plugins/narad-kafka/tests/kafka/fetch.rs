@@ -154,39 +154,19 @@ async fn ka_30_an_answer_has_at_most_16_mib() {
 }
 
 #[tokio::test]
-async fn ka_30_compacted_offsets_are_skipped_and_damaged_ones_after_an_error() {
-    let mut bed = Bed::start().await;
-    create_compacted(&bed, "compacted").await;
-    bed.create_topic_with("damaged", json!({"partitions": 1, "codec": "none"})).await;
-    for (key, value) in [("a", "first"), ("b", "broken"), ("b", "last")] {
-        for topic in ["compacted", "damaged"] {
-            bed.client().await.put(topic, Batch::of(&[keyed(key, value)])).await.unwrap();
-        }
-        // A stop flushes, so each record gets a frame of its own.
-        bed = bed.restart().await;
-    }
-    bed.session.compact(&bed.session.topic("compacted").await.unwrap()).await.unwrap();
-    let is_segment = |path: &std::path::PathBuf| {
-        path.to_str().is_some_and(|path| path.contains("damaged/p") && path.ends_with(".log"))
-    };
-    bed.disk.alter(bed.disk.paths().into_iter().find(is_segment).unwrap(), |bytes| {
-        let at = bytes.windows(6).position(|part| part == b"broken").unwrap();
-        bytes[at] ^= 1;
-    });
-    let bed = bed.restart().await;
+async fn ka_30_compacted_offsets_are_skipped() {
+    let bed = Bed::start().await;
+    create_compacted(&bed, "t").await;
     let mut client = bed.client().await;
+    for (key, value) in [("a", "first"), ("b", "replaced"), ("b", "last")] {
+        client.put("t", Batch::of(&[keyed(key, value)])).await.unwrap();
+    }
 
-    assert_eq!(client.get("compacted", 0).await.offsets, [0, 2]);
-    assert_eq!(client.get("damaged", 0).await.offsets, [0]);
-    for client in [&mut client, &mut bed.client().await] {
-        let at_damage = client.fetch_all(fetch_request(&[("damaged", 0, 1)])).await;
-        assert_eq!(at_damage[0].error_code, CorruptMessage.code());
-    }
-    assert!(bed.metrics().await.contains("narad_errors_total{component=\"reader\",kind=\"damage\"} 1\n"));
-    for topic in ["compacted", "damaged"] {
-        let one = client.fetch_all(fetch_request(&[(topic, 0, 1)]).with_max_bytes(1)).await;
-        assert_eq!(fetched(&one[0].records).values(), ["last"]);
-    }
+    bed.session.compact(&bed.session.topic("t").await.unwrap()).await.unwrap();
+
+    assert_eq!(client.get("t", 0).await.offsets, [0, 2]);
+    let one = client.fetch_all(fetch_request(&[("t", 0, 1)]).with_max_bytes(1)).await;
+    assert_eq!(fetched(&one[0].records).values(), ["last"]);
 }
 
 #[tokio::test]

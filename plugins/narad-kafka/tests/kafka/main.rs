@@ -9,6 +9,7 @@ mod cluster;
 mod compression;
 mod conformance;
 mod connections;
+mod damage;
 mod encryption;
 mod fetch;
 mod full_disk;

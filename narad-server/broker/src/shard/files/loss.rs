@@ -192,7 +192,7 @@ impl Shard {
         for partition in given_up {
             self.store.log_async(spec, partition).await?;
         }
-        Ok(())
+        self.accept_damage(hosted).await
     }
 
     /// Fails with `Missing` if messages would have to wait for missing files. These are messages that are pinned to

@@ -89,6 +89,7 @@ impl Shard {
             degraded.push(format!("{topic}/{partition}: consumers cannot read it: {reason}"));
         }
         degraded.extend(self.failed_passes());
+        degraded.extend(self.damaged_partitions());
         degraded.extend(self.queues.crowded().into_iter().map(crowded));
         degraded.extend(self.queues.blocked().iter().map(blocked));
         Readiness::Ready { degraded }
