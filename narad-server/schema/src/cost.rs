@@ -9,8 +9,9 @@ use jsonschema::Draft;
 use serde_json::{Map, Value};
 
 use super::{
-    MAX_PATTERNS, SchemaError,
+    SchemaError,
     graph::{Graph, Load},
+    patterns::{Engine, MAX_PATTERNS, patterns},
 };
 
 /// The maximum visits of subschemas and list entries for all values of one document. Each takes nanoseconds.
@@ -37,7 +38,8 @@ impl Cost {
     /// # Errors
     /// The cost is too high, or a subschema refers only to itself, to something outside, or to nothing.
     pub(super) fn of(root: &Value, draft: Draft) -> Result<Self, SchemaError> {
-        let patterns = survey(root, draft, true)?;
+        check_references(root, draft, true)?;
+        let patterns = patterns(root).len();
         if patterns > MAX_PATTERNS {
             let reason = format!("{patterns} regular expressions; at most {MAX_PATTERNS} are taken");
             return Err(SchemaError::new(reason));
@@ -107,8 +109,9 @@ impl Cost {
 
     /// Returns roughly how much memory the compiled schema takes, if its text has `text` bytes and each regular
     /// expression takes `pattern`.
-    pub(super) fn bytes(&self, text: usize, pattern: usize) -> usize {
-        2 * text + self.parts * BYTES_OF_PART + self.patterns * pattern
+    pub(super) fn bytes(&self, text: usize, engine: Engine, pattern: usize) -> usize {
+        let pieces = if let Engine::Backtracking { pieces } = engine { pieces } else { self.patterns };
+        2 * text + self.parts * BYTES_OF_PART + pieces * pattern
     }
 }
 
@@ -133,35 +136,22 @@ fn heap_bytes(value: &Value) -> usize {
     }
 }
 
-/// Counts the regular expressions in `value`. Refuses keywords that change what a `$ref` refers to.
-fn survey(value: &Value, draft: Draft, is_root: bool) -> Result<usize, SchemaError> {
-    let mut patterns = 0;
+/// Refuses keywords that change what a `$ref` refers to.
+fn check_references(value: &Value, draft: Draft, is_root: bool) -> Result<(), SchemaError> {
     match value {
-        Value::Array(values) => {
-            for value in values {
-                patterns += survey(value, draft, false)?;
+        Value::Array(values) => values.iter().try_for_each(|value| check_references(value, draft, false)),
+        Value::Object(map) => map.iter().try_for_each(|(key, value)| {
+            let renames = !is_root && (key == "$id" || key == "id" && draft == Draft::Draft4);
+            let leads_elsewhere = key == "$dynamicRef" || key == "$recursiveRef";
+            if value.is_string() && (renames || leads_elsewhere) {
+                return Err(SchemaError::new(format!(
+                    "{key}: not taken here; refer with $ref, by a pointer"
+                )));
             }
-        }
-        Value::Object(map) => {
-            for (key, value) in map {
-                let renames = !is_root && (key == "$id" || key == "id" && draft == Draft::Draft4);
-                let leads_elsewhere = key == "$dynamicRef" || key == "$recursiveRef";
-                if value.is_string() && (renames || leads_elsewhere) {
-                    return Err(SchemaError::new(format!(
-                        "{key}: not taken here; refer with $ref, by a pointer"
-                    )));
-                }
-                patterns += match (key.as_str(), value) {
-                    ("pattern", Value::String(_)) => 1,
-                    ("patternProperties", Value::Object(by_pattern)) => by_pattern.len(),
-                    _ => 0,
-                };
-                patterns += survey(value, draft, false)?;
-            }
-        }
-        _ => {}
+            check_references(value, draft, false)
+        }),
+        _ => Ok(()),
     }
-    Ok(patterns)
 }
 
 #[cfg(test)]

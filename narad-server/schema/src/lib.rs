@@ -11,13 +11,14 @@ mod compat;
 mod cost;
 mod graph;
 mod nesting;
+mod patterns;
 mod payload;
 mod reserved;
 mod schema;
 mod stack;
 mod walk;
 
-use self::schema::{MAX_PATTERN_BYTES, MAX_PATTERNS, compile, quoted};
+use self::schema::quoted;
 pub use self::{
     cache::Checkers,
     compat::Incompatible,

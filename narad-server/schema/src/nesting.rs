@@ -5,29 +5,34 @@ use std::fmt;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
+/// Returns each byte of `json`, and true for those that are no part of a string.
+fn outside_strings(json: &[u8]) -> impl Iterator<Item = (u8, bool)> {
+    json.iter().scan((false, false), |(in_string, escaped), &byte| {
+        let is_outside = !*in_string && byte != b'"';
+        *in_string ^= byte == b'"' && !*escaped;
+        *escaped = *in_string && byte == b'\\' && !*escaped;
+        Some((byte, is_outside))
+    })
+}
+
+/// Returns `json` without the white space between its tokens.
+pub(super) fn without_spaces(json: &str) -> String {
+    let kept = outside_strings(json.as_bytes())
+        .filter(|(byte, is_outside)| !(*is_outside && byte.is_ascii_whitespace()));
+    String::from_utf8_lossy(&Vec::from_iter(kept.map(|(byte, _)| byte))).into_owned()
+}
+
 /// Returns the maximum nesting depth of objects and arrays in `json`. For invalid JSON, the result is at least the
 /// depth of its valid prefix.
 fn depth(json: &[u8]) -> usize {
-    let (mut depth, mut deepest, mut in_string, mut escaped) = (0usize, 0usize, false, false);
-    for &byte in json {
-        if in_string {
-            match byte {
-                _ if escaped => escaped = false,
-                b'\\' => escaped = true,
-                b'"' => in_string = false,
-                _ => {}
-            }
-            continue;
-        }
+    let (mut depth, mut deepest) = (0usize, 0usize);
+    for byte in outside_strings(json) {
         match byte {
-            b'"' => in_string = true,
-            b'{' | b'[' => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b'}' | b']' => depth = depth.saturating_sub(1),
+            (b'{' | b'[', true) => depth += 1,
+            (b'}' | b']', true) => depth = depth.saturating_sub(1),
             _ => {}
         }
+        deepest = deepest.max(depth);
     }
     deepest
 }

@@ -4,9 +4,10 @@ use jsonschema::Validator;
 use serde_json::Value;
 
 use super::{
-    MAX_PATTERN_BYTES, Schema, SchemaError,
+    Schema, SchemaError,
     cost::Cost,
     nesting::parse,
+    patterns::{Engine, MAX_PATTERN_BYTES},
     quoted,
     stack::{USUAL_VISITS, with_stack},
 };
@@ -29,6 +30,7 @@ const USUAL_PATTERN_BYTES: usize = 32 << 10;
 pub struct Checker {
     validator: Validator,
     cost: Cost,
+    engine: Engine,
     bytes: usize,
 }
 
@@ -46,7 +48,8 @@ impl Schema {
         // The library does not say how large a regular expression is, so each counts with its limit.
         let within = |limit| {
             let validator = self.compiled(limit)?;
-            Ok(Checker { validator, cost: self.cost, bytes: self.cost.bytes(self.text.len(), limit) })
+            let bytes = self.cost.bytes(self.text.len(), self.engine, limit);
+            Ok(Checker { validator, cost: self.cost, engine: self.engine, bytes })
         };
         within(USUAL_PATTERN_BYTES).or_else(|_| within(MAX_PATTERN_BYTES))
     }
@@ -62,6 +65,7 @@ impl Checker {
     pub fn are_quick(&self, count: usize, bytes: usize) -> bool {
         let once = count.saturating_mul(VISIT_BYTES).min(bytes);
         bytes <= SMALL
+            && self.engine == Engine::Linear
             && !self.cost.repeats_visits()
             && once as u64 * self.cost.met() + (bytes - once) as u64 * self.cost.per_byte() <= QUICK
     }

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use jsonschema::{Draft, PatternOptions, Validator, error::ValidationErrorKind};
-use serde::de::IgnoredAny;
+use jsonschema::{Draft, Validator};
 use serde_json::Value;
 
-use crate::{Incompatible, compat, cost::Cost, nesting::parse, stack::with_stack};
+use crate::{
+    Incompatible, compat,
+    cost::Cost,
+    nesting::{parse, without_spaces},
+    patterns::{Engine, MAX_PATTERN_BYTES, compile},
+    stack::with_stack,
+};
 
-/// The largest text of a schema, in bytes.
+/// The largest text of a schema, in bytes, without the white space between its tokens.
 pub const MAX_SCHEMA_BYTES: usize = 64 << 10;
 /// The deepest nesting of objects and arrays, in a schema and in a payload that is checked.
 pub const MAX_DEPTH: usize = 256;
-/// The maximum number of regular expressions in a schema.
-pub(crate) const MAX_PATTERNS: usize = 64;
-/// The largest compiled regular expression, and the largest cache of a running one, in bytes.
-pub(crate) const MAX_PATTERN_BYTES: usize = 256 << 10;
 /// The maximum length of a quotation in an error, in characters.
 const MAX_QUOTE: usize = 300;
 
@@ -26,6 +27,7 @@ pub struct Schema {
     pub(crate) value: Arc<Value>,
     pub(crate) draft: Draft,
     pub(crate) cost: Cost,
+    pub(crate) engine: Engine,
 }
 
 /// Why a schema was rejected.
@@ -43,11 +45,13 @@ impl Schema {
     /// Parses and checks a schema. This takes milliseconds if it is large: do not call it on an async thread.
     ///
     /// # Errors
-    /// The text is not JSON, or not a schema of a known draft. The schema refers to something outside itself, has a
-    /// regular expression that could backtrack, or exceeds a limit.
+    /// The text is not JSON, or not a schema of a known draft. The schema refers to something outside itself, or
+    /// exceeds a limit.
     pub fn new(text: &str) -> Result<Self, SchemaError> {
-        if text.len() > MAX_SCHEMA_BYTES {
-            let reason = format!("{} bytes; at most {MAX_SCHEMA_BYTES} are taken", text.len());
+        let kept = if text.len() > MAX_SCHEMA_BYTES { &without_spaces(text) } else { text };
+        if kept.len() > MAX_SCHEMA_BYTES {
+            let reason =
+                format!("{} bytes without white space; at most {MAX_SCHEMA_BYTES} are taken", kept.len());
             return Err(SchemaError(reason));
         }
         let (value, _) = parse(text.as_bytes(), MAX_DEPTH).map_err(SchemaError)?;
@@ -56,12 +60,16 @@ impl Schema {
         }
         let draft = draft_of(&value)?;
         let cost = Cost::of(&value, draft)?;
-        let schema = Self { text: text.into(), value: Arc::new(value), draft, cost };
-        schema.compiled(MAX_PATTERN_BYTES)?;
+        let mut schema =
+            Self { text: kept.into(), value: Arc::new(value), draft, cost, engine: Engine::Linear };
+        if let Err(error) = schema.compiled(MAX_PATTERN_BYTES) {
+            schema.engine = Engine::for_look_around(&schema.value).ok_or(error)??;
+            schema.compiled(MAX_PATTERN_BYTES)?;
+        }
         Ok(schema)
     }
 
-    /// The text that [`new`](Self::new) was given.
+    /// The text that [`new`](Self::new) was given, without its white space if it was too large with it.
     pub fn text(&self) -> &Arc<str> {
         &self.text
     }
@@ -82,7 +90,8 @@ impl Schema {
 
     /// Compiles it with a limit in bytes for each regular expression.
     pub(crate) fn compiled(&self, limit: usize) -> Result<Validator, SchemaError> {
-        with_stack(self.is_long(), || compile(&self.value, self.draft, limit)).map_err(SchemaError)?
+        with_stack(self.is_long(), || compile(&self.value, self.draft, self.engine, limit))
+            .map_err(SchemaError)?
     }
 
     /// Returns true if the text has room for more parts in a row than a usual stack holds.
@@ -107,35 +116,6 @@ fn draft_of(value: &Value) -> Result<Draft, SchemaError> {
     })
 }
 
-/// `limit` is the size of each regular expression, and of its cache, in bytes.
-pub(crate) fn compile(value: &Value, draft: Draft, limit: usize) -> Result<Validator, SchemaError> {
-    let expressions = PatternOptions::regex().size_limit(limit).dfa_size_limit(limit);
-    let built = jsonschema::options()
-        .offline()
-        .with_draft(draft)
-        .with_pattern_options(expressions)
-        .with_content_media_type("application/json", is_json)
-        .build(value);
-    built.map_err(|error| {
-        let (place, reason) = (error.instance_path().to_string(), quoted(&error.to_string()));
-        // The library says the same of a pattern that is malformed, too large or could backtrack.
-        let reason = match error.kind() {
-            ValidationErrorKind::Format { format } if format == "regex" => format!(
-                "{reason} that is taken here: it must be well formed, have no look-around or backreference, and \
-                 compile to at most {limit} bytes. A counted repetition such as [^@]{{1,255}} exceeds \
-                 this limit; use + and maxLength"
-            ),
-            _ => reason,
-        };
-        SchemaError(if place.is_empty() { reason } else { format!("{place}: {reason}") })
-    })
-}
-
-/// Replaces the library's check of JSON in a string, which would build a `Value`: see `reserved.rs`.
-fn is_json(text: &str) -> bool {
-    serde_json::from_str::<IgnoredAny>(text).is_ok()
-}
-
 /// Truncates `text` for quoting in an error. Text from a client can be long.
 pub(crate) fn quoted(text: &str) -> String {
     match text.char_indices().nth(MAX_QUOTE) {
@@ -147,6 +127,7 @@ pub(crate) fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::patterns::MAX_PATTERNS;
 
     #[test]
     fn schemas_of_every_draft_are_taken() {
@@ -161,6 +142,17 @@ mod tests {
         ] {
             assert!(Schema::new(text).is_ok(), "{text}: {:?}", Schema::new(text).err());
         }
+    }
+
+    #[test]
+    fn a_schema_counts_without_its_indentation() {
+        let indented = |gap: &str| format!("{{{gap}\"title\":{gap}\"a \\\" b\",\"minimum\":1{gap}2}}");
+        let gap = " \r\n\t".repeat(MAX_SCHEMA_BYTES);
+
+        let schema = Schema::new(&indented(&gap).replace("2}", "}")).unwrap();
+
+        assert_eq!(&**schema.text(), r#"{"title":"a \" b","minimum":1}"#);
+        assert!(Schema::new(&indented(&gap)).unwrap_err().to_string().contains("not JSON"));
     }
 
     #[test]
@@ -185,7 +177,7 @@ mod tests {
             (r##"{"$dynamicRef":"#x"}"##, "$dynamicRef"),
             (r#"{"items":{"$id":"https://example.org/b"}}"#, "$id"),
             (r#"{"$schema":"http://example.org/meta"}"#, "http://example.org/meta"),
-            (r#"{"pattern":"(?=a)"}"#, "/pattern"),
+            (r#"{"pattern":"(?=a"}"#, "/pattern"),
             (r#"{"pattern":"(a{1000}){1000}"}"#, "/pattern"),
             (r#"{"pattern":"^[^@]{1,64}@[^@]{1,255}$"}"#, "262144 bytes"),
             (r#"{"patternProperties":{"^[^@]{1,64}@[^@]{1,255}$":true}}"#, "262144 bytes"),

@@ -241,8 +241,8 @@ fn whatever_the_current_version_takes_a_compatible_one_takes() {
         }
         compatible += 1;
         let (before, after) = (
-            old_schema.compiled(crate::MAX_PATTERN_BYTES).unwrap(),
-            new_schema.compiled(crate::MAX_PATTERN_BYTES).unwrap(),
+            old_schema.compiled(crate::patterns::MAX_PATTERN_BYTES).unwrap(),
+            new_schema.compiled(crate::patterns::MAX_PATTERN_BYTES).unwrap(),
         );
         let mut mentioned = HashSet::new();
         mentions(&old, &mut mentioned);

@@ -3,7 +3,10 @@
 use serde_json::Value;
 
 use super::{Comparison, Outcome, refuse};
-use crate::{MAX_PATTERN_BYTES, compile, quoted};
+use crate::{
+    patterns::{Engine, MAX_PATTERN_BYTES, compile},
+    quoted,
+};
 
 /// A set of types, one bit each. Whole numbers and fractions are two types.
 pub(super) type Types = u8;
@@ -81,7 +84,7 @@ impl<'a> Comparison<'a> {
 
     /// Checks that `new` accepts each of `values`. `new` must contain no reference.
     pub(super) fn takes_each(&self, values: &[&'a Value], new: &'a Value, at: &str) -> Outcome {
-        let Ok(validator) = compile(new, self.draft, MAX_PATTERN_BYTES) else {
+        let Ok(validator) = compile(new, self.draft, Engine::Linear, MAX_PATTERN_BYTES) else {
             return refuse(at, "cannot be told apart from the rest of the schema");
         };
         match values.iter().find(|value| !validator.is_valid(value)) {

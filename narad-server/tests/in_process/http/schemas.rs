@@ -97,7 +97,7 @@ async fn what_is_no_schema_is_refused_and_nothing_is_created() {
         (json!({"type": "strin"}), "/type"),
         (json!({"$ref": "http://127.0.0.1:1/x.json"}), "http://127.0.0.1:1/x.json"),
         (json!({"properties": {"a": {"$ref": "file:///etc/passwd#/a"}}}), "file:///etc/passwd"),
-        (json!({"pattern": "(?=a)"}), "/pattern"),
+        (json!({"pattern": "(?=a"}), "/pattern"),
         (json!("{}"), "object"),
         (json!({"title": "x".repeat(70_000)}), "65536"),
     ] {
