@@ -59,7 +59,7 @@ fn parse(path: &Path) -> Result<Dict, ConfigError> {
     let saved = text::read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
     let text = saved.as_str();
     let malformed = |reason: String| ConfigError::Malformed { path: path.to_owned(), reason };
-    match path.extension().and_then(|extension| extension.to_str()) {
+    match path.extension().and_then(|extension| extension.to_str()).map(str::to_ascii_lowercase).as_deref() {
         Some("toml") => {
             check_toml(text).map_err(|refusal| {
                 let line = text.bytes().take(refusal.span.start).filter(|byte| *byte == b'\n').count() + 1;

@@ -169,6 +169,7 @@ fn a_file_that_cannot_be_read_is_named() {
     assert!(with(&missing, &[]).unwrap_err().to_string().contains("/nowhere/narad.toml"));
     let yaml = from_file("narad.yaml", "", &[]).unwrap_err();
     assert!(matches!(yaml.iter().next(), Some(ConfigError::Extension(_))), "{yaml}");
+    assert!(from_file("NARAD.TOML", "[http]", &[]).is_ok());
     assert!(from_file("narad.toml", "[http", &[]).is_err());
     assert!(from_file("narad.json", "{", &[]).is_err());
     for (name, text) in [
