@@ -2,8 +2,9 @@
 //!
 //! Pure functions that accept any text.
 
-use std::{fmt, panic::catch_unwind, str::FromStr, time::Duration};
+use std::{fmt, str::FromStr, sync::LazyLock, time::Duration};
 
+use fundu::{CustomDurationParser, CustomTimeUnit, TimeUnit};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -12,21 +13,49 @@ use crate::error::ParseError;
 /// The longest duration, about 584 years. It can be added to any point in time.
 const LONGEST: Duration = Duration::from_nanos(u64::MAX);
 
-/// Parses a duration: one or more numbers with units, added up.
+/// There is no `M`: it would be months, where most people mean minutes.
+const UNIT_NAMES: [(TimeUnit, &[&str]); 10] = [
+    (TimeUnit::NanoSecond, &["ns", "nsec", "nanos"]),
+    (TimeUnit::MicroSecond, &["us", "µs", "usec"]),
+    (TimeUnit::MilliSecond, &["ms", "msec", "millis"]),
+    (TimeUnit::Second, &["s", "sec", "secs", "second", "seconds"]),
+    (TimeUnit::Minute, &["m", "min", "mins", "minute", "minutes"]),
+    (TimeUnit::Hour, &["h", "hr", "hrs", "hour", "hours"]),
+    (TimeUnit::Day, &["d", "day", "days"]),
+    (TimeUnit::Week, &["w", "wk", "wks", "week", "weeks"]),
+    (TimeUnit::Month, &["month", "months"]),
+    (TimeUnit::Year, &["y", "yr", "yrs", "year", "years"]),
+];
+
+static PARSER: LazyLock<CustomDurationParser<'static>> = LazyLock::new(|| {
+    CustomDurationParser::builder()
+        .time_units(&UNIT_NAMES.map(|(unit, names)| CustomTimeUnit::with_default(unit, names)))
+        .allow_time_unit_delimiter()
+        .disable_infinity()
+        .parse_multiple(None)
+        .build()
+});
+
+/// Parses a duration: one or more numbers with units, added up. A number can be written as programs print a float.
 ///
 /// # Errors
 /// A negative duration has its own error, so that a caller may treat it as zero.
 pub fn parse(text: &str) -> Result<Duration, ParseError> {
-    // humantime 2.4 panics if the parts add up to exactly 2^64 seconds.
-    let parsed = catch_unwind(|| humantime::parse_duration(text.strip_prefix('-').unwrap_or(text)));
-    match parsed.map_err(|_| ParseError::TooLong)? {
-        // `M` would be months, where most people mean minutes.
-        Ok(_) if text.contains('M') => Err(ParseError::NotADuration),
-        Ok(duration) if text.starts_with('-') && !duration.is_zero() => Err(ParseError::Negative),
-        Ok(duration) if duration <= LONGEST => Ok(duration),
-        Ok(_) | Err(humantime::DurationError::NumberOverflow) => Err(ParseError::TooLong),
-        Err(_) => Err(ParseError::NotADuration),
+    let text = text.trim();
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let parsed = PARSER.parse(unsigned).ok().filter(|_| unsigned == "0" || has_all_units(unsigned));
+    match parsed.and_then(|duration| Duration::try_from(duration).ok()).ok_or(ParseError::NotADuration)? {
+        duration if text.starts_with('-') && !duration.is_zero() => Err(ParseError::Negative),
+        duration if duration > LONGEST => Err(ParseError::TooLong),
+        duration => Ok(duration),
     }
+}
+
+/// Returns true if a unit follows each number. The parser would read one without as seconds.
+fn has_all_units(text: &str) -> bool {
+    let mut between_units = text.split(char::is_alphabetic).map(str::trim);
+    between_units.next_back() == Some("")
+        && between_units.all(|number| number.is_empty() || number.parse::<f64>().is_ok())
 }
 
 /// Returns whole milliseconds, for sums with Unix times.
@@ -146,6 +175,10 @@ mod tests {
             ("1h0.25m", 3_615_000),
             ("7d", 604_800_000),
             ("1d12h", 129_600_000),
+            ("1 hour 30min", 5_400_000),
+            ("1.333h", 4_798_800),
+            ("0.30000000000000004s", 300),
+            ("5e-03s", 5),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -157,6 +190,10 @@ mod tests {
             ("", ParseError::NotADuration),
             ("5", ParseError::NotADuration),
             ("1m30", ParseError::NotADuration),
+            ("1 30m", ParseError::NotADuration),
+            ("1m-30s", ParseError::NotADuration),
+            ("2+3d", ParseError::NotADuration),
+            ("1e3", ParseError::NotADuration),
             ("1.5", ParseError::NotADuration),
             ("-5", ParseError::NotADuration),
             ("s", ParseError::NotADuration),

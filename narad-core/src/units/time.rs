@@ -41,8 +41,15 @@ pub enum TimeError {
 /// # Errors
 /// `Malformed`, and those of [`check`].
 pub fn parse(text: &str) -> Result<i64, TimeError> {
-    // A URL turns the plus of an offset into a space.
-    let text = if text.contains('T') { text.trim().replace(' ', "+") } else { text.trim().to_owned() };
+    // A URL turns the plus of an offset into a space. In `10 15` and `10:15 30`, it may as well stand for a colon.
+    let is_offset = |(before, after): (&str, &str)| {
+        before
+            .split_once('T')
+            .is_some_and(|(_, time)| time.len() > "10:15".len() || time.len() > 2 && after.len() > 2)
+    };
+    let text = text.trim();
+    let text =
+        if text.split_once(' ').is_some_and(is_offset) { text.replace(' ', "+") } else { text.to_owned() };
     let unix_ms = match text.parse() {
         Ok(number) => check(number)?,
         Err(_) => text.parse::<Timestamp>().map_err(|_| TimeError::Malformed)?.as_millisecond(),
@@ -100,6 +107,9 @@ mod tests {
             "946684800.5",
             "2023-11-14T22:14:00",
             "2023-11-14",
+            "2023-11-14T10 15",
+            "2023-11-14T10 15:00",
+            "2023-11-14T10:15 30",
             "",
             "-1",
             "1.5",

@@ -80,7 +80,9 @@ impl SchemaFile {
 fn read(path: &Path) -> Result<Box<RawValue>, CliError> {
     let refuse = |reason: String| CliError::Usage(format!("{}: {reason}", path.display()));
     let json = text::read_file(path, MAX_FILE_BYTES).map_err(|error| match error.kind() {
-        io::ErrorKind::FileTooLarge => refuse(format!("{error}; a schema has at most 65536 without white space")),
+        io::ErrorKind::FileTooLarge => {
+            refuse(format!("{error}; a schema has at most 65536 without white space"))
+        }
         _ => refuse(error.to_string()),
     })?;
     serde_json::from_str(&json).map_err(|error| refuse(format!("not JSON: {error}")))
