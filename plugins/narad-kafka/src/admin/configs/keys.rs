@@ -15,6 +15,9 @@ pub(super) const TIME_TYPE: &str = "message.timestamp.type";
 pub(super) const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
 pub(super) const MAX_BEHIND: &str = "message.timestamp.before.max.ms";
 pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
+/// Kafka 4 has dropped these. They are shown only if they were set.
+pub(super) const OF_KAFKA_3: [&str; 3] =
+    ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];
 /// Stands before the name of a setting in a topic's table.
 pub(super) const IN_TABLE: &str = "kafka.";
 
@@ -36,6 +39,7 @@ enum Takes {
     Between(i64, i64),
     Ratio,
     Boolean,
+    Text,
     /// One of these words, or for a list any number of them.
     Words(&'static [&'static str]),
     /// `*`, or a list of `PARTITION:BROKER`.
@@ -91,6 +95,9 @@ pub(super) static KEYS: &[Key] = &[
     key("segment.jitter.ms", "0", Kind::Long, Takes::AtLeast(0)),
     key("segment.ms", "604800000", Kind::Long, Takes::AtLeast(1)),
     key("unclean.leader.election.enable", "false", Kind::Boolean, Takes::Boolean),
+    key(OF_KAFKA_3[0], "true", Kind::Boolean, Takes::Boolean),
+    key(OF_KAFKA_3[1], "3.0-IV1", Kind::String, Takes::Text),
+    key(OF_KAFKA_3[2], LONG_MAX, Kind::Long, Takes::AtLeast(0)),
 ];
 
 /// Returns the setting called `name`.
@@ -123,6 +130,7 @@ impl Key {
             Takes::Boolean => {
                 (value.to_ascii_lowercase().parse::<bool>().is_ok(), "true or false".to_owned())
             }
+            Takes::Text => (true, format!("up to {MAX_VALUE_BYTES} bytes")),
             Takes::Ratio => {
                 (value.parse().is_ok_and(|ratio: f64| (0.0..=1.0).contains(&ratio)), "0 to 1".to_owned())
             }

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use super::{
     entry::{Change, Changes, Entry, Kind, Operation, Source, invalid},
-    keys::{self, CLEANUP_POLICY, KEYS, MAX_LAG, MIN_LAG, RETENTION_BYTES, RETENTION_MS, elements},
+    keys::{
+        self, CLEANUP_POLICY, KEYS, MAX_LAG, MIN_LAG, OF_KAFKA_3, RETENTION_BYTES, RETENTION_MS, elements,
+    },
     policies::{self, DELAYS, LATEST, LONGEST_MS, Retention, TOMBSTONES},
 };
 use crate::fault::Result;
@@ -128,9 +130,10 @@ impl TopicConfigs {
 
     /// Returns all settings.
     pub(crate) fn entries(self) -> impl Iterator<Item = Entry> {
-        KEYS.iter().map(move |key| {
+        KEYS.iter().filter_map(move |key| {
             let source = if self.set.contains_key(key.name) { Source::Topic } else { Source::Default };
-            Entry { name: key.name, value: self.value(key.name), source, kind: key.kind }
+            let is_shown = self.set.contains_key(key.name) || !OF_KAFKA_3.contains(&key.name);
+            is_shown.then(|| Entry { name: key.name, value: self.value(key.name), source, kind: key.kind })
         })
     }
 

@@ -205,6 +205,17 @@ async fn ka_43_settings_that_only_tune_kafkas_files_and_replicas_are_kept() {
 }
 
 #[tokio::test]
+async fn ka_43_the_settings_of_kafka_3_are_taken_and_shown_only_if_they_were_set() {
+    let kept = [("message.format.version", "2.8-IV1"), ("message.timestamp.difference.max.ms", "1000")];
+
+    let (_bed, mut client) = start(&kept).await;
+
+    assert_eq!(given(&mut client).await, json!(BTreeMap::from(kept)));
+    let shown = describe(&mut client, TOPIC, "t").await.configs;
+    assert!(!shown.iter().any(|config| config.name.contains("downconversion")));
+}
+
+#[tokio::test]
 async fn ka_43_max_message_bytes_limits_a_batch_as_it_is_sent() {
     let limit = Batch::of_values(&["ab"]).encode().len().to_string();
     let (_bed, mut client) = start(&[("max.message.bytes", &limit)]).await;
@@ -241,8 +252,7 @@ async fn ka_43_all_settings_of_kafka_are_taken_with_its_defaults() {
 async fn ka_43_the_delete_of_an_unknown_setting_does_not_stop_the_other_changes() {
     let (bed, mut client) = start(&[]).await;
 
-    let error =
-        alter(&mut client, &[(DELETE, "message.format.version", ""), (SET, "retention.ms", "-1")]).await;
+    let error = alter(&mut client, &[(DELETE, "of.another.broker", ""), (SET, "retention.ms", "-1")]).await;
 
     assert_eq!((error, policies(&bed).await), (None, json!([0, null, null])));
 }
