@@ -29,7 +29,7 @@ use narad_core::{
 use narad_server::{
     broker::{
         Broker, PartitionId, Readiness, Session, Topic,
-        internal::backup::{BackupDir, Manifest, damaged_segments, restore, separate_topic},
+        internal::backup::{BackupDir, BackupState, Manifest, damaged_segments, restore, separate_topic},
         settings::BrokerSettings,
     },
     config::{Config, Overrides, load},
@@ -72,7 +72,8 @@ pub(crate) struct Machine {
     /// How many messages may wait in a partition, from the next start on. Nodes ignore it.
     pub(crate) max_waiting_messages: Option<u64>,
     seed: u64,
-    disk: SimDisk,
+    /// The disk of a single broker. Each node has its own.
+    pub(crate) disk: SimDisk,
     bucket: Option<SimBucket>,
     backups: SimDisk,
     /// True while backups go to the disk of the broker, which links sealed segments instead of copying them.
@@ -89,13 +90,12 @@ struct Running {
 /// Calls that hang on the disk. They go on when this is dropped, so that a failed history ends too.
 pub(crate) struct Hang {
     pub(crate) gate: Gate,
-    disk: SimDisk,
-    fault: FaultId,
+    faults: Vec<(SimDisk, FaultId)>,
 }
 
 impl Drop for Hang {
     fn drop(&mut self) {
-        self.disk.remove_fault(self.fault);
+        self.faults.iter().for_each(|(disk, fault)| disk.remove_fault(*fault));
         self.gate.open();
     }
 }
@@ -283,6 +283,14 @@ impl Machine {
         self.start_after_crash().await;
     }
 
+    /// Kills a single broker without a bucket, and starts no other one.
+    pub(crate) fn kill(&mut self) {
+        self.disk.crash_process();
+        let killed = self.running.take().unwrap();
+        // This only ends its threads.
+        tokio::spawn(async move { killed.broker.close(Duration::ZERO).await });
+    }
+
     async fn start_after_crash(&mut self) {
         let killed = self.running.take().unwrap();
         // Its threads go on without their disk. A dead process would send nothing of what they do.
@@ -323,11 +331,13 @@ impl Machine {
         result
     }
 
-    /// Makes the calls hang that `fault` holds at its gate.
+    /// Makes the calls hang that `fault` holds at its gate, at each node.
     pub(crate) fn hang(&self, fault: impl FnOnce(&Gate) -> Fault) -> Hang {
         let gate = Gate::new();
-        let fault = self.disk.inject(fault(&gate));
-        Hang { gate, disk: self.disk.clone(), fault }
+        let fault = fault(&gate);
+        let of_nodes = self.cluster.iter().flat_map(|cluster| cluster.disks.values());
+        let faults = of_nodes.chain([&self.disk]).map(|disk| (disk.clone(), disk.inject(fault.clone())));
+        Hang { gate, faults: faults.collect() }
     }
 
     /// Makes the disk refuse this call for the segments of a topic, from now on. `None` ends all faults of the disk.
@@ -356,6 +366,32 @@ impl Machine {
         restore(&backup, &manifest, |_| true, &scratch, to).unwrap();
         flip();
         damaged_segments(&manifest, |_| true, &scratch, to).unwrap() == [linked.path.as_str()]
+    }
+
+    /// Writes a backup to `url`.
+    pub(crate) async fn back_up(&self, url: &str) {
+        let patience = Patience::new();
+        loop {
+            self.session().begin_backup(url).await.unwrap();
+            match self.end_of_backup().await {
+                BackupState::Done { .. } => return,
+                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
+                BackupState::Failed { error } if error.contains("no answer in time") => {
+                    patience.wait(&error).await
+                }
+                state => panic!("{state:?}"),
+            }
+        }
+    }
+
+    pub(crate) async fn end_of_backup(&self) -> BackupState {
+        let (session, patience) = (self.session(), Patience::new());
+        loop {
+            match session.backups().unwrap().remove(0).state {
+                BackupState::Running => patience.wait("the backup does not end").await,
+                state => return state,
+            }
+        }
     }
 
     /// Makes the target of backups hang, until the returned gate is opened.

@@ -127,18 +127,7 @@ impl History {
     pub(crate) async fn back_up(&mut self) {
         let url = format!("sim://backup-{}", self.trace.len());
         self.note(format!("back up to {url}"));
-        let patience = Patience::new();
-        loop {
-            self.machine.session().begin_backup(&url).await.unwrap();
-            match self.end_of_backup().await {
-                BackupState::Done { .. } => break,
-                // For a moment after a step of the clock has overtaken a read, further reads fail at once.
-                BackupState::Failed { error } if error.contains("no answer in time") => {
-                    patience.wait(&error).await
-                }
-                state => panic!("{state:?}"),
-            }
-        }
+        self.machine.back_up(&url).await;
         self.backup = Some((url, self.model.clone()));
     }
 
@@ -153,7 +142,7 @@ impl History {
         }
         // The cancel waits for the target a while, so the target answers as soon as the backup has ended.
         let answers = async {
-            self.end_of_backup().await;
+            self.machine.end_of_backup().await;
             gate.open();
         };
         let cancels = async {
@@ -163,16 +152,6 @@ impl History {
         tokio::join!(cancels, answers);
         while let Some(file) = self.machine.file_of_backup(&url) {
             patience.wait(&format!("a cancelled backup leaves {}", file.display())).await;
-        }
-    }
-
-    async fn end_of_backup(&self) -> BackupState {
-        let (session, patience) = (self.machine.session(), Patience::new());
-        loop {
-            match session.backups().unwrap().remove(0).state {
-                BackupState::Running => patience.wait("the backup does not end").await,
-                state => return state,
-            }
         }
     }
 
@@ -234,7 +213,7 @@ impl History {
         self.machine.start().await;
         let session = self.machine.session();
         session.begin_backup(&format!("sim://incomplete-{}", self.trace.len())).await.unwrap();
-        let state = self.end_of_backup().await;
+        let state = self.machine.end_of_backup().await;
         let names_it =
             matches!(&state, BackupState::Failed { error } if error.contains(&format!("orders/{partition}")));
         assert!(names_it, "a backup without a partition is {state:?}");

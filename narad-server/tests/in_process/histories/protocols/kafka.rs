@@ -45,9 +45,63 @@ fn decode(records: &Option<Bytes>) -> Vec<(i64, Id)> {
     batches.iter().flat_map(|batch| &batch.records).map(|one| (one.offset, id(one).unwrap())).collect()
 }
 
+/// Returns a record without a producer. Its value and its header `id` are `id`.
+pub(super) fn record(id: Id, key: &str) -> Record {
+    let id = Bytes::from(id.to_string());
+    Record {
+        transactional: false,
+        control: false,
+        delete_horizon: false,
+        partition_leader_epoch: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        timestamp_type: TimestampType::Creation,
+        offset: 0,
+        sequence: -1,
+        timestamp: 1,
+        key: Some(key.to_owned().into()),
+        value: Some(id.clone()),
+        headers: [(text("id"), Some(id))].into_iter().collect(),
+    }
+}
+
+/// Returns a batch of one record.
+pub(super) fn encode(record: &Record) -> Bytes {
+    let mut batch = BytesMut::new();
+    let options = RecordEncodeOptions { version: 2, compression: Compression::None };
+    RecordBatchEncoder::encode(&mut batch, [record], &options).unwrap();
+    batch.freeze()
+}
+
+pub(super) fn partition_of(key: &str) -> u32 {
+    let mut hash = flate2::Crc::new();
+    hash.update(key.as_bytes());
+    hash.sum() % PARTITIONS
+}
+
 impl Kafka {
-    /// Tries the nodes in turn, until the answer has no error after which a client tries again.
-    async fn ask<R: Request + Clone>(
+    /// Tries each node once, until the answer has no error after which a client tries again.
+    pub(super) async fn ask_once<R: Request + Clone>(
+        &self,
+        version: i16,
+        request: &R,
+        code: &impl Fn(&R::Response) -> i16,
+    ) -> Result<(R::Response, Option<ResponseError>), Vec<ResponseError>> {
+        let mut errors = Vec::new();
+        for addr in &self.0 {
+            let answer = Client::connect(*addr).await.call(version, R::clone(request)).await;
+            match ResponseError::try_from_code(code(&answer)) {
+                Some(error) if error.is_retriable() || error == ResponseError::ConcurrentTransactions => {
+                    errors.push(error)
+                }
+                error => return Ok((answer, error)),
+            }
+        }
+        Err(errors)
+    }
+
+    /// Like [`ask_once`](Self::ask_once), and repeats that until it succeeds.
+    pub(super) async fn ask<R: Request + Clone>(
         &self,
         version: i16,
         request: R,
@@ -55,41 +109,17 @@ impl Kafka {
     ) -> (R::Response, Option<ResponseError>) {
         let patience = Patience::new();
         loop {
-            let mut error = None;
-            for addr in &self.0 {
-                let answer = Client::connect(*addr).await.call(version, request.clone()).await;
-                error = ResponseError::try_from_code(code(&answer));
-                if !error.is_some_and(|error| error.is_retriable()) {
-                    return (answer, error);
-                }
+            match self.ask_once(version, &request, &code).await {
+                Ok(answer) => return answer,
+                Err(errors) => patience.wait(&format!("request {} gets {errors:?}", R::KEY)).await,
             }
-            patience.wait(&format!("request {} gets {error:?}", R::KEY)).await;
         }
     }
 
     pub(super) async fn send(&self, message: &Sent) -> Result<(), String> {
-        let id = Bytes::from(message.id.to_string());
-        let record = Record {
-            transactional: false,
-            control: false,
-            delete_horizon: false,
-            partition_leader_epoch: -1,
-            producer_id: -1,
-            producer_epoch: -1,
-            timestamp_type: TimestampType::Creation,
-            offset: 0,
-            sequence: -1,
-            timestamp: 1,
-            key: Some(message.key.clone().into()),
-            value: (!message.is_tombstone).then(|| id.clone()),
-            headers: [(text("id"), Some(id))].into_iter().collect(),
-        };
-        let mut batch = BytesMut::new();
-        let options = RecordEncodeOptions { version: 2, compression: Compression::None };
-        RecordBatchEncoder::encode(&mut batch, [&record], &options).unwrap();
-        let mut hash = flate2::Crc::new();
-        hash.update(message.key.as_bytes());
-        let request = produce_request(TOPIC, (hash.sum() % PARTITIONS) as i32, batch.freeze());
+        let mut record = record(message.id, &message.key);
+        record.value.take_if(|_| message.is_tombstone);
+        let request = produce_request(TOPIC, partition_of(&message.key) as i32, encode(&record));
         match self.ask(9, request, |answer| answer.responses[0].partition_responses[0].error_code).await {
             (_, None) => Ok(()),
             (answer, _) => Err(format!("{:?}", answer.responses[0].partition_responses[0].error_message)),
@@ -189,7 +219,7 @@ impl Kafka {
 }
 
 /// Returns the offset after the last batch. A client goes on there, also if the batch ends with a gap.
-fn end_of(mut batches: &[u8]) -> Option<i64> {
+pub(super) fn end_of(mut batches: &[u8]) -> Option<i64> {
     let mut end = None;
     while !batches.is_empty() {
         let number = |at: usize| i32::from_be_bytes(batches[at..at + 4].try_into().unwrap());

@@ -2,7 +2,7 @@
 //!
 //! They run beside retention, compaction, delays, redrives, a lost end, a backup and a restore (`steps.rs`). One oracle
 //! judges all readers (`oracle.rs`). SQS and Kafka are used over their sockets (`sqs.rs`, `kafka.rs`), and `/v1` through
-//! the session that its handlers call.
+//! the session that its handlers call. `transactions/` has histories with transactions, and an oracle of its own.
 #![cfg(all(feature = "kafka", feature = "sqs"))]
 
 mod front_ends;
@@ -10,6 +10,7 @@ mod kafka;
 mod oracle;
 mod sqs;
 mod steps;
+mod transactions;
 
 use std::{collections::BTreeSet, panic::catch_unwind};
 
