@@ -15,7 +15,7 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// Distinguishes topics that had the same name at different times. Written as 16 hexadecimal digits.
+/// Identifies one life of a topic, from its creation or restore to its delete. Written as 16 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct Incarnation(u64);

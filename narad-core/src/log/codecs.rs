@@ -71,7 +71,7 @@ impl Inner {
     pub(super) fn codec_after(&self, former: Arc<dyn Codec>, batch: &Batch) -> Arc<dyn Codec> {
         let current = Arc::clone(&self.codecs().writing);
         let would_expose = former.encrypts() && !current.encrypts();
-        let works = || encode_detached(&*former, &self.options.identity, batch).is_ok();
+        let works = || encode_detached(&*former, self.options.for_codecs(), batch).is_ok();
         if would_expose || (former.number() != current.number() && works()) { former } else { current }
     }
 

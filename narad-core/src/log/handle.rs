@@ -457,7 +457,7 @@ impl Inner {
         WriteContext {
             disk: &**self.runtime.disk(),
             codec: &*codecs.writing,
-            log: &self.options.identity,
+            log: self.options.for_codecs(),
             segment_bytes: self.segment_bytes(),
             now: self.runtime.clock().monotonic(),
             now_ms: self.runtime.clock().unix_ms(),

@@ -60,7 +60,7 @@ impl Inner {
             (true, Some(_)) => check_unlocked(disk, dir).map(|()| None)?,
             (true, None) => claim::lock(disk, dir)?,
         };
-        let context = ReadContext { disk, codecs: &codecs.readable, log: &options.identity };
+        let context = ReadContext { disk, codecs: &codecs.readable, log: options.for_codecs() };
         let look = || survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()));
         let mut survey = look()?;
         if member.is_none() && survey.is_journaled {

@@ -57,6 +57,8 @@ pub struct LogOptions {
     pub(crate) begins_at: Offset,
     /// True to keep a list of the records that cannot be read, in the file `damage`.
     pub(crate) tracks_damage: bool,
+    /// The identity that its codecs see, if that is not its own: see [`TopicSpec::origin`](crate::store::TopicSpec::origin).
+    pub(crate) origin: Option<LogIdentity>,
     /// The pool group of its work, if that is not its name.
     pub(crate) group: Option<Arc<str>>,
 }
@@ -85,12 +87,18 @@ impl LogOptions {
             journal: None,
             begins_at: Offset::ZERO,
             tracks_damage: false,
+            origin: None,
             group: None,
         }
     }
 }
 
 impl LogOptions {
+    /// Returns the identity to which codecs bind the log's frames.
+    pub(crate) fn for_codecs(&self) -> &LogIdentity {
+        self.origin.as_ref().unwrap_or(&self.identity)
+    }
+
     /// Times and counts the calls into the log's policies. Calls into codecs are timed by the log's `Codecs`.
     pub(super) fn timed(mut self, metrics: &Metrics) -> Self {
         self.retention = metrics.timed_retention(self.retention);

@@ -336,6 +336,6 @@ impl Inner {
     }
 
     pub(super) fn read_context<'a>(&'a self, codecs: &'a Codecs) -> ReadContext<'a> {
-        ReadContext { disk: &**self.runtime.disk(), codecs: &codecs.readable, log: &self.options.identity }
+        ReadContext { disk: &**self.runtime.disk(), codecs: &codecs.readable, log: self.options.for_codecs() }
     }
 }

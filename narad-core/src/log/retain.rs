@@ -123,6 +123,7 @@ impl Inner {
     /// Removes expired segments from the view; they are unlinked later.
     fn detach(&self, expired: &[SegmentInfo], reason: &'static str) -> Swept {
         let Some(last) = expired.last() else { return Swept::default() };
+        self.note_removal(last.end);
         // The queue is locked first, so that it has the segments in their order.
         let mut waiting = self.unlink_queue.lock();
         // A pass may have joined an expired segment with a later one meanwhile. That one stays.

@@ -45,6 +45,8 @@ impl Log {
         })?;
         let swept = log.detach_trimmed();
         _ = log.unlink_detached();
+        // A full disk may have refused the floor until now.
+        log.note_removal(before);
         Ok(swept)
     }
 
@@ -59,6 +61,8 @@ impl Inner {
     /// Durably raises the start. Called in [`with_paths`](Self::with_paths).
     pub(super) fn move_start(&self, start: Offset) -> Result<()> {
         if start > self.view.read().start {
+            // A floor beyond the segments would count as a loss, if a crash came before the write.
+            self.note_removal(start.min(self.stored_end()));
             write_state(&**self.runtime.disk(), &self.dir.join(START), &start.to_i64().to_be_bytes())?;
             self.change_segments(|view| view.start = start);
         }

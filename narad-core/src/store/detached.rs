@@ -6,7 +6,7 @@ use super::TopicSpec;
 use crate::{
     Error, Result,
     format::{Offset, Record},
-    identity::{LogIdentity, PartitionId},
+    identity::PartitionId,
     log::detached::decode_detached,
     segment::Unreadable,
 };
@@ -21,7 +21,7 @@ impl TopicSpec {
         let invalid = |reason: &str| Error::InvalidArgument { name: "stored", reason: reason.to_owned() };
         let mut codecs = self.readable.clone();
         codecs.insert(self.codec.clone())?;
-        let log = LogIdentity::partition(self.name.clone(), self.incarnation, PartitionId(0));
+        let log = self.for_codecs(PartitionId(0));
         match decode_detached(&codecs, &log, 1, stored).and_then(|frame| frame.record(Offset::ZERO)) {
             Ok(record) => Ok(Record { offset, ..record }),
             Err(Unreadable::Lost(reason) | Unreadable::Corrupt(reason)) => Err(invalid(reason)),

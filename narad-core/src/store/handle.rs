@@ -80,6 +80,22 @@ impl Store {
     /// `Locked` when another process, or another store in this process, has it open. `Unusable` when one of its own
     /// directories is not a directory, for example a symbolic link. `data_dir` itself may be a link.
     pub fn open(runtime: &Runtime, data_dir: &Path, options: StoreOptions) -> Result<Self> {
+        let store = Self::open_without_positions(runtime, data_dir, options)?;
+        store.replay_positions(&|_| false);
+        Ok(store)
+    }
+
+    /// Gives the files of consumers the positions that only the journal has. A directory that names a deleted
+    /// incarnation gets none: it may be an older copy that waits for its adoption.
+    #[doc(hidden)]
+    pub fn replay_positions(&self, is_deleted: &dyn Fn(Incarnation) -> bool) {
+        self.inner.committer.replay(&self.inner, is_deleted);
+    }
+
+    /// Like [`open`](Self::open), for a caller whose metadata lie in the directory. Call
+    /// [`replay_positions`](Self::replay_positions) before you use a topic.
+    #[doc(hidden)]
+    pub fn open_without_positions(runtime: &Runtime, data_dir: &Path, options: StoreOptions) -> Result<Self> {
         let (disk, layout) = (&**runtime.disk(), Layout::new(data_dir));
         let create =
             |dir: &Path| disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error));
@@ -116,7 +132,6 @@ impl Store {
         inner.remove_leftovers()?;
         inner.load_histories()?;
         inner.discard_deleted()?;
-        inner.committer.replay(&inner);
         let inner = Arc::new(inner);
         let spares: Weak<Inner> = Arc::downgrade(&inner);
         runtime.add_descriptor_holder(spares);

@@ -10,8 +10,9 @@ use crate::{
     disk::{Disk, FileExt, FileKind},
     identity::Incarnation,
     store::{
-        files::{Content, create_dir, kind, open_or_create, read, sync_dir, sync_file, unusable},
+        files::{Content, create_dir, kind, open_or_create, overwrite, read, sync_dir, sync_file, unusable},
         layout::{Layout, TopicPaths},
+        origin::{mark_origin, origin_of},
     },
 };
 
@@ -153,6 +154,13 @@ pub(super) fn stamp(disk: &dyn Disk, paths: &TopicPaths, id: Incarnation) -> Res
         return Err(error);
     }
     sync_dir(disk, paths.dir())
+}
+
+/// Gives the directory of `former` the incarnation `id`. After a crash or a failure, it has one of the two.
+pub(super) fn renew(disk: &dyn Disk, paths: &TopicPaths, former: Incarnation, id: Incarnation) -> Result<()> {
+    mark_origin(disk, paths.dir(), origin_of(disk, paths.dir())?.or(Some(former)))?;
+    let marker = paths.marker();
+    overwrite(&*open_or_create(disk, &marker)?, id.to_string().as_bytes(), &marker)
 }
 
 /// Makes an existing marker durable, and the names next to it: the process that created them may have died before that.

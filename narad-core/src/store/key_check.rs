@@ -6,7 +6,7 @@ use super::{Inner, Store, TopicSpec};
 use crate::{
     Result,
     format::read_extended_codec,
-    identity::{LogIdentity, PartitionId},
+    identity::PartitionId,
     log::visit_frames,
     plugin::{FrameContext, RegistryError, StoredFrames},
 };
@@ -53,7 +53,7 @@ impl TopicFrames<'_> {
         topic.find(spec.incarnation, partition).map_or(Ok(()), |open| open.log.flush())?;
         let paths = topic.directory.lock_partition(partition).existing(store, spec.incarnation)?;
         let Some(paths) = paths else { return Ok(()) };
-        let log = LogIdentity::partition(spec.name.clone(), spec.incarnation, partition);
+        let log = spec.for_codecs(partition);
         let number = spec.codec.number();
         visit_frames(&store.runtime, paths.dir(), &mut |header, stored| {
             if header.codec_number(stored) != Some(number) {

@@ -175,6 +175,7 @@ impl Inner {
             topic.missing.lock().remove(&partition);
         }
         let paths = prepared?;
+        self.keep_origin(&spec);
         let log = self.open_partition(paths.dir(), &spec, partition)?;
         self.note_use(&topic, (&spec, partition), &paths, log.next_offset())?;
         if let Some(followers) = self.followers.get() {

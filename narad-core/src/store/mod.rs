@@ -57,6 +57,7 @@ mod logs;
 mod loss;
 mod maintenance;
 mod open_log;
+mod origin;
 mod own_history;
 mod plugin_place;
 mod presence;
@@ -86,6 +87,7 @@ pub(crate) mod internal {
         history::{PartitionHistory, TopicHistory},
         incarnation::mark_directory,
         layout::{RESTORING, check_topic_name},
+        origin::{mark_origin, origin_of},
         quarantine::TopicDirectory,
         spec::{Ailment, OpenFailure, StoreCounts},
     };

@@ -17,7 +17,6 @@ use crate::{
     Error, Result,
     disk::{FileKind, if_there},
     identity::{Incarnation, PartitionId},
-    log::Journal,
 };
 
 /// The id for quarantined entries of unknown origin.
@@ -115,22 +114,21 @@ impl Store {
     /// Assigns a directory to the topic of the same name. An unmarked directory gets a marker, and a quarantined one is
     /// moved back. Call it before the topic's metadata are created. After a crash in between, call it again.
     ///
+    /// If the directory's incarnation was deleted, `id` must be a new one. The journal and late callers may still have
+    /// state of the deleted one. The directory then keeps its first incarnation as its [origin](super::TopicSpec::origin).
+    ///
     /// # Errors
-    /// `Unusable` when it belongs to another incarnation than `id`, when the topic already has a directory, or
+    /// `Unusable` when it has got another incarnation since it was listed, when the topic already has a directory, or
     /// when the journal of another store may have its newest messages.
     pub fn adopt(&self, directory: &TopicDirectory, id: Incarnation) -> Result<()> {
         let store = &*self.inner;
-        // A delete drops its entries only from memory, and this may bring its incarnation back.
-        store.journals.iter().try_for_each(Journal::checkpoint)?;
         store.check_open()?;
-        // The journal may still have positions from before a delete, with higher sequences than these files.
-        store.committer.update_journal(store, id)?;
         let (disk, from) = (&**store.runtime.disk(), store.layout.entry(&directory.entry));
         let topic = store.topics.get_or_create(&directory.topic)?;
         let mut guarded = topic.directory.lock();
         let owner = incarnation::owner(disk, &from)?;
         match owner {
-            Owner::Of(found) if found != id => {
+            Owner::Of(found) if found != id && Some(found) != directory.incarnation => {
                 return Err(files::unusable(from.dir(), &format!("it belongs to {found}, not to {id}")));
             }
             Owner::NoDirectory => return Err(files::unusable(from.dir(), "there is no such directory")),
@@ -148,6 +146,7 @@ impl Store {
         guarded.look_again();
         topic.directory.restore(id);
         match owner {
+            Owner::Of(former) if former != id => incarnation::renew(disk, &home, former, id)?,
             // A marker that names the incarnation is not written again. If that write failed, the directory would have
             // no owner, and the next topic of that name would take it over.
             Owner::Of(_) => incarnation::settle(disk, &home)?,

@@ -71,6 +71,9 @@ pub struct TopicSpec {
     pub name: Arc<str>,
     /// The incarnation: distinguishes topics that had the same name at different times.
     pub incarnation: Incarnation,
+    /// The first incarnation of a topic that was restored, and so got a new one. Codecs see it in place of `incarnation`,
+    /// because they may have bound frames to it. `None` by default.
+    pub origin: Option<Incarnation>,
     /// How many partitions it has.
     pub partitions: u32,
     /// Which of them this store keeps, if the topic is spread over several. The list repeats: partition `p` is here if
@@ -111,6 +114,7 @@ impl TopicSpec {
         Self {
             name,
             incarnation,
+            origin: None,
             partitions,
             here: Arc::default(),
             codec,
@@ -136,10 +140,16 @@ impl TopicSpec {
         (0..self.partitions).map(PartitionId).filter(|&partition| self.is_here(partition))
     }
 
+    /// Returns the identity to which codecs bind the frames of a partition.
+    pub(super) fn for_codecs(&self, partition: PartitionId) -> LogIdentity {
+        LogIdentity::partition(self.name.clone(), self.origin.unwrap_or(self.incarnation), partition)
+    }
+
     /// Returns the options for opening the log of a partition.
     pub(super) fn log_options(&self, partition: PartitionId) -> LogOptions {
         let identity = LogIdentity::partition(self.name.clone(), self.incarnation, partition);
         let mut options = LogOptions::for_log(identity, self.codec.clone());
+        options.origin = self.origin.map(|_| self.for_codecs(partition));
         options.readable = self.readable.clone();
         options.sync = self.sync.clone();
         options.retention = self.retention.clone();

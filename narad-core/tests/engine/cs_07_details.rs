@@ -294,6 +294,7 @@ impl ConsumerDetails for Stalling {
 fn a_slow_write_for_a_deleted_topic_does_not_reach_the_restored_one() {
     const MARKER: &str = "/data/topics/orders/incarnation";
     let (bench, orders) = (Bench::new(1), topic("orders", 1));
+    let restored = topic("orders", 2);
     let (store, details) = (bench.open(), Arc::new(Stalling(Barrier::new(2))));
     store.log(&orders, p(0)).unwrap();
     let marker = bench.disk.contents(MARKER).unwrap();
@@ -306,10 +307,10 @@ fn a_slow_write_for_a_deleted_topic_does_not_reach_the_restored_one() {
         store.delete_topic("orders", orders.incarnation).unwrap();
         bench.disk.plant_dir(DIR);
         bench.disk.plant(MARKER, marker);
-        store.adopt(&store.directories().unwrap()[0], orders.incarnation).unwrap();
+        store.adopt(&store.directories().unwrap()[0], restored.incarnation).unwrap();
         details.0.wait();
     });
 
-    assert_eq!(store.consumer_position(&orders, p(0)).unwrap(), position(None, &[]));
-    assert_eq!(store.consumer_details(&orders, p(0)).unwrap(), b"");
+    assert_eq!(store.consumer_position(&restored, p(0)).unwrap(), position(None, &[]));
+    assert_eq!(store.consumer_details(&restored, p(0)).unwrap(), b"");
 }

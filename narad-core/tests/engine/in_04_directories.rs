@@ -168,8 +168,10 @@ fn a_directory_that_came_from_elsewhere_is_adopted_with_its_records() {
     bench.disk.rename(format!("{TOPICS}/{STALE}").as_ref(), format!("{TOPICS}/copied").as_ref()).unwrap();
     let copied = store.directories().unwrap().remove(0);
     assert_eq!((copied.incarnation, copied.partitions), (Some(Incarnation::new(1)), 1));
+    let mut outdated = copied.clone();
+    outdated.incarnation = Some(Incarnation::new(9));
     assert!(
-        matches!(store.adopt(&copied, Incarnation::new(9)), Err(Error::Unusable { .. })),
+        matches!(store.adopt(&outdated, Incarnation::new(9)), Err(Error::Unusable { .. })),
         "it is another's"
     );
     store.adopt(&copied, Incarnation::new(1)).unwrap();
@@ -218,6 +220,34 @@ fn in_04_an_adoption_that_fails_gives_the_records_to_no_other_topic() {
         let log = store.log(&topic("orders", 3), p(0)).unwrap();
         assert_eq!(log.next_offset(), at(0), "{kind:?}");
         assert_eq!(quarantined(&store), [stale], "{kind:?}: and the records are still there");
+    }
+}
+
+#[test]
+fn in_05_a_directory_that_gets_a_new_incarnation_keeps_an_owner_and_its_origin_whatever_fails() {
+    let origin = Incarnation::new(1);
+    for call in 1.. {
+        let bench = Bench::new(seed());
+        let store = replaced(&bench);
+        let stale = quarantined(&store).remove(0);
+        store.delete_topic("orders", Incarnation::new(2)).unwrap();
+        let cut = bench.disk.inject(Fault::fail_all(Failure::Io).at(call).onwards());
+
+        _ = store.adopt(&stale, Incarnation::new(3));
+
+        let is_whole = bench.disk.fired(cut) == 0;
+        bench.disk.clear_faults();
+        bench.disk.power_loss();
+        let store = bench.open();
+        let found = store.directories().unwrap().remove(0);
+        assert!(found.incarnation.is_some(), "call {call}");
+        store.adopt(&found, Incarnation::new(4)).unwrap();
+        let dir = format!("{TOPICS}/orders");
+        assert_eq!(narad_core::internal::origin_of(&bench.disk, dir.as_ref()).unwrap(), Some(origin));
+        assert_eq!(first(&store, &topic("orders", 4)), b"first", "call {call}");
+        if is_whole {
+            break;
+        }
     }
 }
 

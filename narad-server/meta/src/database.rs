@@ -138,6 +138,15 @@ impl RedbMetaStore {
         if must_rewrite { self.0.rewrite_file() } else { Ok(()) }
     }
 
+    /// Like [`MetaStore::is_deleted`](crate::MetaStore::is_deleted), but blocks.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn is_deleted_blocking(&self, id: narad_core::identity::Incarnation) -> Result<bool, MetaError> {
+        let is_deleted = |transaction: &ReadTransaction| crate::deleted::is_deleted(transaction, id);
+        self.0.run(|_, database| read(database, is_deleted).map_err(Failure::of_read))
+    }
+
     /// Replaces the file by one that has only the current records. All other calls wait meanwhile.
     pub(super) async fn rewrite_file(&self) -> Result<(), MetaError> {
         let inner = Arc::clone(&self.0);

@@ -13,7 +13,9 @@ use crate::{MetaError, Topic, failure::Failure, reads, retention};
 /// The newest layout that this program reads. Earlier layouts only lack fields. Raise it with a
 /// field that an earlier release must not overlook. Topics also travel between nodes, so raise the
 /// cluster's `PROTOCOL` too.
-const LAYOUT: u32 = 8;
+const LAYOUT: u32 = 9;
+/// The layout of a topic in its first life. A program that knows no later one would drop the origin.
+const WITHOUT_ORIGIN: u32 = 8;
 /// The layout of a topic that has had no transaction. A program that knows no later one would deliver aborted records.
 const WITHOUT_TRANSACTIONS: u32 = 7;
 
@@ -51,7 +53,11 @@ pub(super) fn write(record: impl Serialize, layout: u32) -> Result<Vec<u8>, Stri
 
 /// Encodes `topic`. Its name is the key and is not included.
 pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
-    let layout = if topic.transactions_since_ms().is_some() { LAYOUT } else { WITHOUT_TRANSACTIONS };
+    let layout = match (topic.origin, topic.transactions_since_ms()) {
+        (Some(_), _) => LAYOUT,
+        (None, Some(_)) => WITHOUT_ORIGIN,
+        (None, None) => WITHOUT_TRANSACTIONS,
+    };
     write(Topic { name: Arc::default(), ..topic.clone() }, layout)
         .map_err(|reason| unreadable(&topic.name, reason))
 }
@@ -222,7 +228,7 @@ mod tests {
         let spread = Topic { places: [2, 0].into(), has_default_group: true, ..topic };
         let stored = encode(&spread).unwrap();
         assert_eq!(decode("t", &stored).unwrap(), spread);
-        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":7", "\"layout\":9");
+        let later = String::from_utf8(bytes).unwrap().replace("\"layout\":7", "\"layout\":10");
         assert!(matches!(decode("t", later.as_bytes()), Err(MetaError::Unreadable { .. })));
     }
 

@@ -26,9 +26,12 @@ pub struct Topic {
     /// Its name.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub name: Arc<str>,
-    /// Distinguishes this topic from earlier and later ones with the same name.
+    /// Identifies this life of the topic. A restore gives a new one, so no state of a deleted topic reaches another.
     #[serde(with = "record::hex")]
     pub id: Incarnation,
+    /// The id of its first life, if that is not this one. Its encrypted messages are bound to that id.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub origin: Option<Incarnation>,
     /// Its settings.
     #[serde(flatten)]
     pub settings: TopicSettings,
@@ -47,8 +50,8 @@ pub struct Topic {
     pub record_version: u32,
     /// The creation time in Unix milliseconds.
     pub created_at_ms: i64,
-    /// A random number if the topic was adopted from a directory, otherwise 0. A restored topic has the id that it had
-    /// before, but not all of the messages. This number tells its lives apart.
+    /// A random number if the topic was adopted from a directory, otherwise 0. It names the restore that has made the
+    /// topic. Releases up to 0.5.0 told the lives of one id apart by it, so stored keys still contain it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub adoption: u32,
     /// The user that created the topic and may change, delete and link it. `None` if security was off or the user was
@@ -100,6 +103,7 @@ impl Topic {
         Self {
             name: name.0,
             id,
+            origin: None,
             settings,
             is_retention_default: Some(false),
             former_codecs: Vec::new(),
@@ -121,6 +125,11 @@ impl Topic {
             table: Table::default(),
             version: 0,
         }
+    }
+
+    /// Returns the id that all lives of the topic share: that of the first one.
+    pub fn first_id(&self) -> Incarnation {
+        self.origin.unwrap_or(self.id)
     }
 
     /// Returns the shard that keeps a partition. The list of places repeats, so a partition that is added later has its

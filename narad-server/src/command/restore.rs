@@ -24,8 +24,7 @@ use narad_broker::{
 use narad_cli::{CliError, Outcome, Output, block_on, human_bytes};
 use narad_core::{
     disk::{Disk, OsDisk},
-    identity::Incarnation,
-    internal::{RESTORING, count::counted, if_there, mark_directory, parent_of},
+    internal::{RESTORING, count::counted, if_there, mark_origin, parent_of},
 };
 use narad_meta::TopicName;
 use serde_json::json;
@@ -43,7 +42,7 @@ const NAME_TAKEN: &str = "the topic exists; restore a copy with --as NEW";
 const START_FIRST: &str =
     "start its broker first. It has a bucket, so its start would remove the restored files";
 const NO_COPY: &str = "the topic is encrypted, wholly or in part, or a plugin or file of it is missing here. A copy could not read encrypted messages, \
-    because they belong to the topic's id. Restore it without --as, or to another broker";
+    because they belong to the original. Restore it without --as, or to another broker";
 
 /// What to restore, and where to.
 #[derive(Debug, clap::Args)]
@@ -69,7 +68,7 @@ pub(super) struct RestoreArgs {
     /// Restore only this topic. Without --data-dir, the running broker or cluster does it
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Restore the topic under another name, as a copy with an id of its own
+    /// Restore the topic under another name, as a copy
     #[arg(long = "as", value_name = "NEW", requires = "topic")]
     new_name: Option<String>,
     /// The broker's configuration file, if the topic needs plugins with settings from there
@@ -223,7 +222,7 @@ struct OneTopic<'a> {
     topic: &'a str,
     /// Its new name.
     name: &'a str,
-    /// True if it gets a new id.
+    /// True if it is a topic of its own, and no later life of the original.
     is_copy: bool,
     data_dir: &'a Path,
 }
@@ -300,8 +299,7 @@ impl OneTopic<'_> {
         }
         block_in_place(|| {
             if self.is_copy {
-                mark_directory(&OsDisk, &found, Incarnation::new(rand::random()))
-                    .map_err(io::Error::other)?;
+                mark_origin(&OsDisk, &found, None).map_err(io::Error::other)?;
             }
             give_to_owner_of(self.data_dir, &found)?;
             // A broker that was killed in a restore of this name would take the directory for its own, and remove it.

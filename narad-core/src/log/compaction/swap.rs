@@ -50,6 +50,7 @@ impl Pass<'_> {
         let mut file = log.with_paths(|| NewFile::create(&**log.runtime.disk(), unfinished.clone()))?;
         let (damaged, index) = self.rewrite(&group, judge, (&mut file, &path))?;
         let (written_bytes, damaged_segments) = (file.len, damaged.len() as u64);
+        let removed_records: u64 = group.members.iter().map(|member| member.removed).sum();
         log.with_paths(|| {
             self.check_goes_on()?;
             // The caller of `set_codec` may have forgotten a codec that no named segment has.
@@ -57,10 +58,13 @@ impl Pass<'_> {
                 return Err(Halt::Overtaken);
             }
             damaged.into_iter().try_for_each(|member| self.keep_damaged(member))?;
+            if removed_records > 0 {
+                log.note_removal(offsets.end);
+            }
             self.swap(&group, file, &path, &index)
         })?;
         std::mem::forget(cleanup);
-        done.removed_records += group.members.iter().map(|member| member.removed).sum::<u64>();
+        done.removed_records += removed_records;
         done.replaced_bytes += group.members.iter().map(|member| member.segment.len()).sum::<u64>();
         done.written_bytes += written_bytes;
         done.damaged_segments += damaged_segments;

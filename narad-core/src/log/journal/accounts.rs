@@ -31,6 +31,8 @@ struct Account {
     since: Offset,
     /// The entries that no open has taken yet, by their first offset.
     found: Vec<Entry>,
+    /// The log's records below this offset are void: see `floor.rs`.
+    floor: Offset,
     /// The tail of the last open.
     tail: Option<Arc<Tail>>,
     /// Set once that open has succeeded. A log whose handles were dropped stays until it is flushed.
@@ -90,6 +92,7 @@ impl Accounts {
             weight += BOOKKEEPING + entry.as_ref().map_or(0, |entry| entry.stored.len() as u64);
             let account = accounts.0.entry(log).or_default();
             match entry {
+                Some(entry) if entry.count == 0 => account.floor = account.floor.max(entry.first),
                 Some(entry) => account.found.push(entry.detached()),
                 None => *account = Account { since: position, ..Account::default() },
             }
@@ -105,7 +108,20 @@ impl Accounts {
     /// Returns true if the entry at `position` has records that the segments of its log may lack.
     pub(super) fn needs(&self, log: &LogIdentity, position: Offset, entry: &Entry) -> bool {
         let account = self.0.get(log).filter(|account| account.since <= position);
-        account.and_then(Account::start).is_some_and(|start| start < entry.end())
+        account.is_some_and(|account| match entry.count {
+            0 => !account.found.is_empty(),
+            _ => account.start().is_some_and(|start| start.max(account.floor) < entry.end()),
+        })
+    }
+
+    pub(super) fn floor(&self, log: &LogIdentity) -> Offset {
+        self.0.get(log).map_or(Offset::ZERO, |account| account.floor)
+    }
+
+    pub(super) fn note_floor(&mut self, log: &LogIdentity, floor: Offset) {
+        if let Some(account) = self.0.get_mut(log) {
+            account.floor = account.floor.max(floor);
+        }
     }
 
     /// Returns the bytes of the logs that need entries below `end`; `None` if none does. Forgets the logs that are closed
@@ -122,6 +138,7 @@ impl Accounts {
     pub(super) fn note_reset(&mut self, log: &LogIdentity, position: Offset) {
         if let Some(account) = self.0.get_mut(log) {
             account.since = position;
+            account.floor = Offset::ZERO;
             account.found = Vec::new();
         }
     }

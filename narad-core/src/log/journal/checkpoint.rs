@@ -168,7 +168,7 @@ impl Shared {
             // A checkpoint that has failed can leave an entry twice.
             if let Some(entry) = entry
                 && self.accounts.lock().needs(&log, position, &entry)
-                && seen.insert((log.clone(), entry.first))
+                && seen.insert((log.clone(), entry.first, entry.count == 0))
             {
                 size += entry.stored.len();
                 apart += entry.stored.len() as u64 + BOOKKEEPING;

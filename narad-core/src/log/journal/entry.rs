@@ -20,7 +20,7 @@ pub(super) const OVERHEAD: usize = 1 + 2 + 1 + 8 + 4 + 8 + 4 + 8 + 4;
 pub struct Entry<B = Bytes> {
     /// The offset of the first.
     pub first: Offset,
-    /// How many there are.
+    /// How many there are. An entry without any is a floor: the log has removed records below `first`.
     pub count: u32,
     /// Encrypted records get this time when they are decoded. The others have their own.
     pub(super) committed_at_ms: i64,

@@ -11,6 +11,7 @@
 //! | `plan.rs` | says when a checkpoint is due, and tries again what has failed |
 //! | `checkpoint.rs` | flushes the tails, and deletes the journal's older segments |
 //! | `accounts.rs` | knows which entries each log still needs |
+//! | `floor.rs` | voids the entries of records that a log has removed |
 //! | `replay.rs` | gives a log that opens its entries |
 //!
 //! No segment gets a frame that is not synced at once. So the files of a log are an ordinary log that is a little behind.
@@ -21,6 +22,7 @@ mod accounts;
 mod checkpoint;
 mod cycle;
 mod entry;
+mod floor;
 mod flush;
 mod handle;
 mod plan;

@@ -21,9 +21,14 @@ impl Inner {
         let Some(member) = &self.member else { return Ok(()) };
         member.tail.newest_ms.store(self.writer.lock().newest_ms, Ordering::Relaxed);
         let found = member.journal.found(&self.options.identity);
+        let floor = member.journal.accounts.lock().floor(&self.options.identity);
         if found.first().is_some_and(|first| first.first < self.options.begins_at) {
-            self.commit_anew(member, &found)?;
+            self.commit_anew(member, &found, floor)?;
         } else {
+            // The files are older than a removal.
+            if !found.is_empty() && floor > self.high_watermark() {
+                self.skip_lost(floor)?;
+            }
             found.iter().try_for_each(|entry| self.take(member, entry))?;
         }
         self.rest_files(&mut self.writer.lock());
@@ -69,7 +74,8 @@ impl Inner {
         let mut records = Batch::new();
         if entry.is_encrypted {
             let codecs = self.codecs();
-            let frame = decode_detached(&codecs.readable, &self.options.identity, entry.count, &entry.stored);
+            let frame =
+                decode_detached(&codecs.readable, self.options.for_codecs(), entry.count, &entry.stored);
             records.extend_stored(entry.count, frame.map_err(|why| why.error(entry.first, &self.dir))?.raw());
             records.stamp(entry.committed_at_ms);
         } else {
@@ -105,12 +111,13 @@ impl Inner {
     }
 
     /// Stores entries from before an accepted loss with new offsets, as one frame, and then voids them. If the log has
-    /// records, an earlier open has stored them and died before the reset.
-    fn commit_anew(&self, member: &Member, found: &[Entry]) -> Result<()> {
-        if self.high_watermark() == self.options.begins_at {
+    /// records, an earlier open has stored them and died before the reset. Leaves out the records below `floor`.
+    fn commit_anew(&self, member: &Member, found: &[Entry], floor: Offset) -> Result<()> {
+        let is_kept = |entry: &&Entry| entry.end() > floor;
+        if self.high_watermark() == self.options.begins_at && found.iter().any(|entry| is_kept(&entry)) {
             let mut batch = Batch::new();
-            let mut end = Offset::ZERO;
-            for entry in found {
+            let mut end = floor;
+            for entry in found.iter().filter(is_kept) {
                 let known = end.since(entry.first).min(entry.count.into()) as u32;
                 batch.extend_stored(
                     entry.count - known,

@@ -142,7 +142,7 @@ impl Shared {
                 return Err(other_journal(log));
             }
             if let Some(codecs) = log.codecs_if_encrypting().filter(|_| !part.batch.is_empty()) {
-                let encrypted = encode_detached(&*codecs.writing, &log.options.identity, &part.batch)?;
+                let encrypted = encode_detached(&*codecs.writing, log.options.for_codecs(), &part.batch)?;
                 part.encrypted = Some(encrypted.into());
                 part.codec = Some(Arc::clone(&codecs.writing));
             }

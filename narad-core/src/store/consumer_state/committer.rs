@@ -133,9 +133,9 @@ impl Committer {
     }
 
     /// Gives the files what only the journal has. A failure does not prevent a start.
-    pub(in crate::store) fn replay(&self, store: &Inner) {
+    pub(in crate::store) fn replay(&self, store: &Inner, is_deleted: &dyn Fn(Incarnation) -> bool) {
         let mut journaled = self.journaled.lock();
-        if let Err(error) = journaled.replay(store) {
+        if let Err(error) = journaled.replay(store, is_deleted) {
             journaled.is_unapplied = true;
             store.count_error("consumer_state");
             tracing::warn!(%error, "could not read or clear the positions in the journal; acked messages may come again");

@@ -61,8 +61,8 @@ impl Journaled {
         Ok(self.log.insert(Log::open(&store.runtime, &store.layout.positions(), options)?).clone())
     }
 
-    /// Gives the last record to the files. Nothing else may use them yet.
-    pub(super) fn replay(&mut self, store: &Inner) -> Result<()> {
+    /// Gives the last record to the files, except those of deleted incarnations. Nothing else may use them yet.
+    pub(super) fn replay(&mut self, store: &Inner, is_deleted: &dyn Fn(Incarnation) -> bool) -> Result<()> {
         let Some(journal) = store.journals.first() else { return Ok(()) };
         let has_dir = files::kind(&**store.runtime.disk(), &store.layout.positions())?.is_some();
         if !has_dir && !journal.has_entries(&LogIdentity::named(NAME)) {
@@ -74,7 +74,9 @@ impl Journaled {
         };
         let record = log.read(last)?;
         let mut rest = record.payload.strip_prefix(&[VERSION]).unwrap_or_default();
-        let entries: Vec<_> = std::iter::from_fn(|| Entry::take(&mut rest)).collect();
+        let mut entries: Vec<_> = std::iter::from_fn(|| Entry::take(&mut rest)).collect();
+        let has_entries = !entries.is_empty();
+        entries.retain(|entry| !is_deleted(entry.id));
         side_by_side(&**store.runtime.clock(), &entries, 1..=MOST_SYNCING, |entry| {
             if let Err(error) = entry.apply(store) {
                 store.count_error("consumer_state");
@@ -82,7 +84,7 @@ impl Journaled {
                     "could not restore the newest acks; their messages come again");
             }
         });
-        self.is_unapplied = !entries.is_empty();
+        self.is_unapplied = has_entries;
         self.write(store, &[])
     }
 

@@ -278,8 +278,7 @@ impl TrackedPosition {
         };
         let Some(mut guarded) = guarded else { return Ok(None) };
         let paths = guarded.prepare(store, self.incarnation)?;
-        // The topic may have been deleted just before the claim, and restored with the same incarnation.
-        if is_retired() { Ok(None) } else { open(&paths).map(Some) }
+        open(&paths).map(Some)
     }
 
     /// Returns how many files are open.

@@ -4,6 +4,7 @@ mod commits;
 mod histories;
 mod positions;
 mod recovery;
+mod removals;
 mod rig;
 mod store;
 mod tails;

@@ -76,6 +76,12 @@ impl Summary {
         self.names.get(&id).cloned()
     }
 
+    /// Returns the names of the topics with this [first id](Topic::first_id). It looks at each topic.
+    pub(crate) fn lives_of(&self, first_id: Incarnation) -> Vec<Arc<str>> {
+        let found = self.topics.values().filter(|topic| topic.first_id() == first_id);
+        found.map(|topic| Arc::clone(&topic.name)).collect()
+    }
+
     /// Returns the names of the topics whose dead-letter topic is `target`, in order.
     pub(crate) fn dead_letter_senders(&self, target: &str) -> impl Iterator<Item = Arc<str>> {
         self.senders.get(target).into_iter().flatten().cloned()
@@ -137,10 +143,7 @@ impl Summary {
     fn remove(&mut self, name: &str) {
         let Some(topic) = self.topics.remove(&name.to_ascii_lowercase()) else { return };
         self.count(&topic, -1);
-        // An adopted directory can have taken the id to another name.
-        if self.names.get(&topic.id) == Some(&topic.name) {
-            self.names.remove(&topic.id);
-        }
+        self.names.remove(&topic.id);
         if let Some(target) = &topic.settings.dead_letter
             && let Some(senders) = self.senders.get_mut(target)
             && senders.remove(&topic.name)

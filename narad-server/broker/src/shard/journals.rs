@@ -133,15 +133,6 @@ impl Shard {
             tracing::warn!(%error, "an old produce log did not close cleanly");
         }
     }
-
-    /// Makes sure that no crash brings messages of a topic back. Call it before other files get the topic's id.
-    pub(super) async fn forget_messages(&self, id: Incarnation) -> Result<(), BrokerError> {
-        self.discard_waiting(|log| log.incarnation == Some(id)).await?;
-        // A delete drops its entries only from memory.
-        let journals = self.store.journals().to_vec();
-        let checkpoint = blocking(move || journals.iter().try_for_each(Journal::checkpoint));
-        Ok(within(self.patience(), checkpoint).await???)
-    }
 }
 
 /// Returns the error for messages that a partition has not taken.

@@ -232,7 +232,6 @@ impl Shard {
             copies_stopped: tokio::sync::OnceCell::new(),
             places_corrected: tokio::sync::OnceCell::new(),
             links: tokio::sync::Mutex::default(),
-            tidying: tokio::sync::Mutex::default(),
             startup,
             data_dir: DataDir::new(role.dir(&settings.storage.data_dir)),
             partition_gauges: PartitionGaugeCache::default(),
@@ -370,7 +369,8 @@ fn open_files(
     let last_run = LastRun::read(&**runtime.disk(), dir)?;
     let unreported = Unreported::open(runtime, dir, role)?;
     let was_served = metadata.is_none() && runtime.disk().metadata(&dir.join("journal")).is_ok();
-    let store = Store::open(runtime, dir, with_journal(runtime, common.options.clone(), sync))?;
+    let store =
+        Store::open_without_positions(runtime, dir, with_journal(runtime, common.options.clone(), sync))?;
     let start = || -> Result<Files, BrokerError> {
         if metadata.is_none() {
             refuse_unfinished_restore(&**runtime.disk(), &store)?;
@@ -388,6 +388,10 @@ fn open_files(
                 (Arc::clone(&own) as Arc<dyn MetaStore>, Some(own))
             }
         };
+        // Only the shard with the metastore adopts directories. In doubt, messages come again.
+        store.replay_positions(&|id| {
+            metastore.as_ref().is_some_and(|own| own.is_deleted_blocking(id).unwrap_or(true))
+        });
         Ok(Files { store: store.clone(), metadata, metastore, last_run, unreported, old })
     };
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.

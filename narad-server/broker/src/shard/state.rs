@@ -43,8 +43,6 @@ pub(crate) struct Shard {
     pub(super) places_corrected: tokio::sync::OnceCell<()>,
     /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
     pub(super) links: tokio::sync::Mutex<Links>,
-    /// Held while the directories of deleted topics are removed, and while a restored one waits for its topic.
-    pub(crate) tidying: tokio::sync::Mutex<()>,
     pub(super) startup: Startup,
     pub(super) data_dir: DataDir,
     pub(super) partition_gauges: PartitionGaugeCache,

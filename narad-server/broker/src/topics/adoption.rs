@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use narad_backup::TopicRecord;
-use narad_core::{identity::Incarnation, internal::TopicDirectory};
+use narad_core::internal::TopicDirectory;
 use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettings, UpTo};
 use narad_security::Caller;
 use tokio::sync::oneshot;
@@ -13,7 +13,7 @@ use super::{Planned, Topics};
 use crate::{
     BrokerError,
     routing::{
-        HAND_OVER, Tenure, TopicRef,
+        HAND_OVER, Tenure,
         calls::{
             offset_groups::corrections::restore_offset_groups,
             {self},
@@ -50,7 +50,7 @@ impl Topics {
                 let _route = topics.routes.lock().await;
                 topics.check_is_single()?;
                 let first = topics.shards.first()?;
-                // Its topic may just have been deleted. That delete would then end the adopted one too.
+                // Its topic may just have been deleted. Its directory is then about to go.
                 topics.deletes.ended(&topics.adoptable(&first.shard, name.clone()).await?.topic).await;
                 topics
                     .take_over(&first.shard, &caller, name, settings, rand::random_range(1..=u32::MAX))
@@ -64,7 +64,7 @@ impl Topics {
     /// a topic. With a bucket, the topic is shared.
     ///
     /// # Errors
-    /// As [`create`](Self::create); `Away` if a shard is away that may have files of the deleted topic.
+    /// As [`create`](Self::create).
     pub(crate) async fn add_restored(
         self: &Arc<Self>,
         tenure: &Tenure,
@@ -76,10 +76,6 @@ impl Topics {
         let name = TopicName::new(&source.name).map_err(|_| BrokerError::TopicName(source.name.clone()))?;
         let planned = Topic::new(name, staged.id, TopicSettings::default(), 0);
         self.deletes.ended(&planned.name).await;
-        let meta = self.shards.first()?.shard.metadata().clone();
-        if meta.is_deleted(planned.id).await? {
-            calls::changes::forget_deleted(&self.shards, TopicRef::of(&planned)).await?;
-        }
         calls::changes::check_keys(&self.shards, staged.codec.as_ref(), None).await?;
         let route = self.lock_routes().await?;
         let tenure = tenure.id;
@@ -94,7 +90,6 @@ impl Topics {
                 return Err(BrokerError::ShuttingDown);
             }
             let shard = &first.shard;
-            let _no_tidying = shard.tidying.lock().await;
             let durability = topics.shards.has_bucket().then_some(Durability::Shared);
             let settings = GivenSettings { durability, ..GivenSettings::default() };
             let added = async {
@@ -140,7 +135,7 @@ impl Topics {
         let topics = self.meta.all_topics().await?;
         if let Some(original) = topics.iter().find(|topic| Some(topic.id) == directory.incarnation) {
             let reason = format!(
-                "a copy of topic {}, with the same id. `narad restore --topic {0} --as NAME` makes a copy with an id of its own",
+                "a copy of topic {}, with the same id. `narad restore --topic {0} --as NAME` makes a copy",
                 original.name
             );
             return Err(BrokerError::invalid("directory", reason));
@@ -194,8 +189,9 @@ impl Topics {
             &Planned::default(),
         )
         .await?;
-        let id = directory.incarnation.unwrap_or_else(|| Incarnation::new(rand::random()));
+        let (id, origin) = shard.life_of(&directory).await?;
         let mut topic = self.new_topic(caller, id, &directory.topic, settings).await?;
+        topic.origin = origin;
         // Which partitions have messages is found out once they are open.
         (topic.history, topic.is_adopted, topic.adoption) = (None, true, adoption);
         self.check_encrypted_links(caller, &topic, None, &Planned::default()).await?;
@@ -220,12 +216,6 @@ impl Topics {
         // Only this shard's own metastore is sure to be stored after the files.
         let topic = shard.metadata().create_topic_with(topic, schema, groups).await?;
         self.shards.reach(topic.version, HAND_OVER).await?;
-        // Until now the topic may have counted as deleted, and a coordinator may have dropped its offsets.
-        if let Some(record) = &record
-            && let Err(error) = restore_offset_groups(&self.shards, &topic, record).await
-        {
-            tracing::warn!(topic = %topic.name, %error, "the offset groups of a restored topic could not be checked");
-        }
         let entry = self.same(&topic).await?;
         calls::changes::catch_up(&self.shards, &entry.hosted).await?;
         if let Some(hosted) = shard.topic(&topic.name).await? {

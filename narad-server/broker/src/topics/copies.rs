@@ -16,7 +16,7 @@ use narad_meta::{TableChange, Topic};
 use super::{TopicEntry, Topics};
 use crate::BrokerError;
 
-/// The key of such a topic in the table is this and its id.
+/// The key of such a topic in the table is this and its first id. So a restored topic, which has the copies again, counts too.
 const COPIED: &str = "narad.copied.";
 
 /// Returns the names of the children and the dead-letter topic.
@@ -50,17 +50,17 @@ impl Topics {
     }
 
     async fn targets(&self, topic: &Topic) -> Result<Vec<Arc<str>>, BrokerError> {
-        let noted = self.noted(topic).await?.into_iter().filter_map(|(_, name)| name);
+        let noted = self.noted(topic).await?.into_iter().flat_map(|(_, names)| names);
         Ok(linked(topic).into_iter().chain(noted).collect())
     }
 
-    /// Returns the keys of the noted topics, each with the name unless that topic is deleted.
-    async fn noted(&self, topic: &Topic) -> Result<Vec<(String, Option<Arc<str>>)>, BrokerError> {
+    /// Returns the keys of the noted topics, each with their names. A deleted topic has none.
+    async fn noted(&self, topic: &Topic) -> Result<Vec<(String, Vec<Arc<str>>)>, BrokerError> {
         let id_in = |key: &str| key.strip_prefix(COPIED)?.parse::<Incarnation>().ok();
         let ids: Vec<_> = topic.table.keys().filter_map(|key| Some((key.clone(), id_in(key)?))).collect();
         Ok(self
             .shards
-            .summary(|all| ids.into_iter().map(|(key, id)| (key, all.name_of(id))).collect())
+            .summary(|all| ids.into_iter().map(|(key, id)| (key, all.lives_of(id))).collect())
             .await?)
     }
 
@@ -72,12 +72,12 @@ impl Topics {
         table: &mut TableChange,
     ) -> Result<(), BrokerError> {
         let key = match self.get(target).await {
-            Ok(target) => format!("{COPIED}{}", target.topic.id),
+            Ok(target) => format!("{COPIED}{}", target.topic.first_id()),
             Err(BrokerError::NoTopic(_)) => return Ok(()),
             Err(error) => return Err(error),
         };
         if !topic.table.contains_key(&key) {
-            for (deleted, _) in self.noted(topic).await?.into_iter().filter(|(_, name)| name.is_none()) {
+            for (deleted, _) in self.noted(topic).await?.into_iter().filter(|(_, names)| names.is_empty()) {
                 table.set(deleted, None);
             }
             table.set(key, Some(String::new()));
@@ -109,7 +109,7 @@ impl Topics {
         if targets.is_empty() {
             return Ok(());
         }
-        let key = format!("{COPIED}{}", topic.id);
+        let key = format!("{COPIED}{}", topic.first_id());
         let mut sources = self.shards.summary(|all| all.with_table_key(&key)).await?;
         sources.extend(self.dead_letter_senders(&topic.name).await?.iter().cloned());
         sources.extend(topic.parent.as_ref().map(|link| Arc::clone(&link.name)));

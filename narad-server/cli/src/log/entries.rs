@@ -27,6 +27,9 @@ enum Content<'a> {
     Reset {
         reset: bool,
     },
+    Floor {
+        floor: u64,
+    },
     Records {
         first: u64,
         count: u32,
@@ -41,6 +44,7 @@ impl<'a> Entry<'a> {
     pub(super) fn new(commit: u64, (log, entry): &'a JournalEntry, with_payloads: bool) -> Option<Self> {
         let content = match entry {
             None => Content::Reset { reset: true },
+            Some(entry) if entry.count == 0 => Content::Floor { floor: entry.first.get() },
             Some(entry) => {
                 let first = entry.first.get();
                 let mut messages = Vec::new();

@@ -42,14 +42,17 @@ impl PluginPlace for Kept {
     }
 }
 
-/// Identifies the log at `dir`: a partition according to its topic's marker, or else a standalone log. Frames may be
+/// Identifies the log at `dir`: a partition according to its topic's origin or marker, or else a standalone log. Frames may be
 /// bound to this identity.
 fn identity_of(disk: &dyn Disk, dir: &Path) -> LogIdentity {
     let partition = || {
         let number = dir.file_name()?.to_str()?.strip_prefix('p')?.parse().ok()?;
         let topic = dir.parent()?;
-        let marker = disk.read_small(&topic.join("incarnation"), 64).ok()?;
-        let incarnation = str::from_utf8(&marker).ok()?.trim_end().parse().ok()?;
+        let id_in = |name| {
+            let bytes = disk.read_small(&topic.join(name), 64).ok()?;
+            str::from_utf8(&bytes).ok()?.trim_end().parse().ok()
+        };
+        let incarnation = id_in("origin").or_else(|| id_in("incarnation"))?;
         Some(LogIdentity::partition(topic.file_name()?.to_str()?, incarnation, PartitionId(number)))
     };
     partition().unwrap_or_else(|| LogIdentity::named(dir.display().to_string()))

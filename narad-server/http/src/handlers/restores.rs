@@ -25,7 +25,7 @@ pub(crate) struct NewRestore {
     from: String,
     /// The topic's name in the backup.
     topic: String,
-    /// Restores a copy under this name, with an id of its own.
+    /// Restores a copy under this name.
     #[serde(rename = "as")]
     new_name: Option<String>,
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak, atomic::Ordering},
+    sync::{Arc, Weak},
 };
 
 use narad_core::{
@@ -193,7 +193,6 @@ impl Shared {
         if let Some(known) = self.known_details(topic, partition) {
             return Ok(known);
         }
-        let restores = self.restores.load(Ordering::SeqCst);
         let bytes = self.store.consumer_details(spec, partition)?;
         let saved = decode(&bytes).unwrap_or_else(|error| {
             tracing::error!(
@@ -211,13 +210,8 @@ impl Shared {
             behind: Mutex::default(),
             facts: Arc::default(),
         };
-        let mut known = self.details.lock();
-        if self.restores.load(Ordering::SeqCst) != restores {
-            drop(known);
-            return self.details(spec, partition);
-        }
         // Another call may have read them meanwhile.
-        Ok(Arc::clone(known.entry(key).or_insert_with(|| Arc::new(read))))
+        Ok(Arc::clone(self.details.lock().entry(key).or_insert_with(|| Arc::new(read))))
     }
 
     /// Returns the stored state of a partition, if it was read.

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, OnceLock},
 };
 
 use narad_core::{
@@ -82,7 +82,6 @@ impl Queues {
             hands_over: false.into(),
             moves_stopped: watch::Sender::new(false),
             details: Mutex::new(HashMap::new()),
-            restores: 0.into(),
             searched: Mutex::default(),
             expiries: Mutex::default(),
             dead_letters: OnceLock::new(),
@@ -219,14 +218,6 @@ impl Queues {
         self.shared.details.lock().retain(|(topic, _), _| *topic != id);
         self.shared.searched.lock().retain(|(topic, _), _| *topic != id);
         self.shared.expiries.lock().retain(|(topic, _), _| *topic != id);
-    }
-
-    /// Serves a deleted topic again. Call it when the topic was restored with its id, and its files are in place.
-    pub fn restore(&self, id: Incarnation) {
-        // The metrics, a sweep or an open may have read the old files again during the delete.
-        self.shared.restores.fetch_add(1, Ordering::SeqCst);
-        self.forget(id);
-        self.shared.topics.write().forgotten.retain(|gone| gone.topic != id);
     }
 
     /// Forgets a deleted group of a topic, as [`forget`](Self::forget) does with a topic.

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -42,8 +42,6 @@ pub(super) struct Shared {
     pub(super) hands_over: AtomicBool,
     /// The stored queue state of the partitions that were opened.
     pub(super) details: Mutex<HashMap<(Incarnation, PartitionId), Arc<PartitionDetails>>>,
-    /// How many topics were restored. State that was read before a restore may be that of the deleted topic.
-    pub(super) restores: AtomicU64,
     /// How far retention has searched each partition for messages that are not due.
     pub(super) searched: Mutex<HashMap<(Incarnation, PartitionId), Searched>>,
     pub(super) expiries: Mutex<HashMap<(Incarnation, PartitionId), Expiries>>,

@@ -14,7 +14,6 @@ mod inactive;
 mod newest_segment;
 mod race_leases;
 mod race_order;
-mod restores;
 mod settings;
 mod stop;
 mod support;

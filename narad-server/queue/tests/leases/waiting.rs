@@ -36,7 +36,7 @@ async fn those_who_wait_are_served_in_the_order_in_which_they_came() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_wakes_a_consumer_after_another_group_was_deleted_and_after_a_restore() {
+async fn a_commit_wakes_a_consumer_after_another_group_was_deleted() {
     let bed = Bed::open(&SimDisk::new(seed()));
     let waiting = bed.park(wait(BOUND)).await;
     bed.queues.forget_group(&QueueTopic { group: Group { id: 1, ..Group::default() }, ..bed.topic.clone() });
@@ -44,12 +44,6 @@ async fn a_commit_wakes_a_consumer_after_another_group_was_deleted_and_after_a_r
     tokio::time::sleep(Duration::from_millis(50)).await;
     bed.put(1, &["a"]);
     bed.ack(waiting.await.unwrap().unwrap().first().expect("a wake")).await;
-
-    bed.queues.forget(ID);
-    bed.queues.restore(ID);
-    let waiting = bed.park(wait(BOUND)).await;
-    bed.put(1, &["b"]);
-    assert_eq!(texts(&waiting.await.unwrap().unwrap()), ["b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,6 +31,7 @@ mod journal;
 mod journal_bucket;
 #[cfg(feature = "codec-aead")]
 mod keys;
+mod lives;
 mod lone_producer;
 mod lost_messages;
 mod many_waiting;

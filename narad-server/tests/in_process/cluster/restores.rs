@@ -260,11 +260,14 @@ fn the_next_leader_knows_that_a_restore_has_finished() {
 }
 
 #[test]
-fn a_shard_that_has_missed_the_delete_drops_its_files_before_the_restore() {
+fn in_05_a_shard_that_has_missed_the_delete_gives_the_restored_topic_none_of_its_files() {
     simulate(async {
         let cluster = start(calm()).await;
         let (session, topic) = (cluster.session("a"), fill(&cluster, json!({})).await);
         back_up(&cluster).await;
+        for partition in 0..3 {
+            produce(&session, "deleted", Some(PartitionId(partition))).await.unwrap();
+        }
         let lost = cluster.snares.break_under("remove_files");
         session.delete_topic(&topic).await.unwrap();
         let shard = shard_at(&cluster, &lost.await.unwrap().0);
@@ -272,9 +275,10 @@ fn a_shard_that_has_missed_the_delete_drops_its_files_before_the_restore() {
 
         restore(&cluster, None).await.unwrap();
 
-        until_topics_are(&cluster, shard, &[]).await;
-        session.move_partition("t", PartitionId(1), shard).await.unwrap();
-        until_moved(&cluster, "t", PartitionId(1), shard).await;
+        for partition in (0..3).map(PartitionId) {
+            session.move_partition("t", partition, shard).await.unwrap();
+            until_moved(&cluster, "t", partition, shard).await;
+        }
         assert_is_filled(&session, "t").await;
     });
 }

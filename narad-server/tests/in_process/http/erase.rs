@@ -141,3 +141,24 @@ async fn cp_49_an_erase_of_a_restored_topic_finds_the_copies_of_its_former_links
     assert!(!has(&narad, "dead", ADDRESS).await);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_05_an_erase_finds_the_copies_in_a_topic_that_was_restored() {
+    let backup = tempfile::tempdir().unwrap();
+    let narad = Narad::start().await;
+    narad.create_single("unused", json!({})).await;
+    narad.create_single("dead", json!({"compaction": "tombstones"})).await;
+    narad.create_single("orders", json!({"compaction": "tombstones", "dead_letter": "dead"})).await;
+    produce(&narad, "orders", ADDRESS).await;
+    narad.reject_next("orders", "").await;
+    narad.edit("orders", json!({"dead_letter": "unused"})).await.is(200);
+    run(&narad, "/v1/backups", json!({"to": backup.path()})).await;
+    narad.send(Method::DELETE, "/v1/topics/dead", "").await.is(204);
+    run(&narad, "/v1/restores", json!({"from": backup.path(), "topic": "dead"})).await;
+    assert!(has(&narad, "dead", ADDRESS).await);
+
+    erase(&narad, "orders").await.is(200);
+
+    assert!(!has(&narad, "dead", ADDRESS).await);
+    narad.stop().await;
+}

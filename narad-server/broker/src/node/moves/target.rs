@@ -170,7 +170,9 @@ impl Job<'_> {
 
     /// Copies the partition while it is served, until little is left. Returns how far its keys are copied.
     async fn catch_up(&self, copy: &mut Copy) -> Result<Bookmark, BrokerError> {
-        let shards = &self.target.shards;
+        let Target { shards, number, tenure, .. } = self.target;
+        let shard = Arc::clone(&served_in(shards, *number, tenure)?.shard);
+        Box::pin(async move { shard.remove_earlier_life(self.topic).await }).await?;
         // A partition that was given up arrives empty.
         let passes = if self.topic.is_forgotten(self.from) { 0 } else { PASSES };
         for _ in 0..passes {

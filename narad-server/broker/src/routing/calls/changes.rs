@@ -96,11 +96,6 @@ pub(crate) async fn remove_files(shards: &Arc<Shards>, topic: &Topic) -> Result<
     )
 }
 
-/// See [`crate::shard::Shard::forget_deleted`]. Each shard must answer.
-pub(crate) async fn forget_deleted(shards: &Arc<Shards>, topic: TopicRef) -> Result<(), BrokerError> {
-    shards.call_each(&shards.numbers(), ForgetDeleted { topic }, TAKEOVER).await.into_iter().collect()
-}
-
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct CatchUp {
     topic: TopicRef,
@@ -198,20 +193,6 @@ impl TopicCall for AcceptLoss {
     }
 }
 
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct ForgetDeleted {
-    topic: TopicRef,
-}
-
-impl Call for ForgetDeleted {
-    const NAME: &'static str = "forget_deleted";
-    type Answer = ();
-
-    async fn run(self, at: &At) -> Result<(), BrokerError> {
-        at.shard().forget_deleted(self.topic.name, self.topic.id).await
-    }
-}
-
 /// The caller has seen the leader delete the topic.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct RemoveFiles {
@@ -234,6 +215,5 @@ answered!(
     ForTopic<CheckTopicKeys>,
     Prepare,
     ForTopic<AcceptLoss>,
-    ForgetDeleted,
     RemoveFiles
 );

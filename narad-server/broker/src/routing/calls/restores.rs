@@ -17,7 +17,7 @@ pub struct NewRestore {
     pub from: String,
     /// The topic's name in the backup.
     pub topic: String,
-    /// The name of a copy, which gets an id of its own.
+    /// The name of a copy.
     pub new_name: Option<String>,
 }
 

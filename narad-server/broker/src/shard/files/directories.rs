@@ -10,7 +10,12 @@ use std::{
 };
 
 use narad_backup::TopicRecord;
-use narad_core::{Error, format::Offset, identity::Incarnation, internal::TopicDirectory};
+use narad_core::{
+    Error,
+    format::Offset,
+    identity::Incarnation,
+    internal::{TopicDirectory, origin_of},
+};
 use narad_meta::{Durability, Topic};
 use tokio::time::timeout;
 
@@ -85,22 +90,31 @@ impl Shard {
         Ok(read.map_err(|error| Error::io("read", dir, error))?)
     }
 
+    /// Returns the id and the origin for the topic of a directory that no topic has.
+    ///
+    /// A deleted id is never used again. Any other goes on, with the entries that the journal has for it: the metadata
+    /// were lost, or the directory comes from elsewhere.
+    pub(crate) async fn life_of(
+        &self,
+        directory: &TopicDirectory,
+    ) -> Result<(Incarnation, Option<Incarnation>), BrokerError> {
+        let disk = Arc::clone(self.runtime.disk());
+        let dir = self.store.topic_dir(&directory.entry);
+        let origin = blocking(move || origin_of(&*disk, &dir)).await??;
+        Ok(match directory.incarnation {
+            Some(id) if !self.meta.is_deleted(id).await? => (id, origin),
+            former => (Incarnation::new(rand::random()), origin.or(former)),
+        })
+    }
+
     /// Makes `directory` the directory of `topic`. Call it before the metastore gets the topic.
     pub(crate) async fn adopt(&self, directory: &TopicDirectory, topic: &Topic) -> Result<(), BrokerError> {
-        // The topic may have been deleted here. The catalog must have seen that, or it would end the new leases later.
-        self.catalog.read(&topic.name).await?;
-        // The journal's entries continue the files that were served here, and no others.
-        if self.restored_record(directory).await?.is_some() || is_deleted(self, topic.id).await? {
-            self.forget_messages(topic.id).await?;
-        }
         durability::place(self, &directory.entry, topic.settings.durability).await?;
         let (store, directory, id) = (self.store.clone(), directory.clone(), topic.id);
         blocking(move || store.adopt(&directory, id)).await?.map_err(|error| match error {
             narad_core::Error::Unusable { reason, .. } => BrokerError::invalid("directory", reason),
             error => error.into(),
-        })?;
-        self.queues.restore(id);
-        Ok(())
+        })
     }
 
     /// Ends an adoption, once the metastore has the topic and its groups. `is_restored` is true if there was a record.
@@ -129,6 +143,18 @@ impl Shard {
             find_full_records(shard, hosted).await;
         });
         Ok(())
+    }
+
+    /// Removes the directory of a deleted topic that had the name of `topic`, if this shard has missed that delete.
+    pub(crate) async fn remove_earlier_life(self: &Arc<Self>, topic: &Topic) -> Result<(), BrokerError> {
+        let name = Arc::clone(&topic.name);
+        let owner = self.files().run("move", move |files| files.owner(&files.topic_dir(&name)?)).await?;
+        match owner {
+            Some(id) if id != topic.id && is_deleted(self, id).await? => {
+                delete_files(Arc::clone(self), Arc::clone(&topic.name), id).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Removes the files of a topic that the metastore has deleted. Unlike the rest of a delete, this cannot be undone,
@@ -200,11 +226,7 @@ async fn find_full_records(shard: Weak<Shard>, hosted: Arc<Hosted>) {
     }
 }
 
-pub(super) async fn delete_files(
-    shard: Arc<Shard>,
-    name: Arc<str>,
-    id: Incarnation,
-) -> Result<(), BrokerError> {
+async fn delete_files(shard: Arc<Shard>, name: Arc<str>, id: Incarnation) -> Result<(), BrokerError> {
     let (store, deleted) = (shard.store.clone(), Arc::clone(&name));
     match shard.runtime.run_blocking(&name, move || store.delete_topic(&deleted, id)).await {
         // More directories of this topic may have been quarantined earlier.
@@ -249,8 +271,8 @@ async fn reclaim(shard: &Shard, which: impl Fn(&TopicDirectory) -> bool) {
     }
 }
 
-/// Returns true if it is certain that a topic is deleted. It may have been restored since a copy of the metadata said so.
-pub(super) async fn is_deleted(shard: &Shard, id: Incarnation) -> Result<bool, BrokerError> {
+/// Returns true if it is certain that a topic is deleted. A copy of the metadata may be from before a whole restore.
+async fn is_deleted(shard: &Shard, id: Incarnation) -> Result<bool, BrokerError> {
     if !shard.meta.is_deleted(id).await? {
         return Ok(false);
     }
@@ -277,7 +299,6 @@ async fn remove_missed(shard: &Arc<Shard>) {
 pub(in crate::shard) fn tidy_periodically(shard: &Arc<Shard>) {
     periodically(shard, Duration::ZERO, RECLAIM_INTERVAL, |shard| async move {
         if shard.role != Role::First {
-            let _turn = shard.tidying.lock().await;
             remove_missed(&shard).await;
         }
         reclaim(&shard, |_| true).await;

@@ -16,7 +16,7 @@ use narad_core::{
     disk::{Disk, FileKind, OsDisk},
     format::Offset,
     identity::{Incarnation, PartitionId},
-    internal::{DiskExt, if_there, mark_directory},
+    internal::{DiskExt, if_there, mark_directory, mark_origin},
     plugin::Registry,
     runtime::{Runtime, RuntimeOptions},
     store::{Store, TopicSpec},
@@ -48,7 +48,7 @@ pub fn is_needed_for(topic: &str, path: &Path) -> bool {
 ///
 /// The data directory in `settings` must contain `meta`, and of each shard `coordinators`, the journals, `ingress`
 /// and `topics/<name>`, and no other topic.
-/// Afterwards, only its `topics/<name>` is usable, which has all partitions. Returns true if the topic's
+/// Afterwards, only its `topics/<name>` is usable, which has all partitions and a new id. Returns true if the topic's
 /// codecs are available and none of its frames is encrypted.
 ///
 /// # Errors
@@ -87,6 +87,7 @@ async fn separate_on(
 
 /// What [`separate`] has found.
 pub(super) struct Separated {
+    /// The id of the topic's new life.
     pub(super) id: Incarnation,
     /// True if it is certain that no frame is encrypted.
     pub(super) is_plain: bool,
@@ -107,7 +108,8 @@ pub(super) async fn separate(
     let mut options = RuntimeOptions::default();
     options.disk = Arc::clone(&files.disk);
     let runtime = Runtime::new(options);
-    let mut separated = Separated { id: topic.id, is_plain: true, unserved: None, damaged: Vec::new() };
+    let id = Incarnation::new(rand::random());
+    let mut separated = Separated { id, is_plain: true, unserved: None, damaged: Vec::new() };
     for shard in topic.shards() {
         let own = files_of(files, shard);
         write_metadata(&own, alone_in(shard, &topic, &record)).await?;
@@ -138,7 +140,8 @@ pub(super) async fn separate(
         let dir = root.join("topics").join(&*topic.name);
         // A topic without messages may have no directory.
         disk.create_dir_all_durable(&dir)?;
-        mark_directory(&**disk, &dir, topic.id).map_err(io::Error::other)?;
+        mark_origin(&**disk, &dir, Some(topic.first_id())).map_err(io::Error::other)?;
+        mark_directory(&**disk, &dir, id).map_err(io::Error::other)?;
         // A crash at the end of an earlier restore may have left one.
         if_there(TopicRecord::remove(&**disk, &dir))?;
         record.write(&**disk, &dir)
@@ -234,11 +237,12 @@ async fn drain(
         let store = shard.store.clone();
         let is_plain =
             blocking(move || spec.is_some_and(|spec| has_only_plain_frames(&store, &spec))).await?;
-        // Only such a topic can become a copy.
+        let summing = Arc::clone(&shard);
+        let topic = Arc::clone(&hosted);
+        let summed_up = blocking(move || summing.sum_up_for_copy(&topic)).await?;
+        // This program may lack a key that the broker has.
         if is_plain {
-            let shard = Arc::clone(&shard);
-            let hosted = Arc::clone(&hosted);
-            blocking(move || shard.sum_up_for_copy(&hosted)).await??;
+            summed_up?;
         }
         Ok::<_, BrokerError>((hosted, is_plain))
     };

@@ -8,30 +8,30 @@ use std::{io, path::Path, sync::Arc};
 use narad_backup::{BackupDir, Manifest, TopicRecord, damaged_in_backup, restore_until};
 use narad_core::{
     identity::Incarnation,
-    internal::{DiskExt, RESTORING, if_there, mark_directory},
+    internal::{DiskExt, RESTORING, if_there, mark_origin},
 };
 use serde_json::Value;
 use tokio::sync::oneshot;
 
 use super::{
-    directories::{delete_files, is_deleted},
     scratch::Scratch,
     separate::{Separated, is_needed_for, separate},
 };
 use crate::{
     BrokerError,
-    shard::{Role, Shard, ShardFiles},
+    shard::{Shard, ShardFiles},
     tasks::blocking,
 };
 
-const NO_COPY: &str = "a copy could not read the topic's encrypted messages, because they belong to its id";
+const NO_COPY: &str =
+    "a copy could not read the topic's encrypted messages, because they belong to the original";
 
 /// One topic of a backup, and the name that it is to get.
 pub(crate) struct BackedUp {
     pub(crate) backup: BackupDir,
     pub(crate) topic: String,
     pub(crate) name: String,
-    /// True if it gets a new id.
+    /// True if it is a topic of its own, and no later life of the original.
     pub(crate) is_copy: bool,
 }
 
@@ -98,10 +98,12 @@ impl Shard {
         if source.is_copy && !is_plain {
             return Err(BrokerError::invalid("as", NO_COPY));
         }
-        let id = if source.is_copy { Incarnation::new(rand::random()) } else { id };
+        let is_copy = source.is_copy;
         let dir = files.root.join("topics").join(&source.topic);
         let record = files.run("restore", move |files| {
-            mark_directory(&*files.disk, &dir, id).map_err(io::Error::other)?;
+            if is_copy {
+                mark_origin(&*files.disk, &dir, None).map_err(io::Error::other)?;
+            }
             TopicRecord::read(&*files.disk, &dir)
         });
         Ok(Prepared { id, codec: record.await?.and_then(|record| record.settings.codec), damaged })
@@ -149,27 +151,6 @@ impl Shard {
             }
         }
         Ok(())
-    }
-
-    /// Drops all that the shard still has of a deleted topic. A restore is about to use its id again, and the old
-    /// messages and files would then count as those of the new topic.
-    pub(crate) async fn forget_deleted(
-        self: &Arc<Self>,
-        name: Arc<str>,
-        id: Incarnation,
-    ) -> Result<(), BrokerError> {
-        let _turn = self.tidying.lock().await;
-        self.catalog.confirm_metadata().await?;
-        if !is_deleted(self, id).await? {
-            return Ok(());
-        }
-        self.catch_up_by_name(&name, id).await?;
-        // A single broker keeps a directory that was put in place to be adopted.
-        if self.role != Role::First {
-            delete_files(Arc::clone(self), name, id).await?;
-        }
-        self.forget_messages(id).await?;
-        self.bucket.settled().await
     }
 }
 

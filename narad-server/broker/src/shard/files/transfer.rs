@@ -229,12 +229,12 @@ impl ShardFiles {
         self.root.join("moves")
     }
 
-    fn topic_dir(&self, topic: &str) -> io::Result<PathBuf> {
+    pub(super) fn topic_dir(&self, topic: &str) -> io::Result<PathBuf> {
         below(&self.root.join("topics"), topic)
     }
 
     /// Returns the incarnation that a topic's directory is marked with.
-    fn owner(&self, dir: &Path) -> io::Result<Option<Incarnation>> {
+    pub(super) fn owner(&self, dir: &Path) -> io::Result<Option<Incarnation>> {
         let marker = if_there(self.disk.read_small(&dir.join(MARKER), 64))?.unwrap_or_default();
         Ok(String::from_utf8_lossy(&marker).trim_end().parse().ok())
     }

@@ -113,7 +113,7 @@ impl OldMessages {
     }
 
     /// Drops the messages of a partition whose topic is deleted. [`remove_if_done`](Self::remove_if_done) makes that
-    /// durable, and must have worked before a restore brings the topic's id back.
+    /// durable.
     pub(in crate::shard) fn give_up(&self, log: &LogIdentity) {
         if let Some(inner) = &self.inner
             && let Some(waiting) = inner.waiting.lock().get_mut(log)

@@ -131,20 +131,25 @@ impl Plugins {
         let before = before.filter(|(earlier, _)| {
             earlier.id == topic.id && self.store_of(earlier).is_some() == store.is_some()
         });
-        let log = LogIdentity::partition(Arc::clone(&topic.name), topic.id, PartitionId(0));
-        let context = match store {
-            Some(store) => PluginContext::new(log).in_place(wrap(store.plugin_place(&topic.name, topic.id))),
-            None => PluginContext::new(log),
+        let context_of = |id| {
+            let context =
+                PluginContext::new(LogIdentity::partition(Arc::clone(&topic.name), id, PartitionId(0)));
+            match store {
+                Some(store) => context.in_place(wrap(store.plugin_place(&topic.name, topic.id))),
+                None => context,
+            }
         };
+        let context = context_of(topic.id);
         let same_codecs = |earlier: &Topic| {
             (&earlier.settings.codec, &earlier.former_codecs) == (&topic.settings.codec, &topic.former_codecs)
         };
         let checked = before.filter(|(earlier, _)| same_codecs(earlier));
         let (codec, readable) = match checked {
             Some((_, spec)) => (Arc::clone(&spec.codec), spec.readable.clone()),
-            None => self.codecs(topic, &context)?,
+            None => self.codecs(topic, &context_of(topic.first_id()))?,
         };
         let mut spec = TopicSpec::new(Arc::clone(&topic.name), topic.id, topic.settings.partitions, codec);
+        spec.origin = topic.origin;
         spec.readable = readable;
         if let (Some(store), None) = (store, checked) {
             check_keys(store, &spec)?;
@@ -199,7 +204,9 @@ impl Plugins {
             let partitions = topic.settings.partitions;
             for former in &formers {
                 let codec = Arc::clone(former);
-                store.check_keys(&TopicSpec::new(Arc::clone(&topic.name), topic.id, partitions, codec))?;
+                let mut spec = TopicSpec::new(Arc::clone(&topic.name), topic.id, partitions, codec);
+                spec.origin = topic.origin;
+                store.check_keys(&spec)?;
             }
         }
         let mut readable = self.registry.readable_codecs(context)?;

@@ -115,8 +115,6 @@ type Known = HashMap<(Incarnation, PartitionId), Seen>;
 
 #[derive(Debug, Clone, Default)]
 struct Seen {
-    /// Tells a restored topic from the deleted one with the same id.
-    adoption: u32,
     labels: Option<Labels>,
     /// How many times the log had been opened at the last scan.
     opens: u64,
@@ -198,9 +196,7 @@ impl Look<'_> {
         let mut partitions = Vec::new();
         for partition in entry.partitions_here() {
             let key = (entry.topic.id, partition);
-            let adoption = entry.topic.adoption;
-            let seen = before.get(&key).filter(|seen| seen.adoption == adoption).cloned();
-            let mut seen = seen.unwrap_or_else(|| Seen { adoption, ..Seen::default() });
+            let mut seen = before.get(&key).cloned().unwrap_or_default();
             let queue = queues.remove(&partition);
             partitions.extend(self.partition(entry, partition, queue, &groups, &mut seen));
             after.insert(key, seen);
