@@ -18,6 +18,8 @@ mod read_throttle;
 #[cfg(feature = "engine")]
 mod reclaim;
 #[cfg(feature = "engine")]
+mod reserve;
+#[cfg(feature = "engine")]
 mod snapshot;
 mod traits;
 
@@ -32,11 +34,15 @@ pub(crate) use read_throttle::{ReadThrottle, ThrottledFile};
 #[cfg(feature = "engine")]
 pub(crate) use reclaim::{Doomed, Reclaimer};
 #[cfg(feature = "engine")]
+pub(crate) use reserve::{Reserves, may_use_reserve};
+#[cfg(feature = "engine")]
 pub(crate) use snapshot::SnapshotDisk;
 pub use traits::{Access, DirEntry, Disk, File, FileId, FileKind, Metadata, OpenMode};
 
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
+    #[cfg(feature = "engine")]
+    pub use super::reserve::with_reserve;
     #[cfg(feature = "engine")]
     pub use super::snapshot::{Snapshot, SnapshotAbort, SnapshotFile, SnapshotReader};
     pub use super::{

@@ -33,6 +33,7 @@ pub struct Commit {
     pub(super) note: Option<MakeNote>,
     claims: SmallVec<Arc<Claim>, 1>,
     guard: Option<Box<dyn Send>>,
+    pub(super) uses_reserve: bool,
 }
 
 /// The records of a commit for one log.
@@ -85,6 +86,12 @@ impl Commit {
         self.guard = Some(Box::new(guard));
     }
 
+    /// Lets a small commit to logs with a journal pass a full disk and a full journal. See
+    /// [`with_reserve`](crate::internal::with_reserve).
+    pub fn use_reserve(&mut self) {
+        self.uses_reserve = true;
+    }
+
     /// Commits in this thread, which may lead a cycle for others.
     ///
     /// # Errors
@@ -132,7 +139,11 @@ impl Commit {
     pub(super) fn check(&self) -> Result<()> {
         self.parts.iter().try_for_each(|part| {
             part.batch.check_size()?;
-            part.log.check_takes_commits()
+            match part.log.check_takes_commits() {
+                // The tail takes it, although its flush has no room.
+                Err(Error::DiskFull { .. }) if self.uses_reserve => Ok(()),
+                outcome => outcome,
+            }
         })
     }
 

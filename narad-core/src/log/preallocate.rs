@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use crate::disk::{File, FileExt};
+use crate::disk::{File, FileExt, may_use_reserve};
 
 /// For writes larger than this, preallocation costs more than it saves, because the zeros are written too.
 const SMALL_WRITE: u64 = 32 << 10;
@@ -82,7 +82,7 @@ impl Preallocation {
             return None;
         }
         self.len = end;
-        if !self.wanted || self.no_room || bytes > SMALL_WRITE {
+        if !self.wanted || self.no_room || bytes > SMALL_WRITE || may_use_reserve() {
             return None;
         }
         self.growths = self.growths.saturating_add(1);

@@ -11,6 +11,7 @@ use super::{
     view::{Entry, Times},
 };
 use crate::{
+    disk::with_reserve,
     error::Result,
     format::Offset,
     plugin::{RetentionDecision, RetentionView, SegmentInfo},
@@ -49,12 +50,15 @@ impl Log {
     ) -> Result<Swept> {
         let _shrinking = self.0.exclude_truncate();
         // The journal reports a failure. Retention may free the room that the flush needs.
-        _ = self.flush();
+        let lacks_room = self.flush().is_err_and(|error| error.is_disk_full());
         self.0.store_rebuilt_indexes();
         self.0.hot.trim(self.0.runtime.clock().monotonic());
-        // A crash may have ended a trim early.
-        self.0.detach_trimmed();
-        let swept = self.0.detach_expired(frontier, wanted, hold);
+        let swept = with_reserve(|| {
+            // A crash may have ended a trim early.
+            _ = self.0.drop_trimmed_tail();
+            self.0.detach_trimmed();
+            self.0.detach_expired(frontier, wanted, hold, lacks_room)
+        });
         _ = self.0.sweep_span(swept.as_ref().ok()).in_scope(|| self.0.unlink_detached());
         self.0.save_damage();
         if self.0.member.is_some() {
@@ -87,26 +91,85 @@ pub(crate) fn not_held<'a>(expired: &'a [SegmentInfo], hold: Hold<'_>) -> &'a [S
 }
 
 impl Inner {
-    /// Asks the policy, and detaches expired segments under the view's lock. The caller unlinks them outside it.
-    fn detach_expired(&self, frontier: Option<Offset>, wanted: Option<u64>, hold: Hold<'_>) -> Result<Swept> {
-        let infos = self.segment_infos();
-        let policy = self.retention.read().clone();
+    /// Asks the policy, and detaches expired segments under the view's lock. The caller unlinks them outside it. A tail
+    /// whose flush `lacks_room` counts as the newest segment, or it would never expire.
+    fn detach_expired(
+        &self,
+        frontier: Option<Offset>,
+        wanted: Option<u64>,
+        hold: Hold<'_>,
+        lacks_room: bool,
+    ) -> Result<Swept> {
+        let stored = self.segment_infos();
+        let tail = if lacks_room { self.tail_behind(&stored) } else { None };
+        let seal = |info: &SegmentInfo| SegmentInfo { sealed: info.sealed || tail.is_some(), ..*info };
+        let infos: Vec<_> = stored.iter().map(seal).chain(tail).collect();
+        let decision = self.decide_past_hidden(&infos, frontier, wanted);
+        // Whatever the policy says, only visible records can expire.
         let high_watermark = self.high_watermark();
+        let visible = infos.iter().take_while(|info| info.end <= high_watermark).count();
+        let count = not_held(infos.get(..decision.expire.min(visible)).unwrap_or_default(), hold).len();
+        let Some(tail) = tail.filter(|_| count > stored.len()) else {
+            return self.expire(stored.get(..count).unwrap_or_default(), decision.reason);
+        };
+        self.with_paths(|| self.move_start(tail.end))?;
+        self.drop_trimmed_tail()?;
+        self.note_removal(tail.end);
+        let mut expired = self.segment_infos();
+        expired.retain(|info| info.end <= tail.end);
+        self.expire(&expired, decision.reason)
+    }
+
+    /// Returns the tail as an active segment, if it follows directly on those that are `stored`.
+    fn tail_behind(&self, stored: &[SegmentInfo]) -> Option<SegmentInfo> {
+        let tail = self.member.as_ref()?.tail.records.lock().as_segment()?;
         let now_ms = self.runtime.clock().unix_ms();
-        let partitions = self.partitions.load(Ordering::Relaxed);
-        let shown = with_wanted(&infos, wanted, now_ms);
-        let view = RetentionView::new(now_ms, &shown, high_watermark)
+        let stored_end = stored.last().map_or_else(|| self.oldest_offset(), |last| last.end);
+        (stored_end == tail.start).then_some(SegmentInfo {
+            first_write_ms: tail.first_write_ms.min(now_ms),
+            last_write_ms: tail.last_write_ms.min(now_ms),
+            sealed: false,
+            ..tail
+        })
+    }
+
+    /// Like [`decide`](Self::decide), but the hidden records behind `frontier` count as settled. No reader gets them, so
+    /// none would ever settle them. Reads the log only if that could change the decision.
+    fn decide_past_hidden(
+        &self,
+        infos: &[SegmentInfo],
+        frontier: Option<Offset>,
+        wanted: Option<u64>,
+    ) -> RetentionDecision {
+        let decision = self.decide(infos, frontier, wanted);
+        let below = |end: Offset| self.decide(infos, end.get().checked_sub(1).and_then(Offset::new), wanted);
+        if !self.has_screen() || below(self.sight().end).expire <= decision.expire {
+            return decision;
+        }
+        let unsettled =
+            frontier.map_or(Offset::ZERO, |last| last.saturating_add(1)).max(self.oldest_offset());
+        let shown = self.first_shown(unsettled);
+        if shown > unsettled { below(shown) } else { decision }
+    }
+
+    /// Asks the policy. One that panics keeps everything.
+    fn decide(
+        &self,
+        infos: &[SegmentInfo],
+        frontier: Option<Offset>,
+        wanted: Option<u64>,
+    ) -> RetentionDecision {
+        let policy = self.retention.read().clone();
+        let now_ms = self.runtime.clock().unix_ms();
+        let shown = with_wanted(infos, wanted, now_ms);
+        let view = RetentionView::new(now_ms, &shown, self.high_watermark())
             .with_frontier(frontier)
-            .with_partitions(partitions);
-        let decision = catch_unwind(AssertUnwindSafe(|| policy.decide(&view))).unwrap_or_else(|_| {
+            .with_partitions(self.partitions.load(Ordering::Relaxed));
+        catch_unwind(AssertUnwindSafe(|| policy.decide(&view))).unwrap_or_else(|_| {
             tracing::error!(log = %self.options.identity, policy = policy.name(), "a retention policy panicked; keeping everything");
             self.runtime.metrics().error("storage", "retention_policy");
             RetentionDecision::KEEP
-        });
-        // Whatever the policy says, only visible records can expire.
-        let visible = infos.iter().take_while(|info| info.end <= high_watermark).count();
-        let expired = not_held(infos.get(..decision.expire.min(visible)).unwrap_or_default(), hold);
-        self.expire(expired, decision.reason)
+        })
     }
 
     /// Detaches the oldest segments, which may include the active one.

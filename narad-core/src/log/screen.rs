@@ -6,7 +6,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Inner, Log};
+use super::{Inner, Log, read::AtDamage};
 use crate::{
     format::{Offset, Record, RecordParts, RecordRef},
     sync::Mutex,
@@ -90,6 +90,18 @@ impl Inner {
         if let Some(screen) = self.screen.get() {
             screen.lock().forget_below(offset);
         }
+    }
+
+    /// Returns true if the log may have records that no reader gets.
+    pub(super) fn has_screen(&self) -> bool {
+        self.screen.get().is_some()
+    }
+
+    /// Returns the first offset from `from` on that is neither hidden nor a marker, or else the stable offset. It stops
+    /// at damage too.
+    pub(super) fn first_shown(&self, from: Offset) -> Offset {
+        let read = self.read_batch(from, 1, 1, AtDamage::Stop, &self.sight());
+        read.map_or(from, |read| read.records.first().map_or(read.next, |record| record.offset))
     }
 
     fn screen(&self) -> &Mutex<Screen> {

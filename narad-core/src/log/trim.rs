@@ -8,7 +8,7 @@ use super::{
     replace::{read_state, write_state},
 };
 use crate::{
-    disk::Disk,
+    disk::{Disk, with_reserve},
     error::{Error, Result},
     format::{Offset, decode_watermark},
 };
@@ -16,7 +16,8 @@ use crate::{
 impl Log {
     /// Makes `before` the oldest offset. That survives a power loss. Deletes the segments below it, and returns them.
     /// The rest of the trimmed records stays in its file, until that is deleted or compacted. The oldest offset never
-    /// goes back: a lower `before` changes nothing. Only damage to the file `start` brings that rest back.
+    /// goes back: a lower `before` changes nothing. Only damage to the file `start` brings that rest back. It needs room
+    /// only for that file: records that a full disk keeps in the journal are dropped without a flush.
     ///
     /// With [`may_truncate`](super::LogOptions::may_truncate), `before` can lie above the high watermark. The log is then
     /// empty, and the next commit gets that offset.
@@ -30,24 +31,12 @@ impl Log {
         if log.options.may_truncate && before > log.high_watermark() {
             self.skip_to(before)?;
         }
-        log.flush_below(before.min(log.high_watermark()))?;
-        log.with_paths(|| match log.high_watermark() {
-            high_watermark if before > high_watermark => {
-                Err(Error::NotYet { offset: before, high_watermark })
-            }
-            _ => log.move_start(before),
-        })
-        .inspect_err(|_| {
-            // The file may have the new offset, so a truncate must not go below it.
-            if log.options.may_truncate {
-                log.shut(log.writer.lock());
-            }
-        })?;
-        let swept = log.detach_trimmed();
-        _ = log.unlink_detached();
-        // A full disk may have refused the floor until now.
-        log.note_removal(before);
-        Ok(swept)
+        match log.flush_below(before.min(log.high_watermark())) {
+            // The records need no flush to be deleted.
+            Err(error) if error.is_disk_full() => with_reserve(|| log.reopen())?,
+            flushed => flushed?,
+        }
+        with_reserve(|| log.trim_to(before))
     }
 
     /// Like [`trim`](Self::trim), on the runtime's workers.
@@ -58,6 +47,27 @@ impl Log {
 }
 
 impl Inner {
+    fn trim_to(&self, before: Offset) -> Result<Swept> {
+        self.with_paths(|| match self.high_watermark() {
+            high_watermark if before > high_watermark => {
+                Err(Error::NotYet { offset: before, high_watermark })
+            }
+            _ => self.move_start(before),
+        })
+        .inspect_err(|_| {
+            // The file may have the new offset, so a truncate must not go below it.
+            if self.options.may_truncate {
+                self.shut(self.writer.lock());
+            }
+        })?;
+        self.drop_trimmed_tail()?;
+        let swept = self.detach_trimmed();
+        _ = self.unlink_detached();
+        // The floor can lie beyond the former segments only now.
+        self.note_removal(before);
+        Ok(swept)
+    }
+
     /// Durably raises the start. Called in [`with_paths`](Self::with_paths).
     pub(super) fn move_start(&self, start: Offset) -> Result<()> {
         if start > self.view.read().start {

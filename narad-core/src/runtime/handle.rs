@@ -123,6 +123,30 @@ impl Runtime {
         self.0.snapshots.since_full(dir)
     }
 
+    /// Makes `file` the reserve for the files below `dir`: see [`with_reserve`](crate::internal::with_reserve). Touches
+    /// no file. The next write outside of that function fills it.
+    #[doc(hidden)]
+    pub fn keep_reserve(&self, dir: &Path, file: &Path) {
+        self.0.snapshots.reserves().keep(dir, file);
+    }
+
+    /// Fills the reserve of `dir` now, if it has one and the disk has room. Blocks.
+    #[doc(hidden)]
+    pub fn fill_reserve(&self, dir: &Path) {
+        _ = self.0.snapshots.reserves().admit(dir, || true);
+    }
+
+    /// Makes the reserve of `dir` large enough for a change that needs `bytes`, beside the small ones. Touches no file.
+    #[doc(hidden)]
+    pub fn widen_reserve(&self, dir: &Path, bytes: u64) {
+        self.0.snapshots.reserves().widen(dir, bytes);
+    }
+
+    /// Returns the bytes that the reserve of `path` has left.
+    pub(crate) fn reserved_bytes(&self, path: &Path) -> u64 {
+        self.0.snapshots.reserves().bytes(path)
+    }
+
     /// Returns how many fsyncs have begun on the disk.
     pub(crate) fn fsyncs(&self) -> u64 {
         self.0.snapshots.fsyncs()

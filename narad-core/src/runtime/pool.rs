@@ -11,6 +11,10 @@ use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 
 /// A worker ends after this time without a job, because allocators keep freed memory for each thread.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// The workers count as hung if jobs wait for this long, and none begins.
+const STALL: Duration = Duration::from_millis(500);
+/// Hung workers are replaced until the pool has so many times its size. Their groups stay full, so one topic adds few.
+const MOST_GROWTH: usize = 16;
 
 /// The pool. Threads start when there is work. The last one stays, in case no other can be started.
 #[derive(Debug)]
@@ -32,6 +36,10 @@ struct State {
     /// The idle workers, as a stack. The most recently idle one gets the next job, so that under a light load few
     /// threads do all the work, with warm caches. A worker that is woken is removed from the list.
     idle: Vec<Arc<Condvar>>,
+    /// How many jobs have begun.
+    begun: u64,
+    /// Wakes the thread that watches for a stall. There is one only while jobs wait for a worker.
+    watcher: Option<Arc<Condvar>>,
     ended: bool,
 }
 
@@ -42,14 +50,22 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Pool {
-    /// Creates a pool of at most `threads` threads, whose names begin with `name`. Each calls `on_start` first.
+    /// Creates a pool of `threads` threads, whose names begin with `name`. Each calls `on_start` first. A pool of one
+    /// never gets a second one.
     pub(crate) fn new(name: &'static str, threads: usize, on_start: fn()) -> Self {
         Self::keeping_alive(name, threads, KEEP_ALIVE, on_start)
     }
 
     fn keeping_alive(name: &'static str, threads: usize, keep_alive: Duration, on_start: fn()) -> Self {
         let threads = threads.max(1);
-        let state = State { jobs: Shares::of(threads), started: 0, idle: Vec::new(), ended: false };
+        let state = State {
+            jobs: Shares::of(threads),
+            started: 0,
+            idle: Vec::new(),
+            begun: 0,
+            watcher: None,
+            ended: false,
+        };
         Self { shared: Arc::new(Shared { state: Mutex::new(state), name, threads, keep_alive, on_start }) }
     }
 
@@ -66,7 +82,8 @@ impl Drop for Pool {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         state.ended = true;
-        for worker in state.idle.drain(..) {
+        let watcher = state.watcher.take();
+        for worker in state.idle.drain(..).chain(watcher) {
             worker.notify_one();
         }
     }
@@ -79,16 +96,45 @@ impl Shared {
             drop(state);
             worker.notify_one();
         } else if state.started < self.threads {
-            let shared = Arc::clone(self);
-            let name = format!("{}-{}", self.name, state.started);
-            if thread::Builder::new().name(name).spawn(move || shared.work()).is_ok() {
-                state.started += 1;
-            } else if state.started == 0 {
+            self.start_worker(&mut state);
+            if state.started == 0 {
                 // If no thread could be created, the job waits for a running one. If there is none, it runs here.
                 drop(state);
                 self.run_here();
             }
+        } else if self.threads > 1 && state.watcher.is_none() {
+            let shared = Arc::clone(self);
+            let woken = Arc::new(Condvar::new());
+            let watcher = Arc::clone(&woken);
+            let name = format!("{}-watch", self.name);
+            if thread::Builder::new().name(name).spawn(move || shared.watch(&woken)).is_ok() {
+                state.watcher = Some(watcher);
+            }
         }
+    }
+
+    fn start_worker(self: &Arc<Self>, state: &mut State) {
+        let shared = Arc::clone(self);
+        let name = format!("{}-{}", self.name, state.started);
+        if thread::Builder::new().name(name).spawn(move || shared.work()).is_ok() {
+            state.started += 1;
+        }
+    }
+
+    /// Adds workers while all others hang. Otherwise two topics on a dead volume would stop all topics.
+    fn watch(self: &Arc<Self>, woken: &Condvar) {
+        let mut state = self.state.lock();
+        while state.jobs.ready() > 0 && !state.ended {
+            let begun = state.begun;
+            _ = woken.wait_for(&mut state, STALL);
+            if state.begun == begun {
+                let allowed = self.threads.saturating_mul(MOST_GROWTH).saturating_sub(state.started);
+                for _ in 0..state.jobs.ready().min(state.started).min(allowed) {
+                    self.start_worker(&mut state);
+                }
+            }
+        }
+        state.watcher = None;
     }
 
     fn work(self: &Arc<Self>) {
@@ -97,6 +143,7 @@ impl Shared {
         let mut state = self.state.lock();
         loop {
             if let Some(Job { label, work }) = state.jobs.take() {
+                state.begun += 1;
                 drop(state);
                 run(work);
                 state = self.state.lock();

@@ -94,6 +94,11 @@ impl Shares {
         self.ready.pop_front()
     }
 
+    /// Returns how many jobs wait only for a worker.
+    pub(super) fn ready(&self) -> usize {
+        self.ready.len()
+    }
+
     /// Passes on the places of a job that has ended. Returns how many jobs became ready.
     pub(super) fn finish(&mut self, label: &Label) -> usize {
         let mut ready = 0;

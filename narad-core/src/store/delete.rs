@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::{Disk, Doomed, FileKind, Reclaimer, if_there},
+    disk::{Disk, Doomed, FileKind, Reclaimer, if_there, with_reserve},
     identity::Incarnation,
 };
 
@@ -45,7 +45,7 @@ impl Store {
                 Owner::Of(found) if found == id => {
                     let places = store.layout.deleted(name, id);
                     let home = store.layout.topic(name)?;
-                    Some(incarnation::set_aside(disk, &store.layout, home.dir(), places)?)
+                    Some(with_reserve(|| incarnation::set_aside(disk, &store.layout, home.dir(), places))?)
                 }
                 Owner::Of(found) => {
                     tracing::info!(topic = name, deleted = %id, %found, "the directory is another incarnation's");

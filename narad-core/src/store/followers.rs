@@ -47,6 +47,11 @@ pub trait Followers: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns true if the logs of a topic may hide records from their readers. Must do no I/O and must not block.
+    fn may_hide(&self, _topic: &str, _incarnation: Incarnation) -> bool {
+        false
+    }
+
     /// Called when a log was opened, before any caller gets it. May do I/O, but must not call the store.
     ///
     /// # Errors
@@ -219,8 +224,11 @@ impl Inner {
         let wanted = self.wanted_in(topic, incarnation, || segments.to_vec()).map(|(bytes, _)| bytes);
         let end = segments.last().map_or(Offset::ZERO, |last| last.end);
         let shown = with_wanted(segments, wanted, now_ms);
+        // Only an open log knows if its readers have anything left to read.
+        let may_hide = followers.as_ref().is_some_and(|followers| followers.may_hide(topic, incarnation));
+        let at_most = if may_hide { end.get().checked_sub(1).and_then(Offset::new) } else { frontier };
         let view =
-            RetentionView::new(now_ms, &shown, end).with_frontier(frontier).with_partitions(spec.partitions);
+            RetentionView::new(now_ms, &shown, end).with_frontier(at_most).with_partitions(spec.partitions);
         let expire = self.runtime.metrics().timed_retention(spec.retention.clone()).decide(&view).expire;
         let free = not_held(segments.get(..expire).unwrap_or(segments), &|segments| {
             followers.as_ref()?.hold(&Expired {

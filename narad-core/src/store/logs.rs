@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    disk::{DescriptorHolder, check_unlocked},
+    disk::{DescriptorHolder, check_unlocked, with_reserve},
     identity::PartitionId,
     log::{self, Log, PartitionStats},
 };
@@ -176,10 +176,11 @@ impl Inner {
         }
         let paths = prepared?;
         self.keep_origin(&spec);
-        let log = self.open_partition(paths.dir(), &spec, partition)?;
+        // Only an open log can be emptied.
+        let log = with_reserve(|| self.open_partition(paths.dir(), &spec, partition))?;
         self.note_use(&topic, (&spec, partition), &paths, log.next_offset())?;
         if let Some(followers) = self.followers.get() {
-            followers.opened(&log).inspect_err(|_| _ = log.close())?;
+            with_reserve(|| followers.opened(&log)).inspect_err(|_| _ = log.close())?;
         }
         let history = topic.directory.history(spec.incarnation).of(partition);
         if self.options.has_metadata && history.limit.is_some() && log.next_offset() <= history.start {

@@ -10,13 +10,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use narad_core::{
     disk::Disk,
     identity::Incarnation,
-    internal::{parent_of, trace::step},
+    internal::{parent_of, trace::step, with_reserve},
 };
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError};
@@ -24,11 +23,11 @@ use tokio::sync::watch;
 
 use crate::{
     MetaError, MetaStore, PasswordHash, Topic, deleted::DeletedNames, failure::Failure, file,
-    journal::Journal, lookups::Lookups, reserve::Reserve, rewrite, tables::NUMBERS, users, writing::Writing,
+    journal::Journal, lookups::Lookups, rewrite, tables::NUMBERS, users, writing::Writing,
 };
 
-/// How often to try to refill a reserve that was used up.
-const REFILL_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a change that frees space is tried. Each fsync that fails on a full disk frees a part of the reserve.
+const ATTEMPTS: usize = 9;
 
 /// The embedded metastore. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -37,9 +36,6 @@ pub struct RedbMetaStore(Arc<Inner>);
 struct Inner {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    reserve: Reserve,
-    /// True while a task waits for disk space to refill the reserve.
-    refilling: AtomicBool,
     /// `None` once closed, and after a failure. After a failed file operation, redb refuses everything, even when the
     /// cause is gone. So the next call reopens the file.
     database: RwLock<Option<Database>>,
@@ -90,14 +86,10 @@ impl RedbMetaStore {
     /// an empty one.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, MetaError> {
         let path = file::path_in(dir);
-        let (database, version) = with_version(file::open_or_create(&*disk, &path), &path)?;
-        let reserve = Reserve::new(Arc::clone(&disk), dir);
-        let _ = reserve.fill();
+        let (database, version) = with_version(with_reserve(|| file::open_or_create(&*disk, &path)), &path)?;
         Ok(Self(Arc::new(Inner {
             disk,
             path,
-            reserve,
-            refilling: AtomicBool::new(false),
             database: RwLock::new(Some(database)),
             is_name_unsynced: AtomicBool::new(false),
             writer: Mutex::new(()),
@@ -181,18 +173,22 @@ impl RedbMetaStore {
         &self,
         work: impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
-        self.writing_once(Arc::new(work)).await
+        self.on_database(move |inner, database| inner.write(database, work)).await
     }
 
-    /// Like [`writing`](Self::writing), for changes that free space. On a full disk, they use the reserved space.
+    /// Like [`writing`](Self::writing), for changes that free space. On a full disk, they use its reserve.
     pub(super) async fn making_room<T: Send + 'static>(
         &self,
         work: impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static,
     ) -> Result<T, MetaError> {
         let work = Arc::new(work);
+        let mut attempts = 0;
         loop {
-            let outcome = self.writing_once(Arc::clone(&work)).await;
-            if !matches!(outcome, Err(MetaError::DiskFull { .. })) || !self.release_reserve().await {
+            let work = Arc::clone(&work);
+            let outcome =
+                self.on_database(move |inner, database| with_reserve(|| inner.write(database, &*work))).await;
+            attempts += 1;
+            if !matches!(outcome, Err(MetaError::DiskFull { .. })) || attempts == ATTEMPTS {
                 return outcome;
             }
         }
@@ -208,49 +204,6 @@ impl RedbMetaStore {
         let turn = self.0.turn.lock().await;
         // After an error the caller tries its change, which may use the reserve of a full disk.
         (turn, self.topic(name).await.ok().flatten().filter(|topic| topic.id == id))
-    }
-
-    /// Frees a part of the reserve, and starts a task that refills it once there is space. Returns false if the reserve
-    /// was empty.
-    async fn release_reserve(&self) -> bool {
-        let inner = Arc::clone(&self.0);
-        let released = tokio::task::spawn_blocking(move || inner.reserve.release()).await.unwrap_or(false);
-        if released && !self.0.refilling.swap(true, Ordering::AcqRel) {
-            let store = Arc::downgrade(&self.0);
-            tokio::spawn(async move {
-                loop {
-                    tokio::time::sleep(REFILL_INTERVAL).await;
-                    let Some(inner) = store.upgrade().filter(|inner| !inner.closed.load(Ordering::Acquire))
-                    else {
-                        return;
-                    };
-                    if Self(inner).refill_reserve().await {
-                        return;
-                    }
-                }
-            });
-        }
-        released
-    }
-
-    /// Refills the reserve after a full disk used it up. Returns true if it is complete.
-    pub(super) async fn refill_reserve(&self) -> bool {
-        let inner = Arc::clone(&self.0);
-        let fill = move || {
-            let filled = inner.reserve.fill();
-            if filled {
-                inner.refilling.store(false, Ordering::Release);
-            }
-            filled
-        };
-        tokio::task::spawn_blocking(fill).await.unwrap_or(false)
-    }
-
-    async fn writing_once<T: Send + 'static>(
-        &self,
-        work: Arc<impl Fn(&Writing<'_>) -> Result<T, Failure> + Send + Sync + 'static>,
-    ) -> Result<T, MetaError> {
-        self.on_database(move |inner, database| inner.write(database, &*work)).await
     }
 
     pub(super) fn watch_version(&self) -> watch::Receiver<u64> {
@@ -380,7 +333,9 @@ impl Inner {
             synced.map_err(|error| Failure::from(error).of_open(&self.path))?;
             self.is_name_unsynced.store(false, Ordering::Release);
         }
-        let (database, version) = with_version(file::open(&*self.disk, &self.path), &self.path)?;
+        // An open overwrites some pages, for which btrfs needs room.
+        let (database, version) =
+            with_version(with_reserve(|| file::open(&*self.disk, &self.path)), &self.path)?;
         *slot = Some(database);
         // A change that was reported as failed may have been made.
         self.version.send_if_modified(|known| {

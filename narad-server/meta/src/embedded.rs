@@ -203,7 +203,6 @@ impl MetaStore for RedbMetaStore {
     async fn make_change(&self, change: Change) -> Result<Value, MetaError> {
         match change {
             Change::CreateTopic(topic, schema, groups) => {
-                let _ = self.refill_reserve().await;
                 let created = self.writing(move |transaction| {
                     let mut topic = prepare(transaction, &topic, schema.as_deref())?;
                     transaction.topics()?.put(&mut topic)?;
@@ -215,7 +214,6 @@ impl MetaStore for RedbMetaStore {
                 answer(created.await)
             }
             Change::CreateChild(child, schema, link) => {
-                let _ = self.refill_reserve().await;
                 let linked = self.writing(move |transaction| {
                     let child = prepare(transaction, &child, schema.as_deref())?;
                     linking::attach(transaction, child, &link)

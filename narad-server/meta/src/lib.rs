@@ -32,7 +32,6 @@ mod moves;
 mod names;
 mod reads;
 mod record;
-mod reserve;
 mod retention;
 mod rewrite;
 mod schemas;

@@ -1,5 +1,5 @@
 //! A `Disk` wrapper that supports point-in-time snapshots of a directory. Since it sees every file, it also counts the
-//! fsyncs, notes when the disk is full, and retries a call that finds no file descriptor.
+//! fsyncs, notes when the disk is full, keeps its reserves, and retries a call that finds no file descriptor.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     clock::Clock,
     disk::{
-        DirEntry, Disk, File, Metadata, OpenMode, ReadThrottle, Replica, descriptors::Holders,
+        DirEntry, Disk, File, Metadata, OpenMode, ReadThrottle, Replica, Reserves, descriptors::Holders,
         fullness::Fullness, read_throttle::Beside,
     },
     error::is_disk_full,
@@ -30,6 +30,9 @@ use crate::{
 /// How long a snapshot waits for disk changes in progress. New changes are blocked meanwhile, so this limits the stall
 /// if the disk hangs.
 const PATIENCE: Duration = Duration::from_millis(100);
+
+/// Why a snapshot ends on a full disk. It may be holding deleted files open, which keeps their space in use.
+const FULL: &str = "the disk is full";
 
 /// A `Disk` wrapper that supports snapshots.
 #[derive(Debug)]
@@ -47,9 +50,21 @@ pub(super) struct Watch {
     latest: RwLock<Option<Arc<SnapshotState>>>,
     fsyncs: AtomicU64,
     fullness: Fullness,
+    reserves: Reserves,
 }
 
 impl Watch {
+    /// See [`Reserves::admit`].
+    pub(super) fn admit(&self, path: &Path, grows: impl FnOnce() -> bool) -> io::Result<()> {
+        let admitted = self.reserves.admit(path, grows);
+        if admitted.is_err()
+            && let Some(taken) = active(&self.latest.read())
+        {
+            taken.give_up(FULL);
+        }
+        self.fullness.watch(path, admitted)
+    }
+
     /// Runs `work`, which modifies `path`. If a snapshot is active, `keep` first saves the data that it needs.
     pub(super) fn change<T>(
         &self,
@@ -57,13 +72,13 @@ impl Watch {
         keep: impl FnOnce(&SnapshotState),
         work: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
+        let work = || self.reserves.change(path, &work);
         let latest = self.latest.read();
         let Some(taken) = active(&latest) else { return self.fullness.watch(path, work()) };
         keep(taken);
         let done = match work() {
-            // The snapshot may be holding deleted files open, which keeps their space in use.
             Err(error) if is_disk_full(&error) => {
-                taken.give_up("the disk is full");
+                taken.give_up(FULL);
                 work()
             }
             done => done,
@@ -74,7 +89,10 @@ impl Watch {
     /// Counts and runs an fsync of `path`.
     pub(super) fn sync(&self, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.fsyncs.fetch_add(1, Ordering::Relaxed);
-        self.fullness.watch(path, sync())
+        let outcome = sync();
+        // Only the caller can repeat what a failed fsync may have dropped.
+        self.reserves.lend_after(path, &outcome);
+        self.fullness.watch(path, outcome)
     }
 
     /// Returns true if the snapshot needs the content of an unlinked file.
@@ -91,9 +109,18 @@ fn active(latest: &Option<Arc<SnapshotState>>) -> Option<&SnapshotState> {
 
 impl SnapshotDisk {
     pub(crate) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
-        let watch =
-            Watch { latest: RwLock::new(None), fsyncs: AtomicU64::new(0), fullness: Fullness::new(clock) };
+        let reserves = Reserves::new(Arc::clone(&disk), Arc::clone(&clock));
+        let watch = Watch {
+            latest: RwLock::new(None),
+            fsyncs: AtomicU64::new(0),
+            fullness: Fullness::new(clock),
+            reserves,
+        };
         Self { disk, watch: Arc::new(watch), holders: Holders::default() }
+    }
+
+    pub(crate) fn reserves(&self) -> &Reserves {
+        &self.watch.reserves
     }
 
     /// See [`Fullness::since_refusal`].
@@ -180,7 +207,8 @@ impl Disk for SnapshotDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let latest = self.watch.latest.read();
-        let rename = || self.watch.fullness.watch(to, self.disk.rename(from, to));
+        let rename =
+            || self.watch.fullness.watch(to, self.watch.reserves.change(to, || self.disk.rename(from, to)));
         match active(&latest) {
             Some(taken) => taken.rename(from, to, rename),
             None => rename(),

@@ -12,6 +12,13 @@ pub(super) struct WatchedFile {
     pub(super) watch: Arc<Watch>,
 }
 
+impl WatchedFile {
+    /// Fails if the file may not grow to `len` bytes now.
+    fn admit(&self, len: u64) -> io::Result<()> {
+        self.watch.admit(&self.path, || self.file.len().is_ok_and(|before| before < len))
+    }
+}
+
 impl File for WatchedFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
@@ -19,6 +26,7 @@ impl File for WatchedFile {
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
         let range = offset..offset.saturating_add(buf.len() as u64);
+        self.admit(range.end)?;
         let write = || self.file.write_at(buf, offset);
         self.watch.change(&self.path, |taken| taken.keep_bytes(&*self.file, range), write)
     }
@@ -32,6 +40,7 @@ impl File for WatchedFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.admit(len)?;
         let set = || self.file.set_len(len);
         self.watch.change(&self.path, |taken| taken.keep_bytes(&*self.file, len..u64::MAX), set)
     }

@@ -156,7 +156,7 @@ impl Accounts {
         self.0
             .values()
             .flat_map(|account| &account.log)
-            .filter(|log| log.failure().is_some())
+            .filter(|log| log.failure().is_some() || log.is_overdue())
             .cloned()
             .collect()
     }

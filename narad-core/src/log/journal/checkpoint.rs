@@ -1,20 +1,23 @@
 //! A checkpoint: seals the journal's segment, flushes the tails, and deletes the sealed segments.
 //!
-//! It first writes again the entries that a log still needs, so no log can make the journal grow.
+//! It first writes again the entries that a log still needs, so no log can make the journal grow, and none can hold it up.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use super::{Shared, accounts::visit, cycle::BOOKKEEPING, entry::Entry, flush::HANGS_AFTER};
 use crate::{
+    disk::with_reserve,
     error::{Error, Result},
     format::{Batch, Offset},
     identity::LogIdentity,
     log::Inner,
-    sync::Mutex,
+    sync::{Mutex, atomic::Ordering},
 };
 
 /// So many flushes of a checkpoint run at a time.
 const FLUSHERS: usize = 4;
+/// While commits wait for a checkpoint, it waits only this long for a flush.
+pub(super) const SLOW: Duration = Duration::from_millis(500);
 /// Entries are written again in frames of about this size.
 const CARRIED_BYTES: usize = 4 << 20;
 
@@ -31,9 +34,9 @@ pub(super) struct Round {
 struct Flushes {
     /// Each log with the offset that its segments must reach.
     waiting: Vec<(Arc<Inner>, Offset)>,
-    /// Each log with the time at which its flush began.
-    running: Vec<(Arc<Inner>, Duration)>,
-    /// The workers that have not ended, without those that hang.
+    /// The same, with the time at which each flush began.
+    running: Vec<(Arc<Inner>, Offset, Duration)>,
+    /// The workers that have not ended. It never gets to 0 once the checkpoint has stopped waiting for them.
     workers: usize,
 }
 
@@ -46,7 +49,7 @@ impl Shared {
         self.pass(&round)
     }
 
-    /// Makes a checkpoint on this worker and some others.
+    /// Makes a checkpoint on some workers.
     pub(super) fn run_checkpoint(self: Arc<Self>) {
         let Ok(round) = self.begin_round().map(Arc::new) else { return self.end_checkpoint() };
         self.change_plan(|plan| plan.round = Some(Arc::clone(&round)));
@@ -55,8 +58,17 @@ impl Shared {
             flushes.workers = flushes.waiting.len().clamp(1, FLUSHERS);
             flushes.workers
         };
-        (1..workers).for_each(|_| self.add_worker(&round));
-        self.work(&round);
+        // Those that hang keep their places, so each round has a group of its own.
+        let group: Arc<str> = format!("{} {:?}", self.checkpointers, round.mark).into();
+        for _ in 0..workers {
+            let journal = Arc::clone(&self);
+            let round = Arc::clone(&round);
+            self.log.runtime.spawn(&group, move || {
+                if journal.flush_for(&round) {
+                    journal.finish(&round);
+                }
+            });
+        }
     }
 
     fn begin_round(&self) -> Result<Round> {
@@ -65,7 +77,8 @@ impl Shared {
         let end = log.high_watermark();
         let mark = (self.now(), self.plan.lock().written);
         let is_open = log.buffer.lock().check_open();
-        let sealed = is_open.and_then(|()| if writer.end > 0 { log.roll(&mut writer, end) } else { Ok(()) });
+        let sealed = is_open
+            .and_then(|()| if writer.end > 0 { with_reserve(|| log.roll(&mut writer, end)) } else { Ok(()) });
         drop(writer);
         sealed.inspect_err(|error| self.fail(mark, error))?;
         let logs = self.accounts.lock().with_tails();
@@ -73,16 +86,9 @@ impl Shared {
         Ok(Round { end, mark, flushes: Mutex::new(Flushes { waiting, ..Flushes::default() }) })
     }
 
-    fn add_worker(self: &Arc<Self>, round: &Arc<Round>) {
-        let (journal, round) = (Arc::clone(self), Arc::clone(round));
-        self.log.runtime.spawn(&self.checkpointers, move || journal.work(&round));
-    }
-
-    fn work(&self, round: &Round) {
-        if self.flush_for(round) {
-            _ = self.pass(round);
-            self.end_checkpoint();
-        }
+    fn finish(&self, round: &Round) {
+        _ = self.pass(round);
+        self.end_checkpoint();
     }
 
     fn end_checkpoint(&self) {
@@ -97,14 +103,14 @@ impl Shared {
     fn flush_for(&self, round: &Round) -> bool {
         let mut flushes = round.flushes.lock();
         while let Some((log, end)) = flushes.waiting.pop() {
-            flushes.running.push((Arc::clone(&log), self.now()));
+            flushes.running.push((Arc::clone(&log), end, self.now()));
             drop(flushes);
-            if !log.hangs() {
+            if !log.hangs() && !log.is_overdue() {
                 // The entries of a log that fails are written again.
                 _ = log.flush_below(end);
             }
             flushes = round.flushes.lock();
-            let Some(own) = flushes.running.iter().position(|(other, _)| Arc::ptr_eq(other, &log)) else {
+            let Some(own) = flushes.running.iter().position(|(other, ..)| Arc::ptr_eq(other, &log)) else {
                 return false;
             };
             flushes.running.swap_remove(own);
@@ -113,19 +119,33 @@ impl Shared {
         flushes.workers == 0
     }
 
-    /// Lets new workers take the places of those whose flush hangs.
-    pub(super) fn replace_those_that_hang(self: &Arc<Self>, round: &Arc<Round>) {
+    /// Ends a checkpoint without its remaining flushes, if one of them takes too long. Any number of them may hang, so
+    /// it tries no others. Their logs are overdue then, and the timer flushes each on its own.
+    pub(super) fn pass_slow_flushes(self: &Arc<Self>, round: &Arc<Round>) {
+        let timeout = if self.is_full.load(Ordering::SeqCst) { SLOW } else { HANGS_AFTER };
         let now = self.now();
-        let hangs = |(_, since): &mut (Arc<Inner>, Duration)| now.saturating_sub(*since) >= HANGS_AFTER;
-        let hung = round.flushes.lock().running.extract_if(.., hangs).count();
-        (0..hung).for_each(|_| self.add_worker(round));
+        let mut flushes = round.flushes.lock();
+        if flushes.running.iter().all(|(.., since)| now.saturating_sub(*since) < timeout) {
+            return;
+        }
+        let mut left = std::mem::take(&mut flushes.waiting);
+        left.extend(flushes.running.drain(..).map(|(log, end, _)| (log, end)));
+        drop(flushes);
+        for (log, end) in &left {
+            log.member.iter().for_each(|member| member.tail.note_overdue(*end));
+        }
+        let journal = Arc::clone(self);
+        let round = Arc::clone(round);
+        self.log.runtime.spawn(&self.checkpointers, move || journal.finish(&round));
     }
 
     /// Deletes the sealed segments, once no log needs them.
     fn pass(&self, round: &Round) -> Result<()> {
         let outcome = {
             let _passing = self.passing.lock();
-            self.carry(round.end).and_then(|apart| self.delete_below(round.end).map(|()| apart))
+            with_reserve(|| {
+                self.carry(round.end).and_then(|apart| self.delete_below(round.end).map(|()| apart))
+            })
         };
         match &outcome {
             Ok(apart) => self.note_checkpoint(round.mark, Ok(*apart)),
@@ -156,8 +176,11 @@ impl Shared {
     /// Writes the entries below `end` again that a log still needs. Returns what they count as.
     fn carry(&self, end: Offset) -> Result<u64> {
         let Some(bytes) = self.accounts.lock().needed_below(end) else { return Ok(0) };
-        // On a full disk, copies would only take the room that the flushes wait for.
-        if self.log.runtime.disk().available_bytes(&self.log.dir).is_ok_and(|room| room < 2 * bytes) {
+        // On a full disk, copies that do not fit would only take the room that others wait for.
+        let runtime = &self.log.runtime;
+        let is_too_little =
+            |room: u64| room < 2 * bytes && room + runtime.reserved_bytes(&self.log.dir) < 2 * bytes;
+        if runtime.disk().available_bytes(&self.log.dir).is_ok_and(is_too_little) {
             return Err(Error::io("write", &self.log.dir, std::io::ErrorKind::StorageFull.into()));
         }
         let mut seen = HashSet::new();

@@ -8,6 +8,7 @@ use super::{
     entry::{self, Entry},
 };
 use crate::{
+    disk::with_reserve,
     error::{Error, Result},
     format::{Batch, Offset},
     identity::LogIdentity,
@@ -28,11 +29,24 @@ pub(super) const BOOKKEEPING: u64 = 128;
 
 impl Shared {
     pub(in crate::log) fn cycle(&self, members: &mut [Queued]) -> Result<Committed> {
+        match self.cycle_of(members, None) {
+            Err(full @ Error::DiskFull { .. }) if members.iter().any(|member| member.work.uses_reserve) => {
+                with_reserve(|| self.cycle_of(members, Some(&full)))
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// With a `refusal`, stores only the commits that use the reserve.
+    fn cycle_of(&self, members: &mut [Queued], refusal: Option<&Error>) -> Result<Committed> {
         let mut writer = self.log.lock_writer();
         self.log.buffer.lock().check_open()?;
         let cycle = self.cycles.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut outcomes: Outcomes =
-            members.iter_mut().map(|member| place(&mut member.work, cycle)).collect();
+        let place = |member: &mut Queued| match refusal.filter(|_| !member.work.uses_reserve) {
+            Some(refusal) => Err(refusal.clone()),
+            None => place(&mut member.work, cycle),
+        };
+        let mut outcomes: Outcomes = members.iter_mut().map(place).collect();
         let (frame, weight) = self.frame_of(members, &mut outcomes);
         let mut advanced = smallvec::SmallVec::new();
         if frame.is_empty() {
@@ -106,7 +120,7 @@ impl Shared {
         let mut frame = Batch::new();
         frame.push_with(|out| entry::write_reset(log, out));
         let mut writer = self.log.writer.lock();
-        self.write(&mut writer, frame, BOOKKEEPING)?;
+        with_reserve(|| self.write(&mut writer, frame, BOOKKEEPING))?;
         self.accounts.lock().note_reset(log, self.log.high_watermark());
         Ok(())
     }

@@ -15,6 +15,7 @@ use super::{
     tail::{NextFrame, Tail},
 };
 use crate::{
+    disk::with_reserve,
     error::{Error, Result},
     format::{Batch, Offset},
     log::{Inner, Log, buffer::Drained, writer::Writer},
@@ -54,17 +55,19 @@ impl Log {
 
 impl Busy {
     /// Makes the files of the log ready for its first entry.
-    pub(super) fn prepare(self) {
-        if let (Err(_), Some(member)) = (self.0.tend(Offset::ZERO), &self.0.member) {
+    pub(super) fn prepare(self, uses_reserve: bool) {
+        let tend = || self.0.tend(Offset::ZERO);
+        let outcome = if uses_reserve { with_reserve(tend) } else { tend() };
+        if let (Err(_), Some(member)) = (outcome, &self.0.member) {
             member.tail.is_prepared.store(false, Ordering::SeqCst);
         }
     }
 
-    pub(super) fn prepare_on_worker(self) {
+    pub(super) fn prepare_on_worker(self, uses_reserve: bool) {
         let log = Arc::clone(&self.0);
         // The commit waits for this, so its trace shows it.
         let scope = crate::trace::Scope::current();
-        log.runtime.spawn(&log.group, move || scope.call(|| self.prepare()));
+        log.runtime.spawn(&log.group, move || scope.call(|| self.prepare(uses_reserve)));
     }
 }
 
@@ -122,6 +125,11 @@ impl Inner {
         self.committing_for().is_some_and(|time| time >= HANGS_AFTER)
     }
 
+    /// Returns true if a checkpoint has stopped waiting for the log, and no flush has worked since.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.tail.is_overdue.load(Ordering::SeqCst))
+    }
+
     /// How long the running commit or flush has taken.
     pub(in crate::log) fn committing_for(&self) -> Option<Duration> {
         let flushing = self.member.as_ref().and_then(|member| member.tail.health.lock().since);
@@ -142,8 +150,14 @@ impl Inner {
         if tail.has_flusher.swap(true, Ordering::SeqCst) {
             return;
         }
+        if self.is_overdue() {
+            // It may never get a worker, because other flushes of its group hang.
+            tail.health.lock().since.get_or_insert(journal.now());
+        }
         let (log, tail) = (Arc::clone(self), Arc::clone(tail));
-        self.runtime.spawn(&journal.flushers, move || {
+        // Flushes that hang take only the places of their own topic.
+        let group: Arc<str> = format!("{} flush", self.group).into();
+        self.runtime.spawn(&group, move || {
             let outcome = log.tend(end);
             tail.has_flusher.store(false, Ordering::SeqCst);
             if outcome.is_ok() {
@@ -164,6 +178,7 @@ impl Inner {
     /// Repairs and prepares the log's files, and flushes the records below `end`. The outcome says if the log is stuck.
     fn tend(&self, end: Offset) -> Result<()> {
         let Some(Member { journal, tail }) = &self.member else { return Ok(()) };
+        let was_overdue = self.is_overdue();
         let begin = || _ = tail.health.lock().since.get_or_insert(journal.now());
         let work = || {
             begin();
@@ -196,6 +211,9 @@ impl Inner {
         }
         if failure.is_some() {
             journal.watch();
+        } else if was_overdue && !self.is_overdue() {
+            journal.note_waste();
+            journal.release();
         }
         outcome
     }
@@ -224,8 +242,28 @@ impl Inner {
                 (buffer.drain(&mut [batch])?, buffer.next())
             };
             self.store_as(writer, Drained { times: Some(times), ..drained }, Some(&*codec))?;
-            tail.records.lock().drop_below(stored);
+            tail.drop_below(stored);
         }
+    }
+
+    /// Drops the trimmed records that only the tail has, and goes on in a new segment. Unlike a flush, it needs no room.
+    /// Called once the new start is durable.
+    pub(in crate::log) fn drop_trimmed_tail(&self) -> Result<()> {
+        let Some(Member { journal, tail }) = &self.member else { return Ok(()) };
+        let start = self.view.read().start;
+        if self.stored_end() >= start {
+            return Ok(());
+        }
+        let mut writer = self.writer.lock();
+        self.buffer.lock().check_open()?;
+        if self.stored_end() < start {
+            self.roll(&mut writer, start)?;
+            self.buffer.lock().discard(start, start);
+            tail.drop_below(start);
+            self.rest_files(&mut writer);
+            journal.free_soon();
+        }
+        Ok(())
     }
 
     /// Closes the descriptor of a log that has a journal: there can be more logs than descriptors.

@@ -129,9 +129,7 @@ pub(in crate::log) struct Shared {
     pub(in crate::log) is_replicated: bool,
     /// The number of the last cycle.
     pub(super) cycles: AtomicU64,
-    /// The pool group of the flushes, so that a disk that hangs leaves workers for others.
-    pub(super) flushers: Arc<str>,
-    /// Checkpoints have their own, because they must pass the flushes that hang.
+    /// The pool group of checkpoints. No flush runs in it, because they must pass the flushes that hang.
     pub(super) checkpointers: Arc<str>,
 }
 
@@ -205,7 +203,6 @@ impl Journal {
             is_full: AtomicBool::new(false),
             is_replicated: runtime.disk().replica().is_some_and(|replica| replica.keeps(dir)),
             cycles: AtomicU64::new(0),
-            flushers: format!("{} flush", dir.display()).into(),
             checkpointers: format!("{} checkpoint", dir.display()).into(),
         });
         shared.begin_plan(recovered);

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use super::{Shared, checkpoint::Round};
+use super::{
+    Shared,
+    checkpoint::{Round, SLOW},
+};
 use crate::{
     error::{Error, Result},
     runtime::{Due, TimerEntry},
@@ -34,6 +37,8 @@ pub(super) struct Plan {
     pub(super) since: Option<Duration>,
     /// True if the disk is full, so that a checkpoint should free what it can.
     is_urgent: bool,
+    /// Checkpoints do not wait for their time until they have passed this much.
+    must_pass: u64,
     /// Why the last checkpoint has failed, and when the next may begin.
     setback: Option<(Error, Duration)>,
     pub(super) is_running: bool,
@@ -59,8 +64,10 @@ impl Plan {
     /// Returns when the next checkpoint is due; `None` while one runs, or if there is nothing to pass.
     fn due_at(&self, interval: Duration) -> Option<Duration> {
         let since = self.since.filter(|_| !self.is_running && !self.is_stopped)?;
-        let is_due =
-            self.is_urgent || self.written - self.passed >= self.limit || self.load() >= self.bound();
+        let is_due = self.is_urgent
+            || self.passed < self.must_pass
+            || self.written - self.passed >= self.limit
+            || self.load() >= self.bound();
         let at = if is_due { since } else { since.saturating_add(interval) };
         Some(self.setback.as_ref().map_or(at, |(_, retry_at)| at.max(*retry_at)))
     }
@@ -88,12 +95,12 @@ impl Due for Shared {
             let journal = Arc::clone(&self);
             self.log.runtime.spawn(&self.log.group, move || journal.reopen());
         }
+        round.inspect(|round| self.pass_slow_flushes(round));
         let stuck = self.accounts.lock().stuck();
         if !stuck.is_empty() {
             self.watch();
         }
         stuck.iter().filter(|log| !log.hangs()).for_each(|log| log.flush_on_worker(log.high_watermark()));
-        round.inspect(|round| self.replace_those_that_hang(round));
         self.checkpoint_if_due();
         self.release();
     }
@@ -104,10 +111,11 @@ impl Shared {
     pub(super) fn change_plan<T>(&self, change: impl FnOnce(&mut Plan) -> T) -> T {
         let mut plan = self.plan.lock();
         let outcome = change(&mut plan);
-        self.is_full.store(plan.load() >= plan.bound(), Ordering::SeqCst);
+        let is_full = plan.load() >= plan.bound();
+        self.is_full.store(is_full, Ordering::SeqCst);
         let is_poisoned = matches!(plan.failure, Some(Error::Poisoned { .. }));
         let ticks = (plan.wants_tick || plan.is_running || is_poisoned) && !plan.is_stopped;
-        let tick = ticks.then(|| self.now() + TICK);
+        let tick = ticks.then(|| self.now() + if is_full && plan.is_running { SLOW / 2 } else { TICK });
         let wanted = plan.due_at(self.options.interval).into_iter().chain(tick).min();
         if let Some(other) = plan.armed.take_if(|entry| wanted.is_none_or(|at| at < entry.at)) {
             self.log.runtime.cancel(other);
@@ -151,6 +159,14 @@ impl Shared {
                 plan.setback = None;
             }
             self.add(plan, 1);
+        });
+    }
+
+    /// Makes a checkpoint follow at once, because it can free room on a full disk.
+    pub(super) fn free_soon(&self) {
+        self.change_plan(|plan| {
+            self.add(plan, 1);
+            plan.must_pass = plan.written;
         });
     }
 

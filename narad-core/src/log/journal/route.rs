@@ -91,6 +91,7 @@ impl Shared {
         }
         self.encode(&mut commit)?;
         let is_blocking = matches!(waiter, Waiter::Thread(_));
+        let uses_reserve = commit.uses_reserve;
         let mut unprepared = Vec::new();
         let mut held = self.held.lock();
         for part in &mut commit.parts {
@@ -108,11 +109,8 @@ impl Shared {
             drop(held);
             self.watch();
             // A thread that blocks may be the only worker.
-            unprepared.into_iter().for_each(if is_blocking {
-                Busy::prepare
-            } else {
-                Busy::prepare_on_worker
-            });
+            let prepare = if is_blocking { Busy::prepare } else { Busy::prepare_on_worker };
+            unprepared.into_iter().for_each(|log| prepare(log, uses_reserve));
         } else {
             let next = self.log.group_commit.enter(commit.queued(waiter));
             drop(held);
@@ -157,9 +155,16 @@ impl Shared {
     }
 
     fn must_wait(&self, commit: &Commit) -> bool {
-        self.is_full.load(Ordering::SeqCst)
+        self.lacks_room(commit)
             || tails(commit)
                 .any(|tail| tail.busy.load(Ordering::SeqCst) > 0 || tail.is_held.load(Ordering::SeqCst))
+    }
+
+    /// Returns true if a commit must wait for a checkpoint, or for the overdue flush of one of its logs.
+    fn lacks_room(&self, commit: &Commit) -> bool {
+        !commit.uses_reserve
+            && (self.is_full.load(Ordering::SeqCst)
+                || tails(commit).any(|tail| tail.is_overdue.load(Ordering::SeqCst)))
     }
 
     /// Lets the held commits go that may, in their order, and refuses those that wait in vain.
@@ -194,10 +199,15 @@ impl Shared {
         if held.queued.is_abandoned() || self.log.is_closed() {
             return Some(Error::Closed);
         }
-        if self.is_full.load(Ordering::SeqCst) && self.now().saturating_sub(held.since) >= ROOM_WAIT {
+        let commit = &held.queued.work;
+        if self.lacks_room(commit) && self.now().saturating_sub(held.since) >= ROOM_WAIT {
             return Some(self.plan.lock().no_room());
         }
-        held.queued.work.check().err()
+        // Not even a commit that uses the reserve may go to a log whose files could not be prepared.
+        if tails(commit).any(|tail| !tail.is_prepared.load(Ordering::SeqCst)) {
+            return commit.parts.iter().find_map(|part| part.log.check_takes_commits().err());
+        }
+        commit.check().err()
     }
 }
 

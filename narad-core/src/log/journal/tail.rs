@@ -5,12 +5,12 @@ use std::{collections::VecDeque, ops::RangeInclusive, sync::Arc, time::Duration}
 use super::entry::Entry;
 use crate::{
     error::Error,
-    format::{Batch, Offset},
-    plugin::Codec,
+    format::{Batch, Offset, record_starts},
+    plugin::{Codec, SegmentInfo},
     segment::DecodedFrame,
     sync::{
         Mutex,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -36,9 +36,29 @@ pub(in crate::log) struct Tail {
     pub(super) is_prepared: AtomicBool,
     /// True while a flush waits for a worker, or runs on one.
     pub(super) has_flusher: AtomicBool,
+    /// True from when a checkpoint has stopped waiting for the log until its next frame is stored. Its commits wait
+    /// meanwhile, so that it cannot fill the journal. Changed only while `records` is locked.
+    pub(super) is_overdue: AtomicBool,
     /// The cycle that has last given the log offsets, and the offset after them.
     pub(super) cycle: AtomicU64,
     pub(super) given: AtomicU64,
+}
+
+impl Tail {
+    /// Drops the records below `end`, which the segments have now, or which are deleted.
+    pub(super) fn drop_below(&self, end: Offset) {
+        let mut records = self.records.lock();
+        records.drop_below(end);
+        self.is_overdue.store(false, Ordering::SeqCst);
+    }
+
+    /// Marks the tail as overdue if it has records below `end`.
+    pub(super) fn note_overdue(&self, end: Offset) {
+        let records = self.records.lock();
+        if records.start().is_some_and(|start| start < end) {
+            self.is_overdue.store(true, Ordering::SeqCst);
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -180,10 +200,30 @@ impl Records {
         Some(NextFrame { pieces: frames, times: first_ms..=last_ms, codec })
     }
 
-    /// Drops the pieces below `end`, which the segments have now.
-    pub(super) fn drop_below(&mut self, end: Offset) {
+    /// Returns the records as a retention policy would see them in a segment.
+    pub(in crate::log) fn as_segment(&mut self) -> Option<SegmentInfo> {
+        self.share();
+        let (first, last) = self.pieces.front().zip(self.pieces.back())?;
+        let bytes = self.bytes as u64;
+        Some(SegmentInfo::sealed(
+            first.first,
+            last.records.end(),
+            bytes,
+            *first.times.start(),
+            *last.times.end(),
+        ))
+    }
+
+    fn drop_below(&mut self, end: Offset) {
+        if self.growing.as_ref().is_some_and(|piece| piece.first < end) {
+            self.share();
+        }
         while let Some(piece) = self.pieces.pop_front_if(|piece| piece.first < end) {
             self.bytes -= piece.records.len();
+            if let Some(rest) = rest_of(&piece.records, end) {
+                self.bytes += rest.len();
+                self.pieces.push_front(Piece { records: Arc::new(rest), first: end, ..piece });
+            }
         }
         self.pieces.shrink_to(2 * self.pieces.len());
     }
@@ -206,6 +246,16 @@ impl Records {
             stored: piece.records.raw().clone(),
         })
     }
+}
+
+/// Returns the records of `frame` from `from` on, which lies behind its first one. `None` if it has none there.
+fn rest_of(frame: &DecodedFrame, from: Offset) -> Option<DecodedFrame> {
+    let count = u32::try_from(frame.end().since(from)).ok().filter(|&count| count > 0)?;
+    let dropped = from.since(frame.base()) as u32;
+    // A commit or the replay has checked these bytes.
+    let starts = record_starts(frame.raw(), dropped + count).ok()?;
+    let (start, len) = *starts.get(dropped.checked_sub(1)? as usize)?;
+    Some(DecodedFrame::of_batch(from, count, frame.raw().slice((start + len) as usize..)))
 }
 
 fn is_near(first_ms: i64, later_ms: i64) -> bool {

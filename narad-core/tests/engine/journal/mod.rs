@@ -1,6 +1,8 @@
 //! The tests of the journal: one fsync for many logs.
 
 mod commits;
+mod full_disk;
+mod hangs;
 mod histories;
 mod positions;
 mod recovery;

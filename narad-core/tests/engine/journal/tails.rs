@@ -138,7 +138,8 @@ fn jn_23_at_twice_the_journals_size_a_commit_waits_and_is_refused() {
     let journal = rig.try_journal(|options| options.bytes = BIG as u64).unwrap();
     let log = rig.log(&journal, "a");
     log.commit(one("first")).unwrap();
-    rig.disk.inject(Fault::hold(CallKind::SyncData, &gate).named("a/*.log"));
+    // The checkpoint hangs when it deletes the journal's segment.
+    rig.disk.inject(Fault::hold(CallKind::Remove, &gate).named("journal/*.log"));
     let began = SystemClock::new();
 
     let refusal = (0..10).find_map(|_| log.commit(padded("x", BIG / 4)).err());

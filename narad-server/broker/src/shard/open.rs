@@ -10,7 +10,7 @@ use std::{
 use narad_backup::UNFINISHED;
 use narad_core::{
     disk::Disk,
-    internal::if_there,
+    internal::{if_there, with_reserve},
     log::JournalOptions,
     plugin::{Registry, SyncPolicy},
     runtime::Runtime,
@@ -167,7 +167,7 @@ impl Shard {
         let Files { store, metadata, metastore, last_run, unreported, old } = {
             let runtime = runtime.clone();
             let common = Arc::clone(common);
-            blocking(move || open_files(&runtime, &common, role, metadata, sync)).await??
+            blocking(move || open_with_reserve(&runtime, &common, role, metadata, sync)).await??
         };
         let bucket = Bucket::of(&runtime);
         let meta = Metadata::new(metadata, bucket.clone());
@@ -355,6 +355,24 @@ struct Files {
     last_run: LastRun,
     unreported: Unreported,
     old: OldMessages,
+}
+
+/// Like [`open_files`], also on a full disk. Blocks.
+fn open_with_reserve(
+    runtime: &Runtime,
+    common: &Common,
+    role: Role,
+    metadata: Option<Arc<dyn MetaStore>>,
+    sync: Arc<dyn SyncPolicy>,
+) -> Result<Files, BrokerError> {
+    let dir = role.dir(&common.settings.storage.data_dir);
+    // A home keeps no partition. Any other shard is in a bucket, which makes room by removing its local copies.
+    if metadata.is_none() || role.number().is_some_and(is_local_shard) {
+        runtime.keep_reserve(&dir, &dir.join("meta/reserve"));
+    }
+    let files = with_reserve(|| open_files(runtime, common, role, metadata, sync))?;
+    runtime.fill_reserve(&dir);
+    Ok(files)
 }
 
 /// Opens the store. Without `metadata` from elsewhere, also opens the metastore. Blocks.

@@ -96,9 +96,11 @@ impl TableFile {
         disk.sync_dir(&files.root)?;
         if_there(disk.remove_file(&new))?;
         let file = disk.open(&new, OpenMode::CreateNew)?;
-        file.write_all_at(&bytes, 0).map_err(|(_, error)| error)?;
-        file.sync_data()?;
+        let written =
+            file.write_all_at(&bytes, 0).map_err(|(_, error)| error).and_then(|()| file.sync_data());
         drop(file);
+        // It may have taken all of the reserve.
+        written.inspect_err(|_| _ = disk.remove_file(&new))?;
         disk.rename(&new, &path)?;
         disk.sync_dir(parent_of(&path))?;
         if if_there(disk.remove_file(&files.root.join(FROM_BACKUP)))?.is_some() {

@@ -15,7 +15,11 @@ use std::{
 };
 
 use futures_util::{TryFutureExt, future::BoxFuture};
-use narad_core::{identity::Incarnation, internal::trace::step};
+use narad_core::{
+    identity::Incarnation,
+    internal::{trace::step, with_reserve},
+    runtime::Runtime,
+};
 use narad_meta::{self as internal, MetaError, Table, TableChange, Topic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -111,6 +115,7 @@ struct Waiting {
 
 /// The tables of a shard, for as long as this process owns it. They stay open while a move pauses the shard.
 pub(crate) struct Tables {
+    runtime: Runtime,
     files: ShardFiles,
     bucket: Bucket,
     meta: Metadata,
@@ -161,6 +166,7 @@ impl Tables {
         let (all, waiting, writer, was_damaged, is_confirmed, ended, is_closed, index) = Default::default();
         let presence = Presence::new(&**shard.runtime.clock());
         Arc::new(Self {
+            runtime: shard.runtime.clone(),
             files,
             bucket,
             meta,
@@ -386,6 +392,8 @@ impl Tables {
             _ = if table.is_empty() { all.remove(&key) } else { all.insert(key, table) };
         }
         writer.bytes = bytes;
+        // A new file has each value twice, as JSON.
+        self.runtime.widen_reserve(&self.files.root, 3 * bytes as u64);
         answers.into_iter().for_each(|(answer, outcome)| drop(answer.send(outcome)));
     }
 
@@ -430,14 +438,24 @@ impl Tables {
         all: &Mutex<BTreeMap<Key, Table>>,
         edits: Vec<Edit>,
     ) -> Result<(), BrokerError> {
-        let written = match writer.file.take().filter(TableFile::has_room) {
-            Some(file) => self.on_file("write", move |_| file.append(&edits)).await,
+        let edits = Arc::new(edits);
+        let appended = match writer.file.take().filter(TableFile::has_room) {
+            Some(file) => {
+                let edits = Arc::clone(&edits);
+                Some(self.on_file("write", move |_| file.append(&edits)).await)
+            }
+            None => None,
+        };
+        // Consumers must commit and transactions must end on a full disk. A new file gives back the room that it takes.
+        let written = match appended.filter(|appended| !matches!(appended, Err(BrokerError::DiskFull))) {
+            Some(appended) => appended,
             None => {
                 let all = all.lock().clone();
                 let replace = move |files: &ShardFiles| {
                     let whole =
                         all.iter().map(|(key, table)| edit(key, table, table.keys().map(|key| &**key)));
-                    TableFile::replace(files, &whole.chain(edits).collect::<Vec<_>>())
+                    let edits: Vec<_> = whole.chain(Arc::unwrap_or_clone(edits)).collect();
+                    with_reserve(|| TableFile::replace(files, &edits))
                 };
                 self.on_file("write", replace).await
             }

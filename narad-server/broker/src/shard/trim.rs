@@ -35,7 +35,11 @@ impl Shard {
         hosted.spec()?;
         self.before_durable_change(hosted).await?;
         let purge = |partition| async move {
-            let kept = self.offsets(hosted, partition).await?;
+            let kept = match self.offsets(hosted, partition).await {
+                // It has never had a message, and there is no room for its directory.
+                Err(BrokerError::DiskFull) if hosted.history.of(partition).limit.is_none() => return Ok(0),
+                kept => kept?,
+            };
             let count = match hosted.topic.is_compacted() {
                 true => self.count_in(hosted, partition, kept.clone()).await?.messages,
                 false => kept.end.since(kept.start),
@@ -49,7 +53,11 @@ impl Shard {
         };
         let counts = for_partitions(hosted.partitions_here(), purge).await?;
         if !is_dry_run {
-            self.sync_positions(hosted).await?;
+            match self.sync_positions(hosted).await {
+                // The store keeps trying. After a crash before that, the groups count the purged messages as lost.
+                Ok(()) | Err(BrokerError::DiskFull) => {}
+                Err(error) => return Err(error),
+            }
             self.after_durable_change(hosted).await?;
         }
         Ok(counts.into_iter().fold(0, u64::saturating_add))

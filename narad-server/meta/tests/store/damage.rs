@@ -184,8 +184,6 @@ async fn short_reads_and_writes_are_gone_on_with() {
 #[tokio::test]
 async fn every_byte_goes_through_the_seam() {
     let disk = disk(1);
-    // Create the reserve first, because writing it one byte per call would take long.
-    disk.plant("/data/meta/reserve", vec![0; 1 << 20]);
     for expected in [&[][..], &["t".to_owned()]] {
         let store = open_on(Arc::new(Garbled::new(disk.clone()))).unwrap();
         assert_eq!(names(&store).await, expected);

@@ -1,13 +1,25 @@
 //! On a full disk, nothing can be added to the metadata, but reads and changes that free space still work.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use narad_core::testkit::{SimDisk, Survival};
+use narad_core::{
+    runtime::Runtime,
+    testkit::{ManualClock, SimDisk, Survival},
+};
 use narad_meta::{MetaError, MetaStore, RedbMetaStore};
 
-use crate::support::{ID, disk, kept_for, names, open, topic};
+use crate::support::{FILE, ID, disk, kept_for, names, open_on, topic};
 
 const RESERVE: &str = "/data/meta/reserve";
+
+/// Opens the store on a disk with a reserve, as a broker does.
+pub(crate) fn open(disk: &SimDisk) -> Result<RedbMetaStore, MetaError> {
+    let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(ManualClock::new()));
+    runtime.keep_reserve("/data".as_ref(), RESERVE.as_ref());
+    let store = open_on(Arc::clone(runtime.disk()))?;
+    runtime.fill_reserve("/data".as_ref());
+    Ok(store)
+}
 
 /// Creates topics with long names until the full disk accepts no more. Returns their number.
 async fn fill(store: &RedbMetaStore) -> usize {
@@ -77,8 +89,8 @@ async fn a_disk_that_others_fill_up_again_at_once_takes_one_delete_after_the_oth
     assert_eq!(store.topic("d").await.unwrap(), None);
 }
 
-#[tokio::test(start_paused = true)]
-async fn what_a_full_disk_used_up_is_set_aside_again_without_a_create_or_a_restart() {
+#[tokio::test]
+async fn what_a_full_disk_used_up_is_set_aside_again_before_the_file_grows() {
     let disk = disk(1);
     let store = open(&disk).unwrap();
     for name in ["a", "b"] {
@@ -90,7 +102,10 @@ async fn what_a_full_disk_used_up_is_set_aside_again_without_a_create_or_a_resta
     store.delete_topic("a", ID).await.unwrap();
     assert_ne!(disk.contents(RESERVE).map(|bytes| bytes.len()), whole, "some of it was used");
     disk.set_capacity(None);
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    let before = disk.contents(FILE).unwrap().len();
+    for number in (0..).take_while(|_| disk.contents(FILE).unwrap().len() <= before) {
+        store.create_topic(topic(&format!("{number:x>200}"))).await.unwrap();
+    }
     assert_eq!(disk.contents(RESERVE).map(|bytes| bytes.len()), whole);
 }
 

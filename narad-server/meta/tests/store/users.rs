@@ -169,7 +169,7 @@ async fn a_delete_that_fails_anywhere_is_whole_or_absent() {
 #[tokio::test]
 async fn on_a_full_disk_a_password_can_be_changed_and_a_user_deleted() {
     let disk = disk(1);
-    let store = open(&disk).unwrap();
+    let store = crate::full_disk::open(&disk).unwrap();
     for name in ["ann", "bob"] {
         store.create_user(user(name)).await.unwrap();
     }

@@ -25,6 +25,7 @@ mod failed_changes;
 mod files_forget;
 mod first_password;
 mod front_ends;
+mod full_disk;
 mod group_metrics;
 mod journal;
 #[cfg(feature = "bucket")]

@@ -104,12 +104,14 @@ impl Offered {
 }
 
 impl Line {
-    /// Takes the batches of the next round. If there are none, the task must end.
-    fn next_round(&mut self, most_bytes: usize) -> Vec<Waiting> {
+    /// Takes the batches of the next round. If there are none, the task must end. On a full disk, markers get rounds of
+    /// their own, because only those may use the reserve.
+    fn next_round(&mut self, most_bytes: usize, is_disk_full: bool) -> Vec<Waiting> {
         let mut bytes = 0;
+        let is_of_markers = self.waiting.front().is_some_and(|first| first.batch.outcome.is_some());
         let fits = |one: &&Waiting| {
             bytes += one.stored_bytes;
-            bytes <= most_bytes
+            bytes <= most_bytes && (!is_disk_full || one.batch.outcome.is_some() == is_of_markers)
         };
         let count = self.waiting.iter().take_while(fits).count().max(1).min(self.waiting.len());
         let round: Vec<_> = self.waiting.drain(..count).collect();
@@ -186,7 +188,8 @@ impl Shard {
     async fn commit_rounds(self: Arc<Self>, state: Arc<PartitionState>, partition: PartitionId) {
         let most_bytes = if self.has_bucket() { BUCKET_ROUND_BYTES } else { ROUND_BYTES };
         loop {
-            let round = state.line.lock().next_round(most_bytes);
+            let is_disk_full = self.has_just_been_full();
+            let round = state.line.lock().next_round(most_bytes, is_disk_full);
             let Some((first, last)) = round.first().zip(round.last()) else { return };
             let scope = first.scope.clone();
             let hosted = Arc::clone(&last.hosted);

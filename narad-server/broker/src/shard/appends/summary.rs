@@ -111,7 +111,12 @@ pub(super) fn write<T: Content>(disk: &dyn Disk, log: &Log, content: &T) -> Resu
         file.sync_data()
     };
     check_open(log)?;
-    prepare().map_err(|error| Error::io("write", &unfinished, error))?;
+    prepare().map_err(|error| Error::io("write", &unfinished, error)).inspect_err(|error| {
+        // It may have taken all of the reserve.
+        if error.is_disk_full() && !log.is_closed() {
+            _ = disk.remove_file(&unfinished);
+        }
+    })?;
     check_open(log)?;
     disk.rename(&unfinished, &path).map_err(|error| Error::io("rename", &unfinished, error))?;
     disk.sync_dir(log.dir()).map_err(|error| Error::io("fsync", log.dir(), error))

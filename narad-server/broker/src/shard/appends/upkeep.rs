@@ -4,7 +4,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, runtime::Runtime};
+use narad_core::{
+    Error, format::Offset, identity::PartitionId, internal::with_reserve, log::Log, runtime::Runtime,
+};
 
 use super::{loaded::Place, producers::KEPT_MS, sequences::Shape};
 use crate::{
@@ -50,7 +52,7 @@ pub(in crate::shard) fn before_deleting(catalog: &Catalog, log: &Log, end: Offse
         let last = log.segments().into_iter().find(|segment| segment.end >= end);
         last.is_some_and(|last| now_ms.saturating_sub(last.last_write_ms) >= KEPT_MS)
     };
-    match sum_up(&catalog.runtime, &hosted, log, end) {
+    match with_reserve(|| sum_up(&catalog.runtime, &hosted, log, end)) {
         Err(error) if error.is_disk_full() || are_forgotten() => Ok(()),
         outcome => outcome,
     }

@@ -1,6 +1,9 @@
 //! Tells retention what groups and children still need, which messages are not due, and which topics are full.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use narad_core::{
     Error,
@@ -17,6 +20,9 @@ use tokio::runtime::Handle;
 
 use super::{catalog::Catalog, groups::KnownGroup};
 use crate::shard::{Hosted, Shard, appends};
+
+/// For how long after a refused write retention takes the disk for full. Sweeps of closed logs are minutes apart.
+const FULL_FOR: Duration = Duration::from_secs(600);
 
 /// Answers the store's questions before a sweep.
 #[derive(Debug)]
@@ -111,6 +117,11 @@ impl Followers for Needs {
         catalog.hold_hidden(&entry, expired, held, &self.tokio).into_iter().chain(held).min()
     }
 
+    fn may_hide(&self, topic: &str, incarnation: Incarnation) -> bool {
+        let entry = self.catalog.upgrade().and_then(|catalog| catalog.cached(topic, incarnation));
+        entry.is_some_and(|entry| entry.has_transactions())
+    }
+
     fn opened(&self, log: &Log) -> Result<(), Error> {
         appends::screen(&*self.catalog.upgrade().ok_or(Error::Closed)?, log)
     }
@@ -120,9 +131,14 @@ impl Followers for Needs {
     }
 
     fn wanted_bytes(&self, topic: &str, incarnation: Incarnation) -> Option<u64> {
-        let entry = self.catalog.upgrade()?.cached(topic, incarnation)?;
-        let refused = (*entry.state.wish.lock())?.bytes;
-        Some(refused.div_ceil(entry.topic.settings.partitions.max(1).into()))
+        let catalog = self.catalog.upgrade()?;
+        let entry = catalog.cached(topic, incarnation)?;
+        let Some(refused) = *entry.state.wish.lock() else {
+            // A full disk keeps a log from growing too. So a limit may delete its newest segment.
+            let since_full = catalog.runtime.since_disk_was_full(catalog.store.meta_dir().parent()?)?;
+            return (since_full < FULL_FOR).then_some(0);
+        };
+        Some(refused.bytes.div_ceil(entry.topic.settings.partitions.max(1).into()))
     }
 
     fn refused_at_ms(&self, topic: &str, incarnation: Incarnation) -> Option<i64> {

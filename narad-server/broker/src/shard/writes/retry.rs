@@ -124,6 +124,7 @@ impl Write<'_> {
                 return Ok(None);
             }
             Lookup::Here(log) => match (log.failure(), self.shard.hang(&log)) {
+                (Some(Error::DiskFull { .. }), _) if self.ends_transactions() => return Ok(Some(log)),
                 (Some(error), _) if journal_fails(&log) => return Err(refuse(self.hosted, error)),
                 (Some(error), _) => (error, Duration::ZERO),
                 (None, Some(error)) if matches!(self.kind, Kind::Produce(_)) => (error, FAILURE_WAIT),

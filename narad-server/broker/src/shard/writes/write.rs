@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc, time::Instant};
 use narad_core::{
     Error,
     format::Offset,
-    internal::{Commit, Offsets, Stored, trace::Scope},
+    internal::{Commit, MARKER_HEADER, Offsets, Stored, trace::Scope},
     log::Log,
 };
 use narad_queue::spans::{self, Operation};
@@ -142,6 +142,12 @@ impl<'a> Write<'a> {
         }
     }
 
+    /// Returns true if the write has only markers. They use the reserve, because an open transaction blocks retention.
+    pub(super) fn ends_transactions(&self) -> bool {
+        matches!(self.kind, Kind::Round)
+            && self.staged.iter().all(|one| one.null_payload && one.headers.get(MARKER_HEADER).is_some())
+    }
+
     /// Commits the messages. Returns the offsets of each part, and then those of the notes.
     async fn run(&mut self) -> Result<Offsets, BrokerError> {
         let Self { shard, hosted, staged, .. } = *self;
@@ -203,6 +209,9 @@ impl<'a> Write<'a> {
             Kind::Produce(_) | Kind::Round => None,
         };
         let mut commit = Commit::default();
+        if self.ends_transactions() {
+            commit.use_reserve();
+        }
         for (log, batch) in logs.iter().zip(self.layout.batches(self.staged)) {
             commit.add(log, batch, expected);
         }

@@ -5,6 +5,7 @@ mod codecs;
 mod histories;
 mod readers;
 mod recovery;
+mod retention;
 mod rules;
 
 use std::time::Duration;

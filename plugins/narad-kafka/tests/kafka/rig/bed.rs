@@ -211,6 +211,7 @@ pub(crate) fn registry() -> Registry {
     narad_codecs::register(&mut registry).unwrap();
     narad_compaction::register(&mut registry).unwrap();
     narad_retention::register(&mut registry).unwrap();
+    narad_retention_consumed::register(&mut registry).unwrap();
     narad_retention_size::register(&mut registry).unwrap();
     registry.sync(origin!(), "batched", |NoConfig {}, _| Ok(Arc::new(BatchedSync::default()))).unwrap();
     registry.wake(origin!(), "silent", |NoConfig {}, _| Ok(Arc::new(SilentWake))).unwrap();

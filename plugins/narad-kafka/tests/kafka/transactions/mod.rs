@@ -6,6 +6,7 @@ mod cluster;
 mod coordinator;
 mod directories;
 mod failures;
+mod full_disk;
 mod history;
 mod offsets;
 mod producer;
