@@ -1,4 +1,4 @@
-//! The requests that change a partition at an offset: an append and a trim.
+//! The requests that change a partition at an offset: an append, a trim, and the end of a transaction.
 
 use bytes::Bytes;
 use hyper::Method;
@@ -20,6 +20,23 @@ impl Client {
             return Ok(());
         }
         Err(self.not_understood("POST produce/batch".into(), format!("offset {offset}, not {expected}")))
+    }
+
+    /// Gives the `outcome` to the transaction that is open from `offset` on. Returns the partitions in which it has ended.
+    pub async fn end_transaction(
+        &self,
+        topic: &str,
+        partition: u32,
+        offset: u64,
+        outcome: &str,
+    ) -> Result<Vec<String>> {
+        #[derive(Deserialize)]
+        struct Ended {
+            ended: Vec<String>,
+        }
+        let body = json!({ "partition": partition, "offset": offset, "outcome": outcome });
+        let request = self.request(Method::POST, &["topics", topic, "end-transaction"])?.json(&body);
+        self.json(request).await.map(|Ended { ended }| ended)
     }
 
     /// Deletes the messages of a partition below `before`. Returns its oldest offset.

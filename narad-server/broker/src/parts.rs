@@ -69,6 +69,7 @@ impl Parts {
             if shards.is_node() {
                 topics.follow_deletes();
             }
+            topics.watch_transactions();
             let messages = Messages::new(
                 &runtime,
                 Arc::clone(&topics),

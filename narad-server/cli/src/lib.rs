@@ -40,6 +40,7 @@ mod target;
 mod terminal;
 mod topic;
 mod topic_text;
+mod transaction;
 mod trim;
 mod user;
 

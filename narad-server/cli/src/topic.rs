@@ -16,6 +16,7 @@ use crate::{
     schema::{self, SchemaArgs, SchemaFile},
     seek::{self, SeekCommand},
     topic_text::{field, info, list, list_directories, show, show_adopted},
+    transaction::{self, EndTransactionArgs},
     trim::{self, TrimArgs},
 };
 
@@ -41,6 +42,8 @@ pub enum TopicCommand {
         /// The topic
         topic: String,
     },
+    /// Commit or abort a transaction of Kafka whose outcome is unknown
+    EndTransaction(EndTransactionArgs),
     /// Delete a topic and every message in it
     #[command(visible_alias = "delete")]
     Rm {
@@ -257,6 +260,7 @@ pub(super) async fn run(
         TopicCommand::AcceptLoss { topic } => {
             show(&client.accept_loss(&topic).await?, "nothing is missing any more in", out)?;
         }
+        TopicCommand::EndTransaction(args) => transaction::run(args, client, out).await?,
         TopicCommand::Rm { topic, force: _ } => {
             client.delete_topic(&topic).await?;
             out.result(&json!({ "topic": topic, "deleted": true }), format_args!("deleted {topic}"))?;

@@ -117,6 +117,7 @@ static APIS: &[Api] = &[
     in_turn!(ListTransactions, 0..=2, transactions::list_transactions),
     in_turn!(DescribeTransactions, 0..=0, transactions::describe_transactions),
     in_turn!(DescribeProducers, 0..=0, transactions::describe_producers),
+    in_turn!(WriteTxnMarkers, 1..=1, transactions::write_txn_markers),
     // Topics and the cluster.
     in_turn!(Metadata, 0..=12, admin::metadata),
     in_turn!(DescribeCluster, 0..=1, admin::describe_cluster),

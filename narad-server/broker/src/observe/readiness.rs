@@ -36,6 +36,7 @@ impl Observer {
                     degraded.extend(self.missing_dead_letter_topic(entry).await);
                 }
                 degraded.extend(topics.iter().filter_map(|entry| self.full(entry)));
+                degraded.extend(self.topics.unknown_outcomes());
             }
             readiness
         })

@@ -6,6 +6,7 @@ use narad_core::{
     identity::{Incarnation, PartitionId},
 };
 use narad_meta::Action;
+use narad_security::audit::Change;
 
 use super::Session;
 use crate::{
@@ -56,9 +57,36 @@ impl Session {
         Box::pin(async move {
             self.check_admin()?;
             let topic = TopicRef { name: topic.into(), id: topic_id };
-            let marker = EndTransaction { transaction: transaction.clone(), outcome };
+            let marker =
+                EndTransaction { transaction: transaction.clone(), ending: outcome.into(), is_repair: false };
             transactions::end(&self.parts.shards, topic, partition, marker).await
         })
+    }
+
+    /// Gives an outcome to the transaction that is open in a partition from `offset` on, for an operator. It ends in each
+    /// partition that answers, and the others follow. Returns those as `TOPIC/PARTITION`: none if no transaction is open
+    /// there. The markers are as durable as a stored batch.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoTopic`; `Invalid` for the partition. `ClusterRefuses` if its
+    /// coordinator is still at it, or if it is known to have the other outcome. After any other error, repeat the call.
+    pub fn decide_transaction(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        offset: Offset,
+        outcome: Outcome,
+    ) -> BoxFuture<'_, Result<Vec<String>, BrokerError>> {
+        let change = Change::new("topic.end_transaction", topic)
+            .with("partition", partition.0)
+            .with("offset", offset.get())
+            .with("outcome", if outcome == Outcome::Commit { "commit" } else { "abort" });
+        let topic = topic.to_owned();
+        Box::pin(self.audited(change, move |session| async move {
+            session.check_admin_at_leader().await?;
+            let entry = session.parts.topics.get(&topic).await?;
+            session.parts.topics.decide_transaction(&entry.topic, partition, offset, outcome).await
+        }))
     }
 
     /// Returns the open transactions in the partitions that this node has opened.

@@ -47,7 +47,7 @@ mod trim;
 mod writes;
 
 pub use self::{
-    appends::{Appended, OpenTransaction, Outcome, ProducerState, Sequence, Transaction},
+    appends::{Appended, OpenTransaction, Outcome, Outcomes, ProducerState, Sequence, Transaction},
     count::MessageCount,
     create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},
@@ -64,7 +64,7 @@ pub use self::{
     writes::Place,
 };
 pub(crate) use self::{
-    appends::{Offered, Placed},
+    appends::{Ending, Knowledge, Offered, Placed, Traces},
     files::{
         staging::{BackedUp, Prepared},
         transfer::{Listed, ShardFiles},

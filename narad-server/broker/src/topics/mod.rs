@@ -24,6 +24,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod unended;
 
 pub(crate) use self::{
     counters::TopicLife,

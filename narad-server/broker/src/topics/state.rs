@@ -29,6 +29,7 @@ pub(crate) struct Topics {
     /// Held while a topic is created, and while a new child or dead-letter topic is checked for a cycle.
     pub(super) routes: Arc<tokio::sync::Mutex<()>>,
     pub(super) deletes: Deletes,
+    pub(super) unended: parking_lot::Mutex<super::unended::Unended>,
     /// True if a custom broker checks messages.
     pub(crate) has_message_check: AtomicBool,
     /// True if a front end serves producers that pick the partitions of their keys.
@@ -96,6 +97,7 @@ impl Topics {
             shards,
             routes: Arc::default(),
             deletes: Deletes::default(),
+            unended: parking_lot::Mutex::default(),
             has_message_check: AtomicBool::new(false),
             expects_records: AtomicBool::new(false),
             entries: DashMap::default(),

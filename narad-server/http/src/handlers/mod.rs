@@ -28,5 +28,6 @@ pub(crate) mod settle;
 pub(crate) mod stored;
 pub(crate) mod tokens;
 pub(crate) mod topics;
+pub(crate) mod transactions;
 pub(crate) mod trim;
 pub(crate) mod users;

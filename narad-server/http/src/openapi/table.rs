@@ -15,7 +15,7 @@ use crate::{
     ACK, App, CONSUME, METRICS, PRODUCE, PRODUCE_BATCH,
     handlers::{
         append, apply, batch, children, compaction, follow, groups, message_json, messages, redrive, replay,
-        schemas, seek, settle, stored, topics, trim,
+        schemas, seek, settle, stored, topics, transactions, trim,
     },
 };
 
@@ -103,6 +103,11 @@ fn of_topics() -> Vec<Operation> {
             .named("trim", "Delete the messages of a partition below an offset")
             .takes::<trim::TrimBody>()
             .returns::<trim::Trimmed>(200, "Where the partition begins now")
+            .errors(&[409]),
+        post("/v1/topics/{topic}/end-transaction", transactions::end)
+            .named("endTransaction", "Commit or abort a transaction whose outcome is unknown")
+            .takes::<transactions::EndTransactionBody>()
+            .returns::<transactions::EndedTransaction>(200, "Where it has ended")
             .errors(&[409]),
         get("/v1/topics/{topic}/schema", schemas::versions)
             .named("listSchemas", "List the versions of a topic's schema")

@@ -96,6 +96,28 @@ async fn tx_18_the_info_names_the_transaction_that_holds_the_readers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn tx_27_the_command_that_readyz_names_ends_a_transaction_with_an_unknown_outcome() {
+    let broker = start().await;
+    let command = "topic end-transaction t --partition 0 --offset 4 --outcome commit";
+    let is_named = async {
+        while !broker.get("/readyz").await.json().to_string().contains(command) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), is_named).await.expect("/readyz does not name the transaction");
+
+    let ended = narad(&broker, command).await.text();
+
+    assert_eq!(ended, "committed the transaction in t/0\n");
+    assert_eq!(narad(&broker, "replay t").await.ok(), "of 2\nof 3\nbehind\n");
+    broker
+        .post("/v1/topics/t/end-transaction", r#"{"partition":0,"offset":4,"outcome":"abort"}"#)
+        .await
+        .error(409);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tx_19_the_command_waits_at_an_open_transaction_below_its_end() {
     let broker = start().await;
     let proxy = Proxy::start(broker.url("")).await;

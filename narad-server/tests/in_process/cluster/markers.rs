@@ -93,7 +93,7 @@ fn tx_41_an_owner_that_has_not_noticed_its_takeover_confirms_no_marker() {
 }
 
 #[test]
-fn tx_42_a_topic_comes_back_from_the_backup_of_a_cluster_without_its_open_transactions() {
+fn tx_42_a_topic_comes_back_from_the_backup_of_a_cluster_and_any_node_decides_what_is_unknown() {
     simulate(async {
         let cluster = start(calm()).await;
         let (topic, partition) = fill(&cluster).await;
@@ -105,6 +105,8 @@ fn tx_42_a_topic_comes_back_from_the_backup_of_a_cluster_without_its_open_transa
 
         restore(&cluster, None).await.unwrap();
 
+        assert_eq!(contents(&session, "t", partition).await, ["2"]);
+        session.decide_transaction("t", partition, 2.into(), Outcome::Abort).await.unwrap();
         assert_eq!(contents(&session, "t", partition).await, ["2", "4"]);
         for node in NODES {
             assert_eq!(cluster.session(node).restores().await.unwrap(), 0);

@@ -3,7 +3,8 @@
 //!
 //! | module | what it does |
 //! | --- | --- |
-//! | `requests`, `describe` | the handlers for producers, and for operators |
+//! | `requests` | the handlers for producers |
+//! | `describe`, `operator` | the handlers with which operators see transactions, and end one |
 //! | `batches` | finds the transaction of each batch in a Produce |
 //! | `upkeep` | runs the timeouts, and ends what a crash has left |
 //! | `ages` | measures open transactions on the monotonic clock |
@@ -18,6 +19,7 @@ mod connections;
 mod describe;
 mod id;
 mod markers;
+mod operator;
 mod participants;
 mod requests;
 mod state;
@@ -30,6 +32,7 @@ pub(crate) use self::{
     describe::{describe_producers, describe_transactions, list_transactions},
     id::{Id, name_of},
     markers::Markers,
+    operator::write_txn_markers,
     participants::Participants,
     requests::{add_offsets_to_txn, add_partitions_to_txn, end_txn, init_transactions},
     state::Producer,

@@ -1,7 +1,8 @@
 //! The state of a transactional id, and its steps. It does no I/O and reads no clock.
 //!
-//! A table has the key `head`, perhaps `user`, and the [`Keys`] of at most two transactions. The current one is open if
-//! it has keys. The one before it is decided, and keeps its keys until its markers are known to be durable.
+//! A table has the key `head`, perhaps `user` and the [`Outcomes`], and the [`Keys`] of at most two transactions. The
+//! current one is open if it has keys. The one before it is decided, and keeps its keys until its markers are known to be
+//! durable. The broker reads the table too: see [`Outcomes`].
 //!
 //! Each step holds only if the head is unchanged. Each change of the head decides the current transaction and takes
 //! the next number. So an addition either gets a marker or fails.
@@ -9,7 +10,7 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{Outcome, Table, TableChange, Transaction};
+use narad_broker::{Outcome, Table, TableChange, Transaction, internal::Outcomes};
 use serde::{Deserialize, Serialize};
 
 use super::participants::{Keys, Participants};
@@ -70,6 +71,13 @@ pub(super) struct State {
     pub(super) head: Head,
 }
 
+impl Head {
+    /// Returns the outcome of the last transaction.
+    fn outcome(&self) -> Outcome {
+        if self.cause == Cause::Commit { Outcome::Commit } else { Outcome::Abort }
+    }
+}
+
 impl Producer {
     fn transaction(self, name: &str, number: u64) -> Transaction {
         Transaction::new(name, self.0.cast_unsigned(), self.1.cast_unsigned(), number)
@@ -111,15 +119,8 @@ impl State {
 
     /// Returns the last transaction, while its participants may lack their markers.
     pub(super) fn owed(&self, name: &str) -> Option<(Transaction, Outcome)> {
-        let outcome = if self.head.cause == Cause::Commit { Outcome::Commit } else { Outcome::Abort };
+        let outcome = self.head.outcome();
         self.last().began_ms().map(|_| (self.head.marked.transaction(name, self.last().number), outcome))
-    }
-
-    /// Returns true if `transaction` will get its markers.
-    pub(super) fn will_end(&self, transaction: &Transaction) -> bool {
-        let name = &transaction.coordinator;
-        let mut known = self.open(name).into_iter().chain(self.owed(name).map(|(owed, _)| owed));
-        known.any(|one| (one.producer, one.number) == (transaction.producer, transaction.number))
     }
 
     /// Returns true if a timeout has ended the last transaction.
@@ -171,6 +172,10 @@ impl State {
         }
         let mut change = self.change();
         self.current().add(new, now.unix_ms, &mut change);
+        // The key is added here, because a full table may refuse an addition, but no decision.
+        if !self.table.contains_key(Outcomes::KEY) {
+            change.set(Outcomes::KEY, Outcomes::of(&self.table).map(|outcomes| outcomes.value()));
+        }
         Ok(Some(change))
     }
 
@@ -206,6 +211,12 @@ impl State {
         (self.is_known() && self.head.restores != now.restores).then(|| self.decide(head(), now))
     }
 
+    /// Aborts `transaction` for an operator, as its timeout would, if it is the open one.
+    pub(super) fn abort(&self, transaction: &Transaction, now: Now) -> Option<TableChange> {
+        let is_open = self.open(&transaction.coordinator).as_ref() == Some(transaction);
+        is_open.then(|| self.decide(self.raised(Cause::Timeout, now), now))
+    }
+
     /// Aborts a transaction whose time is over. Or else forgets the participants of the last one.
     ///
     /// The open transaction is at least `seen_for` old, whatever the wall clock says.
@@ -223,7 +234,7 @@ impl State {
     pub(super) fn forget(&self, used_ms: i64) -> Option<TableChange> {
         let mut change = self.change();
         self.current().expect_none(&mut change);
-        change.set(HEAD, None).set(USER, None);
+        change.set(HEAD, None).set(USER, None).set(Outcomes::KEY, None);
         (self.is_known() && !self.is_open() && self.head.used_ms <= used_ms).then_some(change)
     }
 
@@ -242,6 +253,12 @@ impl State {
         let json = serde_json::to_string(&head).unwrap_or_default();
         let mut change = self.change();
         change.set(HEAD, Some(format!("{json:HEAD_BYTES$}")));
+        if self.table.contains_key(Outcomes::KEY)
+            && let Some(mut outcomes) = Outcomes::of(&self.table)
+        {
+            outcomes.push(head.marked.0.cast_unsigned(), head.outcome());
+            change.set(Outcomes::KEY, Some(outcomes.value()));
+        }
         change
     }
 

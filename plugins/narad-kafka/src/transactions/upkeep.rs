@@ -1,12 +1,9 @@
-//! Does what no request does: timeouts and unfinished markers (TX-23), unused ids (TX-24), and orphans (TX-08).
+//! Does what no request does: timeouts and unfinished markers (TX-23), and unused ids (TX-24).
 
 use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use narad_broker::{
-    Broker, BrokerError, Outcome, Session, Table, Transaction, front_end::Stop, internal::monotonic,
-    security::Caller,
-};
+use narad_broker::{Broker, Session, Table, front_end::Stop, internal::monotonic, security::Caller};
 use tokio::time::sleep;
 
 use super::{
@@ -21,14 +18,14 @@ use crate::{Settings, context::Shared, ids::all_topics};
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often a node without a listener looks for a topic with transactions.
 const TOPICS_PAUSE: Duration = Duration::from_secs(30);
-/// How often all ids and the participants are looked at, in milliseconds. An orphan is that much older than the longest timeout.
+/// How often all ids are looked at, in milliseconds.
 const MINUTE_MS: i64 = 60_000;
 /// How long an unused id is kept, in milliseconds.
 const KEPT_MS: i64 = 7 * 24 * 3600 * 1000;
 /// Above this size, ids end early: the oldest ones of the users that have most. They share their room with the groups' offsets.
 const MAX_BYTES: usize = 24 << 20;
 /// What an id takes beside its name.
-const ID_BYTES: usize = 400;
+const ID_BYTES: usize = 540;
 /// How many changes can share an fsync.
 const AT_ONCE: usize = 256;
 
@@ -36,10 +33,9 @@ const AT_ONCE: usize = 256;
 pub(crate) async fn keep_up(shared: Arc<Shared>) {
     let session = shared.broker.session(Caller::anybody());
     let mut last_ms = shared.broker.unix_ms();
-    let mut at_coordinator = Ages::default();
-    let mut at_participants = Ages::default();
+    let mut ages = Ages::default();
     loop {
-        let bytes = end_transactions(&shared, &session, &mut at_coordinator).await;
+        let bytes = end_transactions(&shared, &session, &mut ages).await;
         shared.markers.forget_old();
         let now_ms = shared.broker.unix_ms();
         let is_due = !(0..MINUTE_MS).contains(&now_ms.saturating_sub(last_ms));
@@ -49,7 +45,6 @@ pub(crate) async fn keep_up(shared: Arc<Shared>) {
         if is_due {
             last_ms = now_ms;
             shared.connections.forget_old();
-            abort_orphans(&shared, &session, now_ms, &mut at_participants).await;
         }
         sleep(PAUSE).await;
     }
@@ -154,56 +149,4 @@ async fn forget_unused(shared: &Arc<Shared>, session: &Session, now_ms: i64) {
         _ = Id::for_upkeep(shared, name).take(move |state, _| Ok(state.forget(used_ms))).await;
     };
     stream::iter(forgotten).for_each_concurrent(AT_ONCE, forget).await;
-}
-
-/// Aborts what has been open at this node for a minute beyond the longest timeout, unless its coordinator knows it.
-async fn abort_orphans(shared: &Arc<Shared>, session: &Session, now_ms: i64, ages: &mut Ages) {
-    let in_partitions = session.open_transactions_here().await.unwrap_or_default();
-    let in_groups = session.pending_here(i64::MAX).await.unwrap_or_default();
-    let mut all = Vec::from_iter(in_partitions.iter().map(|open| open.transaction.clone()));
-    all.extend(in_groups.iter().map(|(_, transaction)| transaction.clone()));
-    ages.note(&all, monotonic(&shared.broker));
-
-    let longest = shared.settings.max_transaction_timeout.0;
-    let limit = longest.saturating_add(Duration::from_millis(MINUTE_MS.unsigned_abs()));
-    let before_ms = now_ms.saturating_sub(i64::try_from(limit.as_millis()).unwrap_or(i64::MAX));
-    for open in in_partitions {
-        if (open.began_at_ms < before_ms || ages.of(&open.transaction) > limit)
-            && is_orphan(shared, &open.transaction).await
-            && let Ok(topic) = session.shared_topic(&open.topic).await
-        {
-            let ended = session.end_transaction(
-                &open.topic,
-                topic.id,
-                open.partition,
-                &open.transaction,
-                Outcome::Abort,
-            );
-            report(&format!("{}/{}", open.topic, open.partition), &open.transaction, &ended.await);
-        }
-    }
-    let old = session.pending_here(before_ms).await.unwrap_or_default();
-    for pending in in_groups {
-        let is_old = old.contains(&pending) || ages.of(&pending.1) > limit;
-        let (group, transaction) = pending;
-        if is_old && is_orphan(shared, &transaction).await {
-            report(&group, &transaction, &session.end_pending(&group, &transaction, Outcome::Abort).await);
-        }
-    }
-}
-
-async fn is_orphan(shared: &Arc<Shared>, transaction: &Transaction) -> bool {
-    let id = Id::for_upkeep(shared, transaction.coordinator.to_string());
-    id.name.starts_with(PREFIX) && id.state().await.is_ok_and(|state| !state.will_end(transaction))
-}
-
-fn report(participant: &str, transaction: &Transaction, aborted: &Result<(), BrokerError>) {
-    let id = transaction.coordinator.strip_prefix(PREFIX);
-    let error = aborted.as_ref().err().map(tracing::field::display);
-    tracing::error!(
-        participant,
-        id,
-        error,
-        "the coordinator does not know an open transaction, so it is aborted"
-    );
 }

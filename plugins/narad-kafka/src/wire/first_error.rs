@@ -73,6 +73,7 @@ errors! {
     ShareAcknowledgeResponse: [] [responses.partitions];
     ShareFetchResponse: [] [responses.partitions];
     ShareGroupDescribeResponse: [groups];
+    WriteTxnMarkersResponse: [markers.topics.partitions];
     ShareGroupHeartbeatResponse: [];
     SyncGroupResponse: [];
     TxnOffsetCommitResponse: [topics.partitions];

@@ -86,7 +86,7 @@ async fn ka_03_produce_and_the_handshake_are_listed_from_version_0() {
     };
     assert_eq!(versions(ApiKey::Produce), Some(0..=12));
     assert_eq!(versions(ApiKey::SaslHandshake), Some(0..=1));
-    assert_eq!(versions(ApiKey::WriteTxnMarkers), None);
+    assert_eq!(versions(ApiKey::ElectLeaders), None);
 }
 
 #[tokio::test]

@@ -196,6 +196,6 @@ async fn one_round(bed: &Bed, inventor: &mut Inventor, key: i16, version: i16) {
         ShareAcknowledgeRequest ShareFetchRequest ShareGroupDescribeRequest ShareGroupHeartbeatRequest
         SyncGroupRequest AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest DescribeAclsRequest
         AddPartitionsToTxnRequest AddOffsetsToTxnRequest TxnOffsetCommitRequest EndTxnRequest ListTransactionsRequest
-        DescribeTransactionsRequest DescribeProducersRequest
+        DescribeTransactionsRequest DescribeProducersRequest WriteTxnMarkersRequest
     );
 }

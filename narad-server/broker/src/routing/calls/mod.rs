@@ -15,6 +15,7 @@ pub(crate) mod leases;
 pub(crate) mod leases_here;
 mod looks;
 pub(crate) mod offset_groups;
+pub(crate) mod outcomes;
 pub(crate) mod own_tables;
 pub(crate) mod queues;
 pub(crate) mod reads;
@@ -43,6 +44,7 @@ pub(super) const ANSWERERS: &[super::Answerer] = &[
     offset_groups::markers::ANSWER,
     offset_groups::moves::ANSWER,
     offset_groups::reports::ANSWER,
+    outcomes::ANSWER,
     own_tables::ANSWER,
     queues::ANSWER,
     reads::ANSWER,

@@ -11,7 +11,7 @@ use crate::{
         At, Call, HAND_OVER, Shards, TopicRef, answered,
         kinds::{ForPartition, PartitionCall},
     },
-    shard::{Hosted, OpenTransaction, OtherShards, Outcome, Transaction},
+    shard::{Ending, Hosted, OpenTransaction, OtherShards, Transaction},
 };
 
 /// See [`crate::Session::end_transaction`].
@@ -59,7 +59,9 @@ pub(crate) async fn restores(shards: &Arc<Shards>) -> Result<u64, BrokerError> {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct EndTransaction {
     pub(crate) transaction: Transaction,
-    pub(crate) outcome: Outcome,
+    pub(crate) ending: Ending,
+    /// True if the marker does not come from the coordinator.
+    pub(crate) is_repair: bool,
 }
 
 impl PartitionCall for EndTransaction {
@@ -67,7 +69,15 @@ impl PartitionCall for EndTransaction {
     type Answer = ();
 
     async fn run(self, at: &At, topic: &Arc<Hosted>, partition: PartitionId) -> Result<(), BrokerError> {
-        at.shard().end_transaction(topic, partition, self.transaction, self.outcome)?.await.map(drop)
+        let Self { transaction, ending, is_repair } = self;
+        let producer = transaction.producer;
+        let outcome = ending.outcome;
+        let stored = at.shard().end_transaction(topic, partition, transaction, ending)?.await?;
+        if is_repair && !stored.is_repeat {
+            let topic = &*topic.topic.name;
+            tracing::warn!(topic, %partition, producer, ?outcome, "a transaction lacked its marker, and has got one");
+        }
+        Ok(())
     }
 }
 

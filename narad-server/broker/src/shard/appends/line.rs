@@ -13,7 +13,7 @@ use narad_queue::partitions::with_open_log;
 use tokio::sync::oneshot;
 
 use super::{
-    Outcome, Transaction,
+    Ending, Transaction,
     mark::{Mark, Sequence},
     note::{Marker, Note},
     producers::{Request, Verdict},
@@ -60,7 +60,7 @@ pub(crate) struct Offered {
     /// It has the producer and the epoch of `sequence`.
     pub(crate) transaction: Option<Transaction>,
     /// Set for the marker of `transaction`, which has one empty record and no sequence.
-    pub(crate) outcome: Option<Outcome>,
+    pub(crate) outcome: Option<Ending>,
 }
 
 /// The answer that a batch will get. The batch is committed even if this is dropped.
@@ -93,7 +93,7 @@ struct Waiting {
 
 impl Offered {
     fn note(&self) -> Option<Note> {
-        match self.transaction.as_ref().zip(self.outcome) {
+        match self.transaction.as_ref().zip(self.outcome.clone()) {
             Some((transaction, outcome)) => Some(Note::Marker(Marker::new(transaction, outcome))),
             None => Some(Note::Batch(
                 Mark { sequence: self.sequence?, count: self.count },

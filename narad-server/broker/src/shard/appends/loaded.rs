@@ -25,6 +25,15 @@ pub(super) struct Place {
     /// See [`narad_meta::Topic::transactions_since_ms`]. Each partition of such a topic keeps a summary, so that an
     /// open has little to read.
     pub(super) transactions_since_ms: Option<i64>,
+    /// Set in an adopted topic, whose record may not know of its transactions. Only a summary saves reading all its log.
+    pub(super) adoption: Option<u32>,
+}
+
+impl Place {
+    /// Returns true if the partition needs a summary even without producers.
+    pub(super) fn keeps_summary(&self) -> bool {
+        self.transactions_since_ms.is_some() || self.adoption.is_some()
+    }
 }
 
 #[derive(Debug)]
@@ -39,6 +48,12 @@ pub(super) struct Loaded {
     pub(super) inherited: Offset,
     /// True if the partition has had a transaction.
     pub(super) has_transactions: bool,
+    /// The high watermark when the log was loaded.
+    pub(super) found_end: Offset,
+    /// See [`Place::adoption`].
+    adoption: Option<u32>,
+    /// True if a scan has passed over records for lack of their codec.
+    lacks_codec: bool,
     /// The end of the anchor and the ranges in the file `aborted`, once the summary names that file.
     aborted: Option<(Offset, Arc<Vec<Range<Offset>>>)>,
 }
@@ -61,13 +76,16 @@ impl Loaded {
             inherited: if is_copy { end } else { summary.map_or(Offset::ZERO, |one| one.inherited.min(end)) },
             has_transactions: !matches!(aborted, Found::Missing)
                 || summary.is_some_and(|one| one.transactions.is_some()),
+            found_end: end,
+            adoption: place.adoption,
+            lacks_codec: false,
             aborted: None,
         };
         let is_current = match found {
             Found::Usable(summary)
                 if is_true(summary.anchor, log, *start)? && fit(&summary, &aborted, log)? =>
             {
-                let has_topic = summary.topic.is_some();
+                let has_topic = summary.topic.is_some() && summary.adoption == place.adoption;
                 loaded.resume(summary, aborted, is_copy)?;
                 has_topic && !is_copy
             }
@@ -75,7 +93,7 @@ impl Loaded {
         };
         match if is_current { Ok(()) } else { loaded.save(runtime) } {
             // The open of the log waits for this. The next one reads the log again.
-            Err(error) if error.is_disk_full() && place.transactions_since_ms.is_some() => Ok(loaded),
+            Err(error) if error.is_disk_full() && place.keeps_summary() => Ok(loaded),
             saved => saved.map(|()| loaded),
         }
     }
@@ -83,8 +101,8 @@ impl Loaded {
     /// Takes the state of files that fit the log, and reads the records behind them.
     fn resume(&mut self, summary: Summary, aborted: Found<Aborted>, is_copy: bool) -> Result<(), Error> {
         self.producers = Producers::from_list(if is_copy { Vec::new() } else { summary.producers });
-        if let (Some(Transactions { open, .. }), Found::Usable(aborted)) = (summary.transactions, aborted) {
-            self.producers.open = open;
+        if let (Some(transactions), Found::Usable(aborted)) = (summary.transactions, aborted) {
+            self.producers.open = transactions.into_open();
             self.log.hide(&aborted.ranges);
             self.aborted = Some((aborted.anchor.end, aborted.ranges));
         }
@@ -104,7 +122,7 @@ impl Loaded {
         let mut read_from = None;
         loop {
             let from = match newest {
-                _ if self.has_transactions => Offset::ZERO,
+                _ if self.has_transactions || place.adoption.is_some() => Offset::ZERO,
                 Some(newest) if has_nothing && self.producers.is_empty() => newest.max(day),
                 _ => day,
             };
@@ -133,12 +151,18 @@ impl Loaded {
                 Err(error @ Error::UnknownCodec { .. }) if self.has_transactions => return Err(error),
                 Err(error) if is_gone(&error) => {
                     is_behind_loss = true;
+                    self.lacks_codec |= matches!(error, Error::UnknownCodec { .. });
+                    if matches!(error, Error::LostEnd { .. }) {
+                        self.producers.open.note_unread(self.through..Offset::MAX);
+                    }
                     return Ok(());
                 }
                 record => record?,
             };
-            if !std::mem::take(&mut is_behind_loss) && record.offset > self.through {
-                self.producers.open.note_gap();
+            match (record.offset > self.through, std::mem::take(&mut is_behind_loss)) {
+                (true, true) => self.producers.open.note_unread(self.through..record.offset),
+                (true, false) => self.producers.open.note_gap(),
+                (false, _) => {}
             }
             hole |= record.offset > self.through;
             self.through = record.offset.saturating_add(1);
@@ -152,6 +176,9 @@ impl Loaded {
             }
             Ok(())
         });
+        if is_behind_loss && records.offset() > self.through {
+            self.producers.open.note_unread(self.through..records.offset());
+        }
         if hole || records.offset() > self.through {
             self.producers.note_hole();
         }
@@ -162,21 +189,17 @@ impl Loaded {
     pub(super) fn take(&mut self, note: &Note, first: Offset, at_ms: i64) {
         self.has_transactions |= note.is_transactional();
         let open = &mut self.producers.open;
-        if let Some(lost) = note.number().and_then(|number| open.before(note.producer(), number)) {
-            tracing::error!(
-                log = %self.log.identity(), producer = note.producer(), first = %lost.first(),
-                "the marker of a transaction is lost, so it counts as aborted; read_uncommitted still shows its records"
-            );
-        }
-        let hidden = match note {
-            Note::Batch(_, None) => Vec::new(),
+        match note {
+            Note::Batch(_, None) => {}
             Note::Batch(_, Some(transaction)) => {
-                open.add(transaction, first..first.saturating_add(note.count()), at_ms)
+                open.add(transaction, first..first.saturating_add(note.count()), at_ms);
             }
-            Note::Marker(marker) => open.end(marker),
-        };
-        if !hidden.is_empty() {
-            self.log.hide(&hidden);
+            Note::Marker(marker) => {
+                let hidden = open.end(marker);
+                if !hidden.is_empty() {
+                    self.log.hide(&hidden);
+                }
+            }
         }
         match note {
             _ if first < self.inherited => {}
@@ -192,6 +215,10 @@ impl Loaded {
 
     /// Writes the summary, and before that `aborted` if it has changed.
     pub(super) fn save(&mut self, runtime: &Runtime) -> Result<(), Error> {
+        // The search of an adopted log is not over, so the next open must repeat it.
+        if self.adoption.is_some() && self.lacks_codec && !self.has_transactions {
+            return Ok(());
+        }
         let disk = &**runtime.disk();
         let anchor = Anchor::at(&self.log, self.through)?;
         let mut aborted = self.aborted.clone();
@@ -203,13 +230,13 @@ impl Loaded {
                 aborted = Some((anchor.end, ranges));
             }
         }
-        let open = || self.producers.open.clone();
         let summary = Summary {
             anchor,
             producers: self.producers.list(),
             topic: Some(summary::topic_of(&self.log)),
             inherited: self.inherited,
-            transactions: aborted.as_ref().map(|(end, _)| Transactions { open: open(), aborted_at: *end }),
+            transactions: aborted.as_ref().map(|(end, _)| Transactions::new(&self.producers.open, *end)),
+            adoption: self.adoption,
         };
         summary::write(disk, &self.log, &summary)?;
         self.aborted = aborted;

@@ -12,7 +12,9 @@
 //! | `summary.rs` | the files that save a start from reading the whole log |
 //! | `upkeep.rs` | writes these files after a roll, before records are deleted, and at a stop |
 //! | `transaction.rs`, `transactions.rs` | the types and the calls of transactions |
+//! | `decisions.rs`, `traces.rs` | what a coordinator's table, and what the partitions, know of an outcome |
 
+mod decisions;
 mod line;
 mod loaded;
 mod mark;
@@ -21,12 +23,19 @@ mod open;
 mod producers;
 mod sequences;
 mod summary;
+mod traces;
 mod transaction;
 mod transactions;
 mod upkeep;
 
-pub(crate) use self::line::{Offered, Placed};
+pub(crate) use self::{
+    decisions::Knowledge,
+    line::{Offered, Placed},
+    traces::Traces,
+    transaction::Ending,
+};
 pub use self::{
+    decisions::Outcomes,
     line::Appended,
     mark::Sequence,
     transaction::{OpenTransaction, Outcome, ProducerState, Transaction},

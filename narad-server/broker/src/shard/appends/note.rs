@@ -7,7 +7,7 @@ use narad_core::{
     internal::{MARKER_HEADER, is_marker},
 };
 
-use super::{Outcome, Transaction, mark::Mark};
+use super::{Ending, Outcome, Transaction, mark::Mark};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Note {
@@ -15,14 +15,15 @@ pub(super) enum Note {
     Marker(Marker),
 }
 
-/// Ends the transactions of a producer up to `number`.
+/// Ends the transaction `number` of a producer, and fences the batches of all up to that one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Marker {
     pub(super) producer: u64,
     pub(super) epoch: u16,
     pub(super) number: u64,
     pub(super) outcome: Outcome,
-    /// The aborted records. So they stay known when the marks of their batches are damaged or deleted.
+    /// The aborted records, so that they stay known when the marks of their batches are damaged or deleted. Also the
+    /// damaged marker that this one replaces.
     pub(super) hides: Vec<Range<Offset>>,
 }
 
@@ -72,10 +73,10 @@ impl Note {
 }
 
 impl Marker {
-    /// Creates a marker that hides nothing yet.
-    pub(super) fn new(transaction: &Transaction, outcome: Outcome) -> Self {
+    /// Creates a marker that hides no aborted records yet.
+    pub(super) fn new(transaction: &Transaction, Ending { outcome, replaces }: Ending) -> Self {
         let Transaction { producer, epoch, number, .. } = *transaction;
-        Self { producer, epoch, number, outcome, hides: Vec::new() }
+        Self { producer, epoch, number, outcome, hides: Vec::from_iter(replaces) }
     }
 
     /// Returns the headers of its record: id, epoch, number, outcome and the ranges, with spaces between them.

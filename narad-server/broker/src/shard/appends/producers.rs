@@ -15,7 +15,7 @@ use narad_core::format::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ProducerState, Transaction,
+    Outcome, ProducerState, Transaction,
     mark::{Mark, after},
     note::{Marker, Note},
     open::{Open, Opens},
@@ -54,7 +54,7 @@ pub(super) enum Verdict {
     },
     /// The producer has used this higher epoch.
     OldEpoch(u16),
-    /// The batch's transaction has ended, or its producer has another one open.
+    /// The batch's transaction has ended, or its producer has a later one open.
     TransactionEnded,
     TooManyRanges,
     /// The marker is new, and hides these offsets.
@@ -81,7 +81,7 @@ pub(super) struct Producer {
     may_be_ahead: bool,
     /// Oldest first. Empty only behind a marker.
     batches: Vec<Stored>,
-    /// Its last marker. Release 388f939d has not stored it.
+    /// Its marker with the highest number. Release 388f939d has not stored it.
     #[serde(default)]
     ended: Option<Ended>,
 }
@@ -97,6 +97,9 @@ impl Producer {
 struct Ended {
     number: u64,
     offset: Offset,
+    /// Release 0.5.0 has not stored it.
+    #[serde(default)]
+    outcome: Option<Outcome>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,9 +141,11 @@ impl Producers {
 
     fn judge_batch(&self, mark: Mark, transaction: Option<&Transaction>) -> Verdict {
         let producer = mark.sequence.producer;
-        let belongs = match self.open.of(producer) {
-            Some(open) => transaction == Some(&open.transaction),
-            None => transaction.is_none_or(|one| self.end_of(producer, one.number).is_none()),
+        let newest = self.open.of(producer).map(|open| &open.transaction);
+        let belongs = match transaction {
+            Some(one) if self.end_of(producer, one.number).is_some() => false,
+            Some(one) => newest.is_none_or(|open| open == one || open.number < one.number),
+            None => newest.is_none(),
         };
         match self.judge(mark) {
             verdict @ (Verdict::Repeat(_) | Verdict::OldEpoch(_)) => verdict,
@@ -151,11 +156,19 @@ impl Producers {
     }
 
     fn judge_marker(&self, marker: &Marker) -> Verdict {
+        if let Some(hides) = self.open.hidden_by(marker) {
+            return Verdict::Ends(hides);
+        }
         let later = self.open.of(marker.producer).filter(|open| open.transaction.number > marker.number);
         match self.end_of(marker.producer, marker.number).or(later.map(Open::first)) {
             Some(offset) => Verdict::Repeat(offset),
-            None => Verdict::Ends(self.open.hidden_by(marker)),
+            None => Verdict::Ends(Vec::new()),
         }
+    }
+
+    /// Returns the highest number that a producer has ended here, and its outcome if that is known.
+    pub(super) fn last_end(&self, producer: u64) -> Option<(u64, Option<Outcome>)> {
+        self.by_id.get(&producer)?.ended.map(|ended| (ended.number, ended.outcome))
     }
 
     /// Returns the offset of the producer's last marker, if that has ended the transaction `number` or a later one.
@@ -207,7 +220,9 @@ impl Producers {
                 producer.batches.clear();
                 producer.epoch = marker.epoch;
             }
-            producer.ended = Some(Ended { number: marker.number, offset });
+            let new = Ended { number: marker.number, offset, outcome: Some(marker.outcome) };
+            let later = producer.ended.filter(|ended| ended.number > marker.number);
+            producer.ended = Some(later.map_or(new, |later| Ended { offset, ..later }));
         });
     }
 
@@ -249,11 +264,21 @@ impl Producers {
             epoch: one.epoch,
             last_sequence: one.batches.last().map(|last| after(last.first, last.count.saturating_sub(1))),
             last_at_ms: one.last_ms,
-            open_since: self.open.of(one.id).map(Open::first),
+            open_since: self.open.all_of(one.id).next().map(Open::first),
         };
         let mut all: Vec<_> = self.by_id.values().map(describe).collect();
+        // A copy of a partition has its open transactions, but not its producers.
+        let inherited = self.open.all().filter(|open| !self.by_id.contains_key(&open.transaction.producer));
+        all.extend(inherited.map(|open| ProducerState {
+            producer: open.transaction.producer,
+            epoch: open.transaction.epoch,
+            last_sequence: None,
+            last_at_ms: open.began_at_ms,
+            open_since: Some(open.first()),
+        }));
         all.retain(|one| one.open_since.is_some() || now_ms.saturating_sub(one.last_at_ms) < KEPT_MS);
         all.sort_by_key(|one| one.producer);
+        all.dedup_by_key(|one| one.producer);
         all
     }
 

@@ -14,6 +14,7 @@
 use narad_core::{Error, format::Offset, log::Log};
 
 use super::{
+    Transaction,
     loaded::{Loaded, Place},
     note::Note,
     producers::{Producers, Request, Verdict},
@@ -46,6 +47,14 @@ impl Sequences {
     /// Returns the producers, if they are in memory. Those with an open transaction are, once the log was opened.
     pub(super) fn producers(&self) -> Option<&Producers> {
         self.loaded.as_ref().map(|loaded| &loaded.producers)
+    }
+
+    /// Returns the transaction to which a producer has added a batch since the log was opened, while it is open. One
+    /// that the open has found may have ended, and lost its marker.
+    pub(super) fn running(&self, producer: u64) -> Option<&Transaction> {
+        let loaded = self.loaded.as_ref()?;
+        let open = loaded.producers.open.of(producer).filter(|open| open.end() > loaded.found_end)?;
+        Some(&open.transaction)
     }
 
     pub(super) fn has_transactions(&self) -> bool {
@@ -145,7 +154,7 @@ impl Sequences {
     /// Makes the summary cover the notes below `end`. Removes it once all producers are forgotten.
     pub(super) fn sum_up(&mut self, place: &Place, end: Offset) -> Result<(), Error> {
         let disk = &**place.runtime.disk();
-        let must_exist = place.transactions_since_ms.is_some();
+        let must_exist = place.keeps_summary();
         if self.loaded.is_none() && !self.is_unused {
             self.is_unused = !summary::exists::<Summary>(disk, &place.log)?;
         }

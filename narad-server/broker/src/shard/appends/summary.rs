@@ -3,7 +3,7 @@
 //!
 //! Each has a first line, a checksum of 16 bytes, and its content as MessagePack.
 
-use std::{io, ops::Range, path::Path, sync::Arc};
+use std::{collections::BTreeMap, io, ops::Range, path::Path, sync::Arc};
 
 use narad_core::{
     Error,
@@ -14,7 +14,10 @@ use narad_core::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{open::Opens, producers::Producer};
+use super::{
+    open::{Open, Opens},
+    producers::Producer,
+};
 use crate::shard::{anchor::Anchor, repeats::key::digest};
 
 /// Many times the size of a large file. A larger one counts as damaged.
@@ -51,13 +54,33 @@ pub(super) struct Summary {
     /// `None` if the partition has had none.
     #[serde(default)]
     pub(super) transactions: Option<Transactions>,
+    /// The [adoption](narad_meta::Topic::adoption) after which the log was searched for transactions.
+    #[serde(default)]
+    pub(super) adoption: Option<u32>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Transactions {
-    pub(super) open: Opens,
+    /// The newest open transaction of each producer.
+    open: BTreeMap<u64, Open>,
     /// The end of the anchor of [`Aborted`], when that was last written. An earlier file lacks ranges.
     pub(super) aborted_at: Offset,
+    /// The other open transactions. Their markers are lost.
+    #[serde(default)]
+    earlier: Vec<Open>,
+}
+
+impl Transactions {
+    pub(super) fn new(all: &Opens, aborted_at: Offset) -> Self {
+        let mut open = BTreeMap::new();
+        let earlier =
+            all.all().filter_map(|one| open.insert(one.transaction.producer, one.clone())).collect();
+        Self { open, aborted_at, earlier }
+    }
+
+    pub(super) fn into_open(self) -> Opens {
+        self.open.into_values().chain(self.earlier).collect()
+    }
 }
 
 /// The aborted records from `oldest` on, whose markers lie before `anchor`.

@@ -1,8 +1,11 @@
 //! A transaction, as a partition knows it.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
-use narad_core::{format::Offset, identity::PartitionId};
+use narad_core::{
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+};
 use serde::{Deserialize, Serialize};
 
 /// One transaction of one producer. Readers get its records once it is committed, and never if it is aborted.
@@ -24,6 +27,11 @@ impl Transaction {
     pub fn new(coordinator: &str, producer: u64, epoch: u16, number: u64) -> Self {
         Self { producer, epoch, number, coordinator: coordinator.into() }
     }
+
+    /// Returns what tells it from all others. Its markers can have a higher epoch than its batches.
+    pub(crate) fn key(&self) -> (u64, u64) {
+        (self.producer, self.number)
+    }
 }
 
 /// How a transaction ends.
@@ -33,6 +41,20 @@ pub enum Outcome {
     Commit,
     /// Readers pass over its records.
     Abort,
+}
+
+/// What a new marker says.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Ending {
+    pub(crate) outcome: Outcome,
+    /// The offset of the damaged marker that this one stands for. Readers pass over it.
+    pub(crate) replaces: Option<Range<Offset>>,
+}
+
+impl From<Outcome> for Ending {
+    fn from(outcome: Outcome) -> Self {
+        Self { outcome, replaces: None }
+    }
 }
 
 /// A transaction that has records in a partition, and no marker yet.
@@ -49,6 +71,18 @@ pub struct OpenTransaction {
     pub first: Offset,
     /// When that record was committed, in Unix milliseconds.
     pub began_at_ms: i64,
+    pub(crate) topic_id: Incarnation,
+    /// True if the topic was adopted, so the transaction may have other participants at another broker.
+    pub(crate) is_adopted: bool,
+    /// Spans the offsets behind its last batch that could not be read.
+    pub(crate) unread: Option<Range<Offset>>,
+}
+
+impl OpenTransaction {
+    /// Returns the one offset at which its marker must lie, if that marker is known to have been stored.
+    pub(crate) fn lost_marker(&self) -> Option<Range<Offset>> {
+        self.unread.clone().filter(|unread| unread.start.saturating_add(1) == unread.end)
+    }
 }
 
 /// What a partition remembers of a producer.
@@ -63,6 +97,6 @@ pub struct ProducerState {
     pub last_sequence: Option<u32>,
     /// When its last batch or marker was committed, in Unix milliseconds.
     pub last_at_ms: i64,
-    /// The first offset of its open transaction.
+    /// The first offset of its oldest open transaction.
     pub open_since: Option<Offset>,
 }

@@ -8,10 +8,10 @@ use narad_queue::partitions::with_open_log;
 use tokio::time::timeout;
 
 use super::{
-    Offered, OpenTransaction, Outcome, Placed, ProducerState, Sequences, Transaction,
+    Ending, Offered, OpenTransaction, Placed, ProducerState, Sequences, Transaction,
     loaded::Place,
     open::Open,
-    summary::{self, Aborted},
+    summary::{self, Aborted, Summary},
     upkeep::place,
 };
 use crate::{
@@ -23,13 +23,22 @@ use crate::{
 /// How long a caller waits for the transactions that began before it.
 const END_WAIT: Duration = Duration::from_secs(10);
 
-/// Gives a log that has just been opened its screen, if it may have had a transaction. Blocks.
+/// Gives a log that has just been opened its screen, if it may have had a transaction. An adopted log is searched for
+/// them once. Blocks.
 pub(in crate::shard) fn screen(catalog: &Catalog, log: &Log) -> Result<(), Error> {
     let identity = log.identity();
     let hosted = identity.incarnation.and_then(|id| catalog.cached(&identity.name, id));
+    let disk = &**catalog.runtime.disk();
+    let is_searched = || match hosted.as_deref().and_then(Hosted::adoption) {
+        None => Ok(true),
+        adoption => summary::read::<Summary>(disk, log).map(|found| {
+            found.usable().is_some_and(|one| one.adoption == adoption && one.transactions.is_none())
+        }),
+    };
     // The metadata of this node can be older than the files of a shard that it has taken over.
     if !hosted.as_deref().is_some_and(Hosted::has_transactions)
-        && !summary::exists::<Aborted>(&**catalog.runtime.disk(), log)?
+        && !summary::exists::<Aborted>(disk, log)?
+        && is_searched()?
     {
         return Ok(());
     }
@@ -41,6 +50,7 @@ pub(in crate::shard) fn screen(catalog: &Catalog, log: &Log) -> Result<(), Error
             log: log.unscreened(),
             start: Offset::ZERO,
             transactions_since_ms: None,
+            adoption: None,
         }),
     }
 }
@@ -50,25 +60,38 @@ impl Hosted {
         self.topic.transactions_since_ms().is_some()
     }
 
-    /// Returns the open transaction of a producer, if that takes no wait.
+    /// Returns true if it has had transactions, or was adopted and may not be marked yet.
+    pub(super) fn may_have_transactions(&self) -> bool {
+        self.has_transactions() || self.topic.is_adopted
+    }
+
+    pub(super) fn adoption(&self) -> Option<u32> {
+        self.topic.is_adopted.then_some(self.topic.adoption)
+    }
+
+    /// Returns the transaction that a producer is known to be in, if that takes no wait.
     pub(crate) fn open_transaction(&self, partition: PartitionId, producer: u64) -> Option<Transaction> {
-        let sequences = self.partition(partition)?.sequences.try_lock()?;
-        Some(sequences.producers()?.open.of(producer)?.transaction.clone())
+        self.partition(partition)?.sequences.try_lock()?.running(producer).cloned()
     }
 
     /// Returns the open transactions of a partition, oldest first. Blocks while its summary is read or written.
     fn open_transactions(&self, partition: PartitionId) -> Vec<OpenTransaction> {
-        let Some(state) = self.partition(partition).filter(|_| self.has_transactions()) else {
-            return Vec::new();
-        };
+        let state = self.partition(partition).filter(|_| self.may_have_transactions());
+        state.map(|state| self.open_in(partition, &state.sequences.lock())).unwrap_or_default()
+    }
+
+    /// Describes the open transactions in the `sequences` of a partition, oldest first.
+    pub(super) fn open_in(&self, partition: PartitionId, sequences: &Sequences) -> Vec<OpenTransaction> {
         let describe = |open: &Open| OpenTransaction {
             topic: self.topic.name.to_string(),
             partition,
             transaction: open.transaction.clone(),
             first: open.first(),
             began_at_ms: open.began_at_ms,
+            topic_id: self.topic.id,
+            is_adopted: self.topic.is_adopted,
+            unread: open.unread.clone(),
         };
-        let sequences = state.sequences.lock();
         let mut all: Vec<_> =
             sequences.producers().iter().flat_map(|all| all.open.all()).map(describe).collect();
         all.sort_by_key(|open| open.first);
@@ -88,7 +111,7 @@ impl Shard {
         hosted: &Arc<Hosted>,
         partition: PartitionId,
         transaction: Transaction,
-        outcome: Outcome,
+        ending: Ending,
     ) -> Result<Placed, BrokerError> {
         let empty = hosted.staged(partition, Default::default(), Default::default(), Default::default())?;
         let marker = Offered {
@@ -97,7 +120,7 @@ impl Shard {
             count: 1,
             sequence: None,
             transaction: Some(transaction),
-            outcome: Some(outcome),
+            outcome: Some(ending),
         };
         Arc::clone(self).offer(Arc::clone(hosted), marker, ())
     }
@@ -106,23 +129,12 @@ impl Shard {
     pub(crate) async fn open_transactions(&self) -> Result<Vec<OpenTransaction>, BrokerError> {
         let topics = self.catalog.entries();
         blocking(move || {
-            let with_transactions = topics.iter().filter(|hosted| hosted.has_transactions());
+            let with_transactions = topics.iter().filter(|hosted| hosted.may_have_transactions());
             with_transactions
                 .flat_map(|hosted| hosted.partitions_here().flat_map(|one| hosted.open_transactions(one)))
                 .collect()
         })
         .await
-    }
-
-    /// Aborts the open transactions of a shard that was taken out of a backup. Their coordinators are not with it.
-    pub(in crate::shard) async fn abort_all(
-        self: &Arc<Self>,
-        hosted: &Arc<Hosted>,
-    ) -> Result<(), BrokerError> {
-        for OpenTransaction { partition, transaction, .. } in self.open_transactions().await? {
-            self.end_transaction(hosted, partition, transaction, Outcome::Abort)?.await?;
-        }
-        Ok(())
     }
 
     /// Returns the producers that a partition remembers.

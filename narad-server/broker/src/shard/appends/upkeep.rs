@@ -23,6 +23,7 @@ pub(super) fn place(runtime: &Runtime, hosted: &Hosted, log: &Log) -> Place {
         log: log.unscreened(),
         start: hosted.history.of(log.identity().partition).start,
         transactions_since_ms: hosted.topic.transactions_since_ms(),
+        adoption: hosted.adoption(),
     }
 }
 
@@ -88,7 +89,8 @@ impl Shard {
                 let place = place(&self.runtime, hosted, &log);
                 let mut sequences = state.sequences.lock();
                 sequences.load(&place)?;
-                sequences.sum_up(&place, Offset::MAX)?;
+                // The summary stays, and saves the adoption a search of the whole log.
+                sequences.sum_up(&Place { adoption: Some(0), ..place }, Offset::MAX)?;
             }
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! The directories of topics: where they lie, whether they are complete, and how they come and go.
 
+mod decided;
 pub(super) mod directories;
 pub(super) mod durability;
 pub(super) mod loss;

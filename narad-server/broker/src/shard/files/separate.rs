@@ -24,7 +24,7 @@ use narad_core::{
 use narad_meta::{GivenSettings, MetaStore, RedbMetaStore, TableChange, Topic};
 use serde_json::Value;
 
-use super::scratch::Scratch;
+use super::{decided::Decided, scratch::Scratch};
 use crate::{
     BrokerError,
     settings::BrokerSettings,
@@ -110,25 +110,10 @@ pub(super) async fn separate(
     let runtime = Runtime::new(options);
     let id = Incarnation::new(rand::random());
     let mut separated = Separated { id, is_plain: true, unserved: None, damaged: Vec::new() };
-    for shard in topic.shards() {
-        let own = files_of(files, shard);
-        write_metadata(&own, alone_in(shard, &topic, &record)).await?;
-        let (hosted, is_plain) =
-            Box::pin(drain(&runtime, &common.for_scratch(own.root.clone()), name, &mut ends)).await?;
-        separated.is_plain &= is_plain;
-        separated.unserved = separated.unserved.or(hosted.check_served().err());
-        if shard != 0 {
-            files.run("restore", move |files| files.take_partitions(&own, &hosted)).await?;
-        }
-    }
-    let scope = Scope::of(&topic);
+    let mut decided = Decided::default();
     for shard in coordinators {
         match files_of(files, shard).run("restore", TableFile::read).await {
-            Ok(contents) => {
-                let of_topic = contents.tables.into_iter().filter(|((_, other), _)| *other == scope);
-                let groups = of_topic.map(|((name, _), table)| (name, Positions(table).within(&ends)));
-                record.offset_groups.extend(groups.filter(|(_, positions)| !positions.is_empty()));
-            }
+            Ok(contents) => decided.0.extend(contents.tables),
             // The messages matter more.
             Err(error) => {
                 tracing::error!(shard, %error, "the offset groups of a shard cannot be restored");
@@ -136,6 +121,21 @@ pub(super) async fn separate(
             }
         }
     }
+    for shard in topic.shards() {
+        let own = files_of(files, shard);
+        write_metadata(&own, alone_in(shard, &topic, &record)).await?;
+        let (hosted, is_plain) =
+            Box::pin(drain(&runtime, &common.for_scratch(own.root.clone()), name, &decided, &mut ends))
+                .await?;
+        separated.is_plain &= is_plain;
+        separated.unserved = separated.unserved.or(hosted.check_served().err());
+        if shard != 0 {
+            files.run("restore", move |files| files.take_partitions(&own, &hosted)).await?;
+        }
+    }
+    let groups = decided.positions(&Scope::of(&topic)).into_iter();
+    let groups = groups.map(|(name, table)| (name, Positions(table).within(&ends)));
+    record.offset_groups.extend(groups.filter(|(_, positions)| !positions.is_empty()));
     let write = move |ShardFiles { disk, root }: &ShardFiles| {
         let dir = root.join("topics").join(&*topic.name);
         // A topic without messages may have no directory.
@@ -212,12 +212,13 @@ async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerEr
     Ok(created.map(drop)?)
 }
 
-/// Moves the messages in a shard's journals to their partitions, aborts its transactions, and adds their `ends`. Also returns true if no
+/// Moves the messages in a shard's journals to their partitions, ends its transactions, and adds their `ends`. Also returns true if no
 /// frame there is encrypted.
 async fn drain(
     runtime: &Runtime,
     common: &Arc<Common>,
     name: &str,
+    decided: &Decided,
     ends: &mut BTreeMap<PartitionId, Offset>,
 ) -> Result<(Arc<Hosted>, bool), BrokerError> {
     let shard = Shard::open(runtime.clone(), common, Role::First, None).await?;
@@ -230,7 +231,7 @@ async fn drain(
         // The files state a partition's high watermark only after it was opened and closed.
         blocking(move || store.open_all(opened.as_slice(), None)).await?;
         shard.open_waiting(&hosted, shard.waiting_messages()).await?;
-        shard.abort_all(&hosted).await?;
+        decided.end_all(&shard, &hosted).await?;
         let end =
             |partition| Some((partition, shard.store.open_stats(spec.as_ref()?, partition)?.high_watermark?));
         ends.extend(hosted.partitions_here().filter_map(end));

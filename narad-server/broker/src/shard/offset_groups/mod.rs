@@ -17,7 +17,10 @@ pub(crate) use self::{
     members::Presence,
     positions::Positions,
 };
-pub(super) use self::{index::Index, pending::Ended};
+pub(super) use self::{
+    index::Index,
+    pending::{Ended, with_committed},
+};
 pub use self::{
     members::{Attendance, GroupMember},
     pending::Fence,

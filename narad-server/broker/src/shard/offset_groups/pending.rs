@@ -121,6 +121,26 @@ fn end(draft: &mut Draft<'_>, name: &str, (producer, number): (u64, u64), outcom
     }
 }
 
+/// Gives a group's `positions` in a topic those of its `pending` ones that count, as their markers would.
+pub(in crate::shard) fn with_committed(
+    positions: &mut Table,
+    pending: &Table,
+    is_committed: impl Fn(&Transaction) -> bool,
+) {
+    for (partition, list) in entries(pending) {
+        let counts = |one: &Pending| {
+            !one.is_overtaken
+                && is_committed(&Transaction::new(&one.coordinator, one.producer, one.epoch, one.number))
+        };
+        let Some(last) = list.into_iter().rfind(counts) else { continue };
+        let position = last.position.map(|(offset, note)| Position::new(offset, note));
+        _ = match stored_as(partition, position.as_ref(), last.at_ms) {
+            (key, Some(value)) => Arc::make_mut(positions).insert(key, value),
+            (key, None) => Arc::make_mut(positions).remove(&key),
+        };
+    }
+}
+
 impl Tables {
     /// Queues new positions of a group in a topic. No pending position replaces them.
     pub(crate) async fn queue_positions(

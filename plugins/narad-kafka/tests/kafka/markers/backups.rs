@@ -11,7 +11,7 @@ use narad_broker::{
 };
 use narad_core::{disk::Disk, internal::DiskExt};
 
-use super::{committed, end, fill, run_of, start, transaction, value};
+use super::{PARTITION, committed, fill, run_of, start, value};
 use crate::rig::{Bed, until};
 
 async fn back_up(bed: &Bed, to: &str) {
@@ -52,7 +52,7 @@ async fn tx_42_a_whole_restore_keeps_the_transactions_and_counts() {
 }
 
 #[tokio::test]
-async fn tx_42_a_topic_that_is_restored_alone_has_its_open_transactions_aborted() {
+async fn tx_42_a_topic_that_is_restored_alone_keeps_a_transaction_without_a_coordinator_open() {
     let bed = start().await;
     fill(&bed).await;
     back_up(&bed, "/backup").await;
@@ -69,8 +69,11 @@ async fn tx_42_a_topic_that_is_restored_alone_has_its_open_transactions_aborted(
         .await;
         outcome().await.unwrap().unwrap();
     }
-    end(&bed, &transaction(3, 1), Outcome::Commit).await;
+    assert_eq!(committed(&bed).await, ["committed", "plain"]);
 
+    let ended = bed.session.decide_transaction("t", PARTITION, 6.into(), Outcome::Abort).await;
+
+    assert_eq!(ended.unwrap(), ["copy/0", "t/0"]);
     for topic in ["t", "copy"] {
         let run = run_of(&bed.session, topic, false).await;
         assert_eq!(Vec::from_iter(run.records.iter().map(value)), ["committed", "plain", "waits"]);

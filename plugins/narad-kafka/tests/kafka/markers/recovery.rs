@@ -125,6 +125,8 @@ async fn tx_06_a_lost_marker_takes_nothing_from_the_next_transaction_of_its_prod
     };
     let bed = bed.restart_after(damage).await;
 
+    assert_eq!(stable(&bed).await, 0);
+    end(&bed, &transaction(1, 1), Abort).await;
     let consumer = bed.session.consumer("t").unwrap();
     for (offset, is_shown) in [(0, false), (2, true)] {
         let read = consumer.replay(PARTITION, offset.into()).await;
@@ -235,6 +237,23 @@ async fn tx_06_a_log_that_was_closed_as_idle_keeps_its_transactions() {
 
     assert_eq!(bed.session.open_transactions_here().await.unwrap().len(), 1);
     assert_eq!(committed(&bed).await, ["committed", "plain"]);
+}
+
+#[tokio::test]
+async fn tx_40_adopted_segments_are_searched_for_transactions_of_any_age() {
+    let source = start().await;
+    fill(&source).await;
+    source.broker.close(Duration::ZERO).await.unwrap();
+    let bed = Bed::start().await;
+    bed.clock.advance(Duration::from_secs(3 * 24 * 3600));
+    bed.disk.plant(SEGMENT, source.disk.contents(SEGMENT).unwrap());
+
+    let settings = serde_json::from_value(json!({"partitions": 1})).unwrap();
+    bed.session.adopt_topic("t", settings).await.unwrap();
+
+    assert_eq!(committed(&bed).await, ["committed", "plain"]);
+    until(async || bed.session.topic("t").await.unwrap().transactions_since_ms().is_some()).await;
+    assert_is_filled(&bed.crash().await).await;
 }
 
 #[tokio::test]

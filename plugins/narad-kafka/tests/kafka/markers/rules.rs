@@ -105,19 +105,26 @@ async fn tx_04_a_repeated_or_late_marker_stores_nothing_and_ends_no_later_transa
 }
 
 #[tokio::test]
-async fn tx_04_a_producer_has_one_transaction_open_and_a_later_marker_aborts_it() {
-    let bed = start().await;
-    write(&bed, &transaction(1, 1), 0, &["forgotten"]).await;
-    let mut outside = batch(&transaction(1, 1), 1, &["outside"]);
-    outside.transaction = None;
+async fn tx_04_only_its_own_marker_ends_a_transaction() {
+    for outcome in [Commit, Abort] {
+        let bed = start().await;
+        write(&bed, &transaction(1, 1), 0, &["first"]).await;
+        let mut outside = batch(&transaction(1, 1), 1, &["outside"]);
+        outside.transaction = None;
+        assert!(matches!(store(&bed.session, outside).await, Err(BrokerError::TransactionEnded)));
 
-    for other in [outside, batch(&transaction(1, 2), 1, &["next"])] {
-        assert!(matches!(store(&bed.session, other).await, Err(BrokerError::TransactionEnded)));
+        write(&bed, &transaction(1, 2), 1, &["second"]).await;
+        let late = store(&bed.session, batch(&transaction(1, 1), 2, &["late"])).await;
+        assert!(matches!(late, Err(BrokerError::TransactionEnded)), "{late:?}");
+        end(&bed, &transaction(1, 2), Commit).await;
+        write(&bed, &transaction(1, 3), 2, &["third"]).await;
+        let bed = bed.restart().await;
+        assert_eq!(committed(&bed).await, NOTHING);
+        end(&bed, &transaction(1, 1), outcome).await;
+
+        let expected: &[&str] = if outcome == Commit { &["first", "second"] } else { &["second"] };
+        assert_eq!(committed(&bed).await, expected);
     }
-    end(&bed, &transaction(1, 2), Commit).await;
-
-    assert_eq!(committed(&bed).await, NOTHING);
-    assert_eq!(stable(&bed).await, 2);
 }
 
 #[tokio::test]

@@ -9,5 +9,6 @@ mod failures;
 mod full_disk;
 mod history;
 mod offsets;
+mod outcomes;
 mod producer;
 mod records;

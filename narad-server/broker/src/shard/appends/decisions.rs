@@ -1,0 +1,198 @@
+//! What the table of a transactional id says about the outcomes of its transactions.
+//!
+//! The coordinator in narad-kafka writes that table. The broker reads it too, because a restore and a repair run without
+//! that front end. It relies on three keys: `head`, `outcomes`, and the `NUMBER ` of a transaction that has not finished.
+
+use std::sync::Arc;
+
+use narad_meta::{Table, TableChange};
+use serde::{Deserialize, Serialize};
+
+use super::{Outcome, Transaction};
+use crate::{
+    BrokerError,
+    shard::{Scope, Tables, table_draft::Draft},
+};
+
+const HEAD: &str = "head";
+/// The value of [`Outcomes`] is padded to this size, so a full table cannot refuse a decision.
+const OUTCOMES_BYTES: usize = 128;
+
+/// What a coordinator knows of one transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Knowledge {
+    /// It is not decided.
+    Open,
+    /// It is decided, and its markers are being sent.
+    Ending(Outcome),
+    /// Each participant has had its marker.
+    Finished(Outcome),
+    /// It was decided too long ago.
+    Forgotten,
+    /// The table is older than the transaction.
+    Behind,
+    /// The table is gone or damaged, or has never had the transaction.
+    Lost,
+    /// The table cannot be read now.
+    Unreadable,
+}
+
+/// The part of the coordinator's head that the broker reads.
+#[derive(Deserialize)]
+struct Head {
+    /// The producer id and its epoch.
+    producer: (u64, i16),
+    /// The number of the current transaction.
+    number: u64,
+    /// Why the transaction before it has ended, and whom its markers name.
+    cause: String,
+    marked: (u64, i16),
+}
+
+/// The outcomes of the last transactions of a transactional id. A run of equal ones takes one number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcomes {
+    /// The number of the first transaction that is not decided.
+    next: u64,
+    /// The producer id of the numbers from `since` on, and the one before it.
+    producer: u64,
+    since: u64,
+    previous: u64,
+    /// The lengths of the runs, newest first. Commits and aborts alternate, and commits come first.
+    runs: Vec<u64>,
+}
+
+impl Outcomes {
+    /// Their key in the table.
+    pub const KEY: &str = "outcomes";
+
+    /// Reads them from the table of a transactional id. `None` if it has no head.
+    pub fn of(table: &Table) -> Option<Self> {
+        Some(Self::with_head(table, &serde_json::from_str(table.get(HEAD)?).ok()?))
+    }
+
+    /// A table without the key knows the last outcome from its head.
+    fn with_head(table: &Table, head: &Head) -> Self {
+        let stored = table.get(Self::KEY).and_then(|value| Self::parse(value));
+        stored.filter(|stored| stored.next == head.number).unwrap_or_else(|| Self {
+            next: head.number,
+            producer: head.marked.0,
+            since: head.number.saturating_sub(1),
+            previous: 0,
+            runs: if head.cause == "Commit" { vec![1] } else { vec![0, 1] },
+        })
+    }
+
+    fn parse(value: &str) -> Option<Self> {
+        let numbers = value.split_whitespace().map(|word| word.parse().ok()).collect::<Option<Vec<u64>>>()?;
+        let (&[next, producer, since, previous], runs) = numbers.split_first_chunk::<4>()?;
+        Some(Self { next, producer, since, previous, runs: runs.to_vec() })
+    }
+
+    /// Returns their value in the table. It always has the same size, and leaves out the oldest runs.
+    pub fn value(&self) -> String {
+        let Self { next, producer, since, previous, runs } = self;
+        let mut value = format!("{next} {producer} {since} {previous}");
+        for run in runs {
+            let word = format!(" {run}");
+            if value.len() + word.len() > OUTCOMES_BYTES {
+                break;
+            }
+            value.push_str(&word);
+        }
+        format!("{value:OUTCOMES_BYTES$}")
+    }
+
+    /// Adds the outcome of the current transaction, which has this producer id.
+    pub fn push(&mut self, producer: u64, outcome: Outcome) {
+        if producer != self.producer {
+            self.previous = std::mem::replace(&mut self.producer, producer);
+            self.since = self.next;
+        }
+        self.next = self.next.saturating_add(1);
+        match (outcome, self.runs.as_mut_slice()) {
+            (Outcome::Commit, [run, ..]) | (Outcome::Abort, [0, run, ..]) => *run = run.saturating_add(1),
+            (Outcome::Commit, []) => self.runs.push(1),
+            (Outcome::Abort, _) => self.runs = [&[0, 1][..], self.runs.as_slice()].concat(),
+        }
+    }
+
+    fn get(&self, producer: u64, number: u64) -> Option<Outcome> {
+        if producer != if number < self.since { self.previous } else { self.producer } {
+            return None;
+        }
+        let mut back = self.next.checked_sub(number)?.checked_sub(1)?;
+        for (&run, outcome) in self.runs.iter().zip([Outcome::Commit, Outcome::Abort].into_iter().cycle()) {
+            if back < run {
+                return Some(outcome);
+            }
+            back -= run;
+        }
+        None
+    }
+}
+
+impl Knowledge {
+    /// Returns what the own table of its coordinator says about `transaction`.
+    pub(in crate::shard) fn of(table: &Table, transaction: &Transaction) -> Self {
+        let (producer, number) = transaction.key();
+        let Some(head) = table.get(HEAD).and_then(|head| serde_json::from_str::<Head>(head).ok()) else {
+            // A coordinator with another kind of table ends its transactions itself.
+            return if table.is_empty() { Self::Lost } else { Self::Open };
+        };
+        let has_keys = table.contains_key(&format!("{number} "));
+        if producer == head.producer.0 && number >= head.number {
+            return if has_keys { Self::Open } else { Self::Behind };
+        }
+        let outcomes = Outcomes::with_head(table, &head);
+        match outcomes.get(producer, number) {
+            Some(outcome) if has_keys => Self::Ending(outcome),
+            Some(outcome) => Self::Finished(outcome),
+            None if number < outcomes.since => Self::Forgotten,
+            None if producer == outcomes.producer && number < outcomes.next => Self::Forgotten,
+            None => Self::Lost,
+        }
+    }
+
+    /// Returns the outcome, if the transaction is known to be decided.
+    pub(crate) fn outcome(self) -> Option<Outcome> {
+        if let Self::Ending(outcome) | Self::Finished(outcome) = self { Some(outcome) } else { None }
+    }
+}
+
+impl Tables {
+    /// Returns what the coordinator of `transaction` knows. Writes nothing.
+    pub(crate) async fn knowledge(&self, transaction: &Transaction) -> Result<Knowledge, BrokerError> {
+        match self.get(&transaction.coordinator, Scope::default()).await {
+            Ok(table) => Ok(Knowledge::of(&table, transaction)),
+            Err(BrokerError::Storage(narad_core::Error::Io { source, .. })) => {
+                let is_damaged = source.kind() == std::io::ErrorKind::InvalidData;
+                Ok(if is_damaged { Knowledge::Lost } else { Knowledge::Unreadable })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Removes the table of the coordinator if it is [behind](Knowledge::Behind) `transaction`. It would give the same
+    /// numbers to other transactions. The next producer gets a new id instead.
+    pub(crate) async fn drop_if_behind(
+        self: &Arc<Self>,
+        transaction: Transaction,
+    ) -> Result<(), BrokerError> {
+        let work = move |draft: &mut Draft<'_>| {
+            let key = (transaction.coordinator.to_string(), Scope::default());
+            let table = draft.get(&key);
+            if Knowledge::of(&table, &transaction) != Knowledge::Behind {
+                return Ok(());
+            }
+            tracing::error!(
+                name = key.0,
+                "the state of a transactional id is older than a log, so it is dropped"
+            );
+            let mut change = TableChange::default();
+            table.keys().for_each(|key| _ = change.set(key, None));
+            draft.change(key, &change).map(drop)
+        };
+        self.queue_work(work).await?.await
+    }
+}

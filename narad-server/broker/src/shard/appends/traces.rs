@@ -1,0 +1,134 @@
+//! What the partitions know of transactions: where they are open, and which markers they have.
+//!
+//! A partition that hangs must not hold up the others, so each wait here is bounded.
+
+use std::{sync::Arc, time::Duration};
+
+use narad_core::identity::PartitionId;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{OpenTransaction, Outcome, Transaction, producers::KEPT_MS, upkeep::place};
+use crate::{
+    BrokerError,
+    shard::{Hosted, Shard},
+    tasks::blocking,
+};
+
+/// How long a listing waits for a partition whose summary is read or written.
+const LOCK_WAIT: Duration = Duration::from_millis(200);
+/// How long a search waits for the open of a partition.
+const OPEN_WAIT: Duration = Duration::from_secs(5);
+
+/// What some partitions know.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Traces {
+    /// All their open transactions.
+    pub(crate) open: Vec<OpenTransaction>,
+    /// The last marker of each wanted producer in each partition.
+    markers: Vec<LastMarker>,
+    /// True if a partition has not answered.
+    pub(crate) is_partial: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct LastMarker {
+    producer: u64,
+    number: u64,
+    outcome: Option<Outcome>,
+}
+
+impl Traces {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.open.extend(other.open);
+        self.markers.extend(other.markers);
+        self.is_partial |= other.is_partial;
+    }
+
+    /// Returns the partitions in which `transaction` is open.
+    pub(crate) fn open_of(&self, transaction: &Transaction) -> Vec<OpenTransaction> {
+        self.open.iter().filter(|open| open.transaction.key() == transaction.key()).cloned().collect()
+    }
+
+    /// Returns the outcome that a marker of `transaction` has. A restore can abort its own copy of a transaction that
+    /// is committed later, so a commit counts first.
+    pub(crate) fn outcome_of(&self, transaction: &Transaction) -> Option<Outcome> {
+        let own = self.markers.iter().filter(|one| (one.producer, one.number) == transaction.key());
+        own.filter_map(|one| one.outcome).max_by_key(|&outcome| outcome == Outcome::Commit)
+    }
+
+    /// Returns true if no partition of the broker can have had a marker of `transaction`. All must have been asked.
+    pub(crate) fn show_no_end_of(&self, transaction: &Transaction, now_ms: i64) -> bool {
+        let (producer, number) = transaction.key();
+        let is_clear = |open: &OpenTransaction| {
+            // Partitions forget a marker after a day.
+            let is_recent = now_ms.saturating_sub(open.began_at_ms) < KEPT_MS;
+            open.transaction.number == number && open.unread.is_none() && !open.is_adopted && is_recent
+        };
+        let from_it_on = |open: &&OpenTransaction| {
+            open.transaction.producer == producer && open.transaction.number >= number
+        };
+        !self.is_partial
+            && self.open.iter().filter(from_it_on).all(is_clear)
+            && !self.markers.iter().any(|one| one.producer == producer && one.number >= number)
+    }
+}
+
+impl Shard {
+    /// Returns the open transactions of the partitions that answer soon. `None` if no topic can have any.
+    pub(crate) async fn open_transactions_soon(&self) -> Option<Vec<OpenTransaction>> {
+        let mut topics = self.catalog.entries();
+        topics.retain(|hosted| hosted.may_have_transactions());
+        if topics.is_empty() {
+            return None;
+        }
+        let list = move || {
+            let mut all = Vec::new();
+            for hosted in topics {
+                for partition in hosted.partitions_here() {
+                    let state = hosted.partition(partition);
+                    if let Some(sequences) = state.and_then(|state| state.sequences.try_lock_for(LOCK_WAIT)) {
+                        all.extend(hosted.open_in(partition, &sequences));
+                    }
+                }
+            }
+            all
+        };
+        blocking(list).await.ok()
+    }
+
+    /// Returns what a topic's partitions in this shard know of `producers`. Opens their logs.
+    pub(crate) async fn traces(&self, topic: Arc<Hosted>, producers: Arc<[u64]>) -> Traces {
+        let mut all = Traces::default();
+        for partition in topic.partitions_here() {
+            let found = self.traces_in(Arc::clone(&topic), partition, Arc::clone(&producers));
+            match timeout(OPEN_WAIT, Box::pin(found)).await {
+                Ok(Ok(traces)) => all.add(traces),
+                _ => all.is_partial = true,
+            }
+        }
+        all
+    }
+
+    async fn traces_in(
+        &self,
+        hosted: Arc<Hosted>,
+        partition: PartitionId,
+        wanted: Arc<[u64]>,
+    ) -> Result<Traces, BrokerError> {
+        let state = hosted.state_of(partition)?;
+        let log = self.store.log_async(hosted.spec()?, partition).await?;
+        let place = place(&self.runtime, &hosted, &log);
+        let read = move || -> Result<Traces, BrokerError> {
+            let mut sequences = state.sequences.try_lock_for(OPEN_WAIT).ok_or(BrokerError::Overloaded)?;
+            sequences.load(&place)?;
+            let last = |&producer: &u64| {
+                let (number, outcome) = sequences.producers()?.last_end(producer)?;
+                Some(LastMarker { producer, number, outcome })
+            };
+            let markers = wanted.iter().filter_map(last).collect();
+            Ok(Traces { open: hosted.open_in(partition, &sequences), markers, is_partial: false })
+        };
+        blocking(read).await?
+    }
+}
