@@ -114,6 +114,8 @@ pub(super) struct Inner {
     pub(super) has_copies: AtomicBool,
     /// See [`LogStats::lost_at_open`].
     pub(super) lost_at_open: u64,
+    /// Like `lost_at_open`, for lost records whose offsets no new record gets.
+    pub(super) skipped_at_open: AtomicU64,
     pub(super) compaction: Compaction,
     /// See [`exclude_truncate`](Self::exclude_truncate).
     pub(super) shrinking: Mutex<()>,
@@ -354,7 +356,7 @@ impl Log {
             bytes: view.segments.iter().map(|entry| entry.segment.len()).sum::<u64>() + tail_bytes,
             oldest_segment_ms: oldest_segment_ms.or(tail_ms),
             poisoned,
-            lost_at_open: log.lost_at_open,
+            lost_at_open: log.lost_at_open.max(log.skipped_at_open.load(Ordering::Relaxed)),
         }
     }
 

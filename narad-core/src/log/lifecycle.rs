@@ -166,6 +166,7 @@ impl Inner {
             unlinking: Mutex::default(),
             has_copies: AtomicBool::new(has_copies),
             lost_at_open,
+            skipped_at_open: AtomicU64::new(0),
             compaction,
             shrinking: Mutex::default(),
             cuts: Cuts::default(),

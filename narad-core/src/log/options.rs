@@ -55,6 +55,8 @@ pub struct LogOptions {
     pub journal: Option<Journal>,
     /// Where the log begins after an accepted loss. Earlier entries of its journal get new offsets.
     pub(crate) begins_at: Offset,
+    /// A high watermark that the log has had. With a journal, a shorter log goes on there, and reports the offsets between as lost.
+    pub(crate) reached: Offset,
     /// True to keep a list of the records that cannot be read, in the file `damage`.
     pub(crate) tracks_damage: bool,
     /// The identity that its codecs see, if that is not its own: see [`TopicSpec::origin`](crate::store::TopicSpec::origin).
@@ -86,6 +88,7 @@ impl LogOptions {
             prepare_segments: true,
             journal: None,
             begins_at: Offset::ZERO,
+            reached: Offset::ZERO,
             tracks_damage: false,
             origin: None,
             group: None,

@@ -151,10 +151,10 @@ pub(super) fn is_deleted_leftover(entry: &OsStr) -> bool {
 pub const RESTORING: &str = "~restoring-";
 
 /// Returns true if a path below the data directory is specific to this machine. These are the lock, the first user's
-/// generated password, narad-bucket's local state and set-aside files, topics being restored, and `lost+found`. The
+/// generated password, a running broker's marks, narad-bucket's local state and set-aside files, topics being restored, and `lost+found`. The
 /// data directories below `shards` belong to other stores.
 pub(super) fn is_of_the_machine(path: &Path) -> bool {
-    ["LOCK", "admin-password", "BUCKET", "BUCKET-FOLDERS", "set-aside", "shards"]
+    ["LOCK", "admin-password", "BUCKET", "BUCKET-FOLDERS", "set-aside", "shards", "reached", "reached.tmp"]
         .iter()
         .any(|name| path == Path::new(name))
         || path.file_name().is_some_and(|name| {

@@ -22,7 +22,8 @@ use super::{
 use crate::{
     Error, Result,
     disk::{DescriptorHolder, check_unlocked, with_reserve},
-    identity::PartitionId,
+    format::Offset,
+    identity::{Incarnation, PartitionId},
     log::{self, Log, PartitionStats},
 };
 
@@ -101,6 +102,13 @@ impl Store {
         }
         found.sort_by(|one, other| (&one.0, one.1.0).cmp(&(&other.0, other.1.0)));
         found
+    }
+
+    /// Returns the high watermark of each open log, for [`StoreOptions::reached`](super::StoreOptions::reached). Reads only memory.
+    #[doc(hidden)]
+    pub fn high_watermarks(&self) -> Vec<(Incarnation, PartitionId, Offset)> {
+        let open = self.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
+        open.map(|open| (open.incarnation, open.partition, open.log.high_watermark())).collect()
     }
 
     /// Returns the logs with unreadable records whose loss nobody has accepted, by topic and partition. The store keeps
@@ -197,6 +205,8 @@ impl Inner {
         check_unlocked(&**self.runtime.disk(), dir)?;
         let mut options = spec.log_options(partition);
         options.tracks_damage = true;
+        options.reached =
+            self.options.reached.get(&(spec.incarnation, partition)).copied().unwrap_or_default();
         if let Some(topic) = self.topics.get(&spec.name) {
             options.begins_at = topic.directory.remembered(spec.incarnation, partition).start;
         }

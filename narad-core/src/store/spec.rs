@@ -1,9 +1,10 @@
 //! The settings of a store and its topics, and the statistics that it returns.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use crate::{
     Error, Result,
+    format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{JournalOptions, LogOptions},
     plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy, SyncPolicy, WakeNotifier},
@@ -38,6 +39,10 @@ pub struct StoreOptions {
     /// Gives all logs one [journal](crate::log::Journal), so that their commits share fsyncs. `None` by default. A directory
     /// that has had one keeps it, and earlier releases refuse it.
     pub journal: Option<JournalOptions>,
+    /// A high watermark that each of these logs has had. With a journal, a log that opens shorter goes on there, and
+    /// reports the offsets between as damaged.
+    #[doc(hidden)]
+    pub reached: HashMap<(Incarnation, PartitionId), Offset>,
 }
 
 impl StoreOptions {
@@ -59,6 +64,7 @@ impl Default for StoreOptions {
             held_position_files: 256,
             has_metadata: false,
             journal: None,
+            reached: HashMap::new(),
         }
     }
 }

@@ -31,6 +31,12 @@ impl Inner {
             }
             found.iter().try_for_each(|entry| self.take(member, entry))?;
         }
+        let lost = self.high_watermark()..self.options.reached;
+        if !lost.is_empty() {
+            self.skip_lost(lost.end)?;
+            self.skipped_at_open.store(lost.end.since(lost.start), Ordering::Relaxed);
+            self.note_lost(lost);
+        }
         self.rest_files(&mut self.writer.lock());
         member.journal.welcome(self);
         Ok(())

@@ -32,6 +32,7 @@ use super::{
     files::{
         directories,
         loss::FirstMessages,
+        reached::{self, ReachedFile},
         unreported::{self, Unreported},
         upgrade::LastRun,
     },
@@ -164,7 +165,7 @@ impl Shard {
         let configured_wake = plugins.configured_wake(&settings.node.id)?;
         let sync = plugins.journal_sync()?;
 
-        let Files { store, metadata, metastore, last_run, unreported, old } = {
+        let Files { store, metadata, metastore, last_run, unreported, old, reached } = {
             let runtime = runtime.clone();
             let common = Arc::clone(common);
             blocking(move || open_with_reserve(&runtime, &common, role, metadata, sync)).await??
@@ -233,6 +234,7 @@ impl Shard {
             places_corrected: tokio::sync::OnceCell::new(),
             links: tokio::sync::Mutex::default(),
             startup,
+            reached,
             data_dir: DataDir::new(role.dir(&settings.storage.data_dir)),
             partition_gauges: PartitionGaugeCache::default(),
         })
@@ -261,6 +263,7 @@ impl Shard {
         self.meta.follow(self, follow::round);
         directories::tidy_periodically(self);
         unreported::report_periodically(self);
+        reached::update_periodically(self);
         idempotency::sweep_periodically(self);
         super::appends::sum_up_periodically(self);
     }
@@ -299,7 +302,10 @@ impl Shard {
             // A bucket repairs damaged files, and each summary would wait for it.
             let catalog = (!self.has_bucket()).then(|| Arc::clone(&self.catalog));
             let store = self.store.clone();
+            let reached = Arc::clone(&self.reached);
+            let has_started = self.startup.took().is_some();
             let close_store = move || {
+                reached.close(has_started);
                 catalog.iter().for_each(|catalog| sum_up_transactions(catalog));
                 store.close()
             };
@@ -355,6 +361,7 @@ struct Files {
     last_run: LastRun,
     unreported: Unreported,
     old: OldMessages,
+    reached: Arc<ReachedFile>,
 }
 
 /// Like [`open_files`], also on a full disk. Blocks.
@@ -387,12 +394,14 @@ fn open_files(
     let last_run = LastRun::read(&**runtime.disk(), dir)?;
     let unreported = Unreported::open(runtime, dir, role)?;
     let was_served = metadata.is_none() && runtime.disk().metadata(&dir.join("journal")).is_ok();
-    let store =
-        Store::open_without_positions(runtime, dir, with_journal(runtime, common.options.clone(), sync))?;
+    let reached = Arc::new(ReachedFile::read(runtime, dir)?);
+    let mut options = with_journal(runtime, common.options.clone(), sync);
+    options.reached = reached.ends();
+    let store = Store::open_without_positions(runtime, dir, options)?;
     let start = || -> Result<Files, BrokerError> {
         if metadata.is_none() {
             refuse_unfinished_restore(&**runtime.disk(), &store)?;
-            refuse_lost_metadata(&**runtime.disk(), &store, was_served)?;
+            refuse_lost_metadata(&**runtime.disk(), &store, was_served, &reached)?;
         }
         let old = OldMessages::read(runtime, &store)?;
         // Which topics have children is unknown until the metadata are open.
@@ -402,6 +411,7 @@ fn open_files(
             Some(metadata) => (metadata, None),
             None => {
                 let own = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
+                reached.check_metadata(&own, &store.meta_dir())?;
                 seal_scram_keys(&own, common);
                 (Arc::clone(&own) as Arc<dyn MetaStore>, Some(own))
             }
@@ -410,7 +420,7 @@ fn open_files(
         store.replay_positions(&|id| {
             metastore.as_ref().is_some_and(|own| own.is_deleted_blocking(id).unwrap_or(true))
         });
-        Ok(Files { store: store.clone(), metadata, metastore, last_run, unreported, old })
+        Ok(Files { store: store.clone(), metadata, metastore, last_run, unreported, old, reached })
     };
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
     start().inspect_err(|_| warn_if_unclean(store.close()))
@@ -461,12 +471,20 @@ fn refuse_unfinished_restore(disk: &dyn Disk, store: &Store) -> Result<(), Broke
 
 /// Refuses a data directory that has messages but no metadata. Without metadata, every message would seem to belong to
 /// a deleted topic. The metadata are created before the first message, so if they are missing, they were lost.
-fn refuse_lost_metadata(disk: &dyn Disk, store: &Store, was_served: bool) -> Result<(), BrokerError> {
+fn refuse_lost_metadata(
+    disk: &dyn Disk,
+    store: &Store,
+    was_served: bool,
+    reached: &ReachedFile,
+) -> Result<(), BrokerError> {
     let meta_dir = store.meta_dir();
     let missing = RedbMetaStore::is_missing(disk, &meta_dir)
         .map_err(|error| narad_core::Error::io("stat", meta_dir, error))?;
-    if !missing || !has_messages(disk, store, was_served)? {
+    if !missing {
         return Ok(());
+    }
+    if !has_messages(disk, store, was_served)? {
+        return Ok(reached.clear()?);
     }
     let reason = "the metadata are gone, and messages are there that belong to them: restore the directory from a \
                   backup, or move its folders journal, ingress and topics away to begin anew";

@@ -9,6 +9,7 @@ use narad_queue::{fanout::Fanout, leases::Queues};
 use super::{
     Common, Hosted, Metadata, Role,
     bucket::Bucket,
+    files::reached::ReachedFile,
     present_end::LastCheck,
     repeats::idempotency::Requests,
     reports::{data_dir::DataDir, partition_gauges::PartitionGaugeCache},
@@ -44,6 +45,7 @@ pub(crate) struct Shard {
     /// Held while the links are read and passed to the fan-out, so that a stale list never replaces a newer one.
     pub(super) links: tokio::sync::Mutex<Links>,
     pub(super) startup: Startup,
+    pub(super) reached: Arc<ReachedFile>,
     pub(super) data_dir: DataDir,
     pub(super) partition_gauges: PartitionGaugeCache,
 }

@@ -29,6 +29,14 @@ const SLACK: u64 = 1 << 20;
 /// New values of one table: the coordinated name, the scope, and the values by key. `None` removes a key.
 pub(super) type Edit = (String, Scope, BTreeMap<String, Option<String>>);
 
+/// The name and the key of [`count`]. No coordinator has such a name.
+const COUNT: &str = "narad commits";
+
+/// Returns the edit that counts commits. Unlike their numbers, the count goes on when the file is written anew.
+pub(super) fn count(count: u64) -> Edit {
+    (COUNT.to_owned(), Scope::default(), [(COUNT.to_owned(), Some(count.to_string()))].into())
+}
+
 /// What a file has.
 #[derive(Default)]
 pub(super) struct Contents {
@@ -36,6 +44,8 @@ pub(super) struct Contents {
     pub(super) tables: BTreeMap<Key, Table>,
     /// True if a line is damaged, and no crash can have torn it.
     pub(super) is_damaged: bool,
+    /// The number in the last [`count`].
+    pub(super) count: u64,
 }
 
 impl Contents {
@@ -80,6 +90,8 @@ impl TableFile {
         let contents = bytes.strip_prefix(FIRST_LINE_1).map_or_else(|| parse(&bytes), parse_1);
         let damaged = || io::Error::new(ErrorKind::InvalidData, "it is damaged, or of a later version");
         let mut contents = contents.ok_or_else(damaged)?;
+        let count = contents.tables.remove(&(COUNT.to_owned(), Scope::default()));
+        contents.count = count.and_then(|table| table.get(COUNT)?.parse().ok()).unwrap_or(0);
         let is_from_backup = if_there(files.disk.metadata(&files.root.join(FROM_BACKUP)))?.is_some();
         contents
             .tables
@@ -124,7 +136,7 @@ impl TableFile {
     }
 }
 
-fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split_inclusive(|&byte| byte == b'\n')
 }
 
@@ -170,7 +182,7 @@ fn parse_1(text: &[u8]) -> Option<Contents> {
 }
 
 /// The checksum also covers `version`, so that a damaged first line differs from that of a later version.
-fn checksum(version: &[&[u8]], json: &[u8]) -> String {
+pub(super) fn checksum(version: &[&[u8]], json: &[u8]) -> String {
     format!("{:032x} ", digest(version.iter().copied().chain([json])))
 }
 
@@ -179,7 +191,7 @@ fn encode(number: u64, edits: &[Edit]) -> io::Result<Vec<u8>> {
     Ok([b"\n", checksum(&[FIRST_LINE], &json).as_bytes(), &json, b"\n"].concat().repeat(2))
 }
 
-fn decode<T: DeserializeOwned>(version: &[&[u8]], line: &[u8]) -> Option<T> {
+pub(super) fn decode<T: DeserializeOwned>(version: &[&[u8]], line: &[u8]) -> Option<T> {
     let (stated, json) = line.strip_suffix(b"\n")?.split_at_checked(33)?;
     (stated == checksum(version, json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
 }

@@ -8,8 +8,8 @@ use std::{
     io, mem,
     ops::Range,
     sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -31,9 +31,10 @@ use tokio::{
 use super::{
     Metadata, Seen, Shard, ShardFiles,
     bucket::Bucket,
+    files::reached::ReachedFile,
     offset_groups::{Ended, Index, Presence},
     table_draft::Draft,
-    table_file::{Contents, Edit, TableFile},
+    table_file::{self, Contents, Edit, TableFile},
 };
 use crate::{
     BrokerError,
@@ -55,6 +56,8 @@ const MEMBERS: Range<&str> = "#".."$";
 /// Stands before the scope of a topic in that of a name's pending positions there.
 const PENDING: char = '"';
 const DAMAGED: &str = "it was damaged, and the second copies of its lines were used: check the disk";
+const SHORT: &str =
+    "it was missing, cut or older at the start, so groups have lost offsets: check their positions";
 
 /// Tells the tables of one name apart: by their topic, or not at all for the name's own table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -123,8 +126,11 @@ pub(crate) struct Tables {
     all: OnceCell<Mutex<BTreeMap<Key, Table>>>,
     waiting: Mutex<Vec<Waiting>>,
     writer: Arc<tokio::sync::Mutex<Writer>>,
-    /// True if the file had a damaged line when it was read.
-    was_damaged: AtomicBool,
+    /// What was wrong with the file when it was read.
+    flaw: OnceLock<&'static str>,
+    /// How many commits the file has had.
+    count: AtomicU64,
+    reached: Arc<ReachedFile>,
     /// True if the last write has succeeded. Before the first one, the file may have a change that was never synced.
     is_confirmed: AtomicBool,
     pub(super) ended: Mutex<Ended>,
@@ -163,7 +169,7 @@ pub(super) fn pending_keys(name: &str) -> Range<Key> {
 impl Tables {
     pub(crate) fn of(shard: &Shard) -> Arc<Self> {
         let (files, bucket, meta) = (shard.files(), shard.bucket.clone(), shard.meta.clone());
-        let (all, waiting, writer, was_damaged, is_confirmed, ended, is_closed, index) = Default::default();
+        let (all, waiting, writer, flaw, is_confirmed, ended, is_closed, index) = Default::default();
         let presence = Presence::new(&**shard.runtime.clock());
         Arc::new(Self {
             runtime: shard.runtime.clone(),
@@ -173,7 +179,9 @@ impl Tables {
             all,
             waiting,
             writer,
-            was_damaged,
+            flaw,
+            count: AtomicU64::new(0),
+            reached: Arc::clone(&shard.reached),
             is_confirmed,
             ended,
             is_closed,
@@ -319,8 +327,7 @@ impl Tables {
                 format!("its offset groups cannot work, and retention waits for them: {source}")
             }
             Err(error) => error.to_string(),
-            Ok(_) if self.was_damaged.load(Ordering::Relaxed) => DAMAGED.to_owned(),
-            Ok(_) => return None,
+            Ok(_) => (*self.flaw.get()?).to_owned(),
         };
         Some(format!("{}: {trouble}", TableFile::NAME))
     }
@@ -348,11 +355,16 @@ impl Tables {
             return Err(BrokerError::ShuttingDown);
         }
         let read = || async {
-            let Contents { tables, is_damaged } = self.on_file("read", TableFile::read).await?;
-            if is_damaged {
-                tracing::error!(path = %TableFile::path(&self.files).display(), "{DAMAGED}");
+            let Contents { tables, is_damaged, count } = self.on_file("read", TableFile::read).await?;
+            if let Some(flaw) =
+                (count < self.reached.tables()).then_some(SHORT).or(is_damaged.then_some(DAMAGED))
+            {
+                tracing::error!(path = %TableFile::path(&self.files).display(), "{flaw}");
+                _ = self.flaw.set(flaw);
             }
-            self.was_damaged.store(is_damaged, Ordering::Relaxed);
+            self.count.store(count, Ordering::Relaxed);
+            // The last commit may not be synced.
+            self.reached.note_tables(self.reached.tables().max(count.saturating_sub(1)));
             let mut index = self.index.lock();
             tables.iter().for_each(|(key, table)| index.note(key, table));
             Ok(Mutex::new(tables))
@@ -436,8 +448,10 @@ impl Tables {
         &self,
         writer: &mut Writer,
         all: &Mutex<BTreeMap<Key, Table>>,
-        edits: Vec<Edit>,
+        mut edits: Vec<Edit>,
     ) -> Result<(), BrokerError> {
+        let number = self.count.fetch_add(1, Ordering::Relaxed).saturating_add(1);
+        edits.push(table_file::count(number));
         let edits = Arc::new(edits);
         let appended = match writer.file.take().filter(TableFile::has_room) {
             Some(file) => {
@@ -464,6 +478,7 @@ impl Tables {
         let written = self.bucket.settled().await.and(written);
         self.is_confirmed.store(written.is_ok(), Ordering::Release);
         writer.file = Some(written?);
+        self.reached.note_tables(number);
         Ok(())
     }
 }

@@ -46,6 +46,7 @@ mod race_delete;
 mod race_durability;
 mod race_links;
 mod race_messages;
+mod reached;
 mod readers;
 mod readiness;
 mod retention_consumed;

@@ -4,6 +4,7 @@ mod decided;
 pub(super) mod directories;
 pub(super) mod durability;
 pub(super) mod loss;
+pub(super) mod reached;
 mod scratch;
 pub(super) mod separate;
 pub(super) mod staging;

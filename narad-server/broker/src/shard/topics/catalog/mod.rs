@@ -325,7 +325,7 @@ impl Catalog {
     }
 
     /// Returns the name of a known topic.
-    pub(super) fn name_of(&self, id: Incarnation) -> Option<Arc<str>> {
+    pub(in crate::shard) fn name_of(&self, id: Incarnation) -> Option<Arc<str>> {
         self.names.get(&id).map(|name| Arc::clone(&name))
     }
 

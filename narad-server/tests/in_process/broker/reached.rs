@@ -1,0 +1,88 @@
+//! After a crash, the broker notices files that are older than its last second.
+
+use std::path::Path;
+
+use narad_core::{
+    disk::Disk,
+    internal::testkit::{CallKind, Failure, Fault},
+};
+use narad_server::broker::{Broker, default_plugins, settings::BrokerSettings};
+use serde_json::json;
+
+use crate::broker::simulated::{Simulated, message, runtime, until};
+
+const MARKS: &str = "/data/reached";
+const META: &str = "/data/meta/meta.redb";
+const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
+
+/// Lets the clock go for the first time, and waits until the marks are durable.
+async fn wait_for_marks(narad: &Simulated) {
+    let is_open = async || {
+        let mut calls = narad.disk.calls().into_iter();
+        narad.disk.contents(MARKS).is_some()
+            && calls.rfind(|call| call.is_on("reached*")).is_some_and(|call| call.kind == CallKind::Open)
+    };
+    narad.while_time_passes(until(is_open)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_cut_after_a_crash_keeps_its_offsets_and_ends_its_keys() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    // The journal gets no copy of it.
+    let large = "x".repeat(100_000);
+    narad.put_once("t", "key", message(&large)).await;
+    wait_for_marks(&narad).await;
+    let (disk, clock) = narad.cut_power();
+    disk.alter(SEGMENT, |bytes| bytes.truncate(bytes.len() / 2));
+
+    let narad = Simulated::start_on(disk, clock).await;
+
+    assert!(narad.degraded().await.starts_with("t/0: damage has made offsets 0 to 0 unreadable"));
+    let narad = narad.restart().await;
+    assert!(narad.degraded().await.starts_with("t/0: damage"));
+    narad.put_once("t", "key", message(&large)).await;
+    assert_eq!(narad.end("t").await, 2);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_metadata_are_refused_until_the_operator_deletes_the_marks() {
+    let narad = Simulated::start().await;
+    narad.create("old", json!({})).await;
+    let (disk, clock) = narad.stop().await;
+    let older = disk.contents(META).unwrap();
+    let narad = Simulated::start_on(disk, clock).await;
+    narad.create("new", json!({})).await;
+    wait_for_marks(&narad).await;
+    let (disk, clock) = narad.cut_power();
+    disk.plant(META, older);
+
+    for _ in 0..2 {
+        let settings = BrokerSettings::from(&test_support::http_support::config(Path::new("/data")));
+        let opened = Broker::open(runtime(&disk, &clock), default_plugins().unwrap(), settings).await;
+
+        let refusal = opened.map(drop).unwrap_err().to_string();
+        assert!(refusal.contains("meta.redb lacks") && refusal.contains(MARKS), "{refusal}");
+        disk.crash_process();
+    }
+    disk.remove_file(Path::new(MARKS)).unwrap();
+    let narad = Simulated::start_on(disk, clock).await;
+    narad.session.topic("old").await.unwrap();
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn marks_that_cannot_be_written_stop_no_produce_and_a_stop_removes_them() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    let fault = narad.disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).named("reached*").onwards());
+    narad.while_time_passes(until(async || narad.disk.fired(fault) > 0)).await;
+
+    narad.put("t", message("accepted")).await;
+
+    narad.disk.clear_faults();
+    wait_for_marks(&narad).await;
+    let (disk, _) = narad.stop().await;
+    assert_eq!(disk.contents(MARKS), None);
+}
