@@ -197,11 +197,12 @@ pub enum Error {
     },
 
     /// The partition had messages, and its files are missing: a disk is not mounted, or a directory was moved or
-    /// removed. Nothing was changed. Bring the files back and retry, or give the messages up with
-    /// [`Store::accept_loss`](crate::store::Store::accept_loss).
+    /// removed. Or its journal had the newest ones, and is [not whole](crate::log::Journal::loss). Nothing was changed.
+    /// Bring the files back and retry, or give the messages up with
+    /// [`Store::accept_loss`](crate::store::Store::accept_loss) or [`Log::accept_loss`](crate::log::Log::accept_loss).
     #[error("the messages of {} are missing", dir.display())]
     Missing {
-        /// The directory of the partition, or of its topic.
+        /// The directory of the partition, of its topic, or of its journal.
         dir: PathBuf,
     },
 

@@ -143,6 +143,7 @@ impl Log {
     /// `Io` when a file cannot be read or synced (every byte is left as it was), `Unusable` for a segment whose name is
     /// the largest offset, `InvalidArgument` when two codecs have the same number, or for `may_truncate` with
     /// `compaction` or on a log that was compacted. `Unusable` without a journal, if the log had one and was not closed.
+    /// `Missing` if it was not closed, and its journal is another one or [not whole](super::Journal::loss).
     /// `UnknownCodec` or `Lacking` if its entries in the journal need a missing codec or key; they wait then.
     pub fn open(runtime: &Runtime, dir: &Path, mut options: LogOptions) -> Result<Self> {
         let journal = options.journal.take();

@@ -19,7 +19,7 @@ use super::{
     recover::{Survey, commit_time_floor, ensure_dir, survey},
     tail, unsynced,
     view::View,
-    watermark::WatermarkFile,
+    watermark::{WatermarkFile, named_journal},
     writer::{Failure, Writer},
 };
 use crate::{
@@ -60,6 +60,12 @@ impl Inner {
             (true, Some(_)) => check_unlocked(disk, dir).map(|()| None)?,
             (true, None) => claim::lock(disk, dir)?,
         };
+        let journal = member.as_ref().map(|member| &member.journal);
+        let inheritance = match journal.and_then(|journal| Some((journal, named_journal(disk, dir)?))) {
+            Some((journal, named)) => journal.inheritance(named, &options)?,
+            None => None,
+        };
+        let named = inheritance.as_ref().map(|one| one.named).or(journal.map(|journal| journal.id()));
         let context = ReadContext { disk, codecs: &codecs.readable, log: options.for_codecs() };
         let look = || survey(context, dir, OpenMode::ReadWrite, Some(runtime.read_throttle()));
         let mut survey = look()?;
@@ -115,11 +121,11 @@ impl Inner {
             tail::cut(disk, active)?;
         }
         // The entries of a journal follow all frames, so no record stays hidden.
-        let boundary = if member.is_some() { survey.next } else { survey.high_watermark() };
+        let boundary =
+            if member.is_some() || options.is_journal { survey.next } else { survey.high_watermark() };
         let lost_at_open = survey.committed.since(survey.next);
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
-        let mut writer =
-            Writer::new(WatermarkFile::new(disk, dir, member.is_some()), floor, options.prepare_segments);
+        let mut writer = Writer::new(WatermarkFile::new(disk, dir, named), floor, options.prepare_segments);
         // A power loss must not take back what is visible now, or after the next commit.
         if needs_sync
             && survey.active.is_none()
@@ -183,7 +189,10 @@ impl Inner {
         if is_damaged && let Err(error) = log.roll(&mut log.writer.lock(), next) {
             tracing::warn!(log = %log.options.identity, %error, "could not start a new segment after a damaged one; the next commit tries again");
         }
-        log.replay()?;
+        match &inheritance {
+            Some(inheritance) => log.inherit(inheritance)?,
+            None => log.replay()?,
+        }
         log.check_damage(has_found_damage);
         report_open(recovered, &log.metrics, &span);
         Ok(log)

@@ -30,6 +30,7 @@ pub(crate) mod detached;
 mod drain;
 pub(crate) mod files;
 mod follow;
+mod give_up;
 mod group_commit;
 mod group_delay;
 mod handle;
@@ -83,17 +84,19 @@ pub(crate) use self::{
     compaction::{Order, Reach, check_same_policy, is_compaction_due, no_policy},
     files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM, segment_base, segment_path},
     internal::*,
+    journal::JournalId,
     retain::{not_held, with_wanted},
     stored_codecs::KnownCodecs,
     stored_frames::visit_frames,
-    watermark::is_journaled,
+    watermark::{is_journaled, may_name, named_journal},
 };
 
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
     pub use super::{
+        give_up::OFFSET_STEP,
         group_commit::{Offsets, Stored},
-        journal::{JournalEntry, journal_entries},
+        journal::{FoundJournal, JournalEntry, find_journal, journal_entries},
         notify::Subscription,
         parts::Commit,
         peek::{PartitionStats, peek, peek_segments},

@@ -61,6 +61,10 @@ pub struct LogOptions {
     pub(crate) tracks_damage: bool,
     /// The identity that its codecs see, if that is not its own: see [`TopicSpec::origin`](crate::store::TopicSpec::origin).
     pub(crate) origin: Option<LogIdentity>,
+    /// See [`Log::accept_loss`](super::Log::accept_loss).
+    pub(crate) accepts_loss: bool,
+    /// True for a journal's own log. It has only commits, so an older `hwm` must hide none.
+    pub(crate) is_journal: bool,
     /// The pool group of its work, if that is not its name.
     pub(crate) group: Option<Arc<str>>,
 }
@@ -91,6 +95,8 @@ impl LogOptions {
             reached: Offset::ZERO,
             tracks_damage: false,
             origin: None,
+            accepts_loss: false,
+            is_journal: false,
             group: None,
         }
     }

@@ -99,11 +99,11 @@ pub fn peek(runtime: &Runtime, dir: &Path) -> Result<PartitionStats> {
     let newest = segments.last().map_or(Offset::ZERO, |segment| segment.base);
     let holds_records = segments.iter().any(holds_records);
     let found = watermark::read(disk, dir);
-    let is_empty = !holds_records && found != Stated::Journaled;
+    let is_empty = !holds_records && !found.is_journaled();
     let stated = match found {
         Stated::Boundary(Offset::ZERO) if holds_records => None,
         Stated::Boundary(boundary) => Some(boundary).filter(|boundary| *boundary >= oldest),
-        Stated::Missing | Stated::Empty | Stated::Journaled | Stated::Nonsense => None,
+        Stated::Missing | Stated::Empty | Stated::Journaled(_) | Stated::Nonsense => None,
     };
     Ok(PartitionStats {
         segments: segments.len(),

@@ -246,7 +246,7 @@ fn survey_segments(
         tracing::error!(dir = %dir.display(), %next, %committed, "the segments end before the high watermark; either messages are lost, or its file is damaged");
     }
     let says_nothing =
-        stated.is_none() && !matches!(found, Stated::Missing | Stated::Empty | Stated::Journaled);
+        stated.is_none() && !matches!(found, Stated::Missing | Stated::Empty | Stated::Journaled(_));
     if says_nothing {
         tracing::warn!(dir = %dir.display(), ?found, "the high watermark file says nothing; taking the boundary from the records");
     }
@@ -267,7 +267,7 @@ fn survey_segments(
         last_frame: newest,
         stated,
         committed,
-        is_journaled: found == Stated::Journaled,
+        is_journaled: found.is_journaled(),
         invalid_state_files,
         damages,
         overtaken,
@@ -281,7 +281,7 @@ fn without_active(disk: &dyn Disk, dir: &Path, sealed: Vec<SegmentFile>, floors:
     tracing::error!(dir = %dir.display(), %next, "the newest segment is missing");
     let oldest = sealed.first().map_or(next, |segment| segment.base).max(floors.oldest);
     let found = watermark::read(disk, dir);
-    let is_journaled = found == Stated::Journaled;
+    let is_journaled = found.is_journaled();
     Survey {
         sealed,
         oldest,
@@ -421,7 +421,7 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
             Content::NoFile => None,
             Content::Bytes(bytes) => Some(bytes),
         };
-        is_journaled |= content.as_deref() == Some(watermark::JOURNALED);
+        is_journaled |= name == HWM && content.as_deref().and_then(watermark::decode_journal).is_some();
         let said = content.as_deref().and_then(says);
         if said.is_none() && content.is_none_or(|bytes| !bytes.is_empty()) {
             invalid_state_files += 1;
@@ -430,7 +430,11 @@ fn empty(disk: &dyn Disk, dir: &Path, floor: Offset) -> Result<Survey> {
         Ok::<_, Error>(said.flatten())
     };
     let watermark = said(HWM, POSITION_LEN + 1, |bytes| {
-        if bytes == watermark::JOURNALED { Some(None) } else { decode_watermark(bytes).map(Some) }
+        if watermark::decode_journal(bytes).is_some() {
+            Some(None)
+        } else {
+            decode_watermark(bytes).map(Some)
+        }
     })?;
     let frontier = said(CONSUMER_OFFSET, POSITION_LEN + 1, decode_consumer_offset)?;
     let ahead = said(CONSUMER_AHEAD, 2 * AHEAD_SLOT_LEN, |bytes| {

@@ -1,15 +1,15 @@
 //! The `hwm` file, which holds the high watermark while the log is closed and is empty while it is open.
 //!
 //! An open log keeps its watermark in memory. If the file still held a watermark after a crash, it would hide
-//! acknowledged records. So the file is durably emptied before the first advance after an open. A log with a journal writes a mark
-//! instead, which keeps an open without the journal out.
+//! acknowledged records. So the file is durably emptied before the first advance after an open. A log with a journal writes
+//! that journal's id instead, which keeps an open without it out.
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-use super::files::HWM;
+use super::{files::HWM, journal::JournalId};
 use crate::{
     disk::{
         Disk, DiskExt, FileExt, FileKind, OpenMode,
@@ -17,14 +17,28 @@ use crate::{
         parent_of,
     },
     error::{Error, Result},
-    format::{Offset, POSITION_LEN, decode_watermark, encode_watermark},
+    format::{Offset, POSITION_LEN, crc32c, decode_watermark, encode_watermark},
 };
 
 /// One byte longer than a valid file, so that a longer file is noticed.
 const READ_LIMIT: usize = POSITION_LEN + 1;
 
-/// As long as a watermark, so that a write in place changes no length.
-pub(super) const JOURNALED: &[u8; POSITION_LEN] = b"in a journal";
+/// What release 0.5.0 wrote in place of an id.
+const UNNAMED: &[u8; POSITION_LEN] = b"in a journal";
+/// Makes an id negative, so that it is no watermark.
+const ID_FLAG: u64 = 1 << 63;
+
+/// The result is as long as a watermark, so that a write in place changes no length.
+fn encode_journal(id: JournalId) -> Vec<u8> {
+    let number = (id.0 | ID_FLAG).to_be_bytes();
+    [&number[..], &crc32c(&number).to_be_bytes()].concat()
+}
+
+/// Returns the journal that the content of the file names.
+pub(super) fn decode_journal(bytes: &[u8]) -> Option<JournalId> {
+    let id = JournalId(u64::from_be_bytes(*bytes.first_chunk()?) & !ID_FLAG);
+    if bytes == UNNAMED { Some(JournalId::UNNAMED) } else { (bytes == encode_journal(id)).then_some(id) }
+}
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,8 +47,8 @@ pub(crate) enum Stated {
     Missing,
     /// The file is empty: the log was not closed.
     Empty,
-    /// The log was not closed, and a journal may have its newest records.
-    Journaled,
+    /// The log was not closed, and this journal may have its newest records.
+    Journaled(JournalId),
     /// A high watermark, as the format defines it.
     Boundary(Offset),
     /// Invalid content. It is ignored with a warning.
@@ -51,18 +65,37 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Stated {
     }
     match disk.read_small(&path, READ_LIMIT) {
         Ok(bytes) if bytes.is_empty() => Stated::Empty,
-        Ok(bytes) if bytes == JOURNALED => Stated::Journaled,
-        Ok(bytes) => decode_watermark(&bytes).map_or(Stated::Nonsense, Stated::Boundary),
+        Ok(bytes) => decode_watermark(&bytes)
+            .map(Stated::Boundary)
+            .or_else(|| decode_journal(&bytes).map(Stated::Journaled))
+            .unwrap_or(Stated::Nonsense),
         Err(_) => Stated::Nonsense,
     }
 }
 
 /// Returns true if the log in `dir` is open with a journal, or was not closed.
 pub(crate) fn is_journaled(disk: &dyn Disk, dir: &Path) -> bool {
-    read(disk, dir) == Stated::Journaled
+    read(disk, dir).is_journaled()
+}
+
+/// Returns the journal of the log in `dir`, if that is open or was not closed.
+pub(crate) fn named_journal(disk: &dyn Disk, dir: &Path) -> Option<JournalId> {
+    if let Stated::Journaled(id) = read(disk, dir) { Some(id) } else { None }
+}
+
+/// Returns true if the log in `dir` names a journal that `is_wanted`, or its file says nothing.
+pub(crate) fn may_name(disk: &dyn Disk, dir: &Path, is_wanted: impl Fn(JournalId) -> bool) -> bool {
+    match read(disk, dir) {
+        Stated::Journaled(id) => is_wanted(id),
+        stated => stated == Stated::Nonsense,
+    }
 }
 
 impl Stated {
+    pub(crate) fn is_journaled(&self) -> bool {
+        matches!(self, Self::Journaled(_))
+    }
+
     /// Returns the boundary in the file, or zero if there is none.
     pub(crate) fn committed(&self) -> Offset {
         if let Self::Boundary(boundary) = *self { boundary } else { Offset::ZERO }
@@ -84,7 +117,8 @@ impl Stated {
 pub(crate) struct WatermarkFile {
     path: PathBuf,
     state: State,
-    has_journal: bool,
+    /// The journal that it names while the log is in use.
+    journal: Option<JournalId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +127,7 @@ enum State {
     Stated,
     /// An attempt to empty it failed after the file was changed: a later fsync alone would prove nothing.
     Doubtful,
-    /// The file is durably empty or absent, or has the mark of a journal.
+    /// The file is durably empty or absent, or names the journal.
     Released,
     /// The path is not a regular file. It holds no watermark and cannot be written.
     Blocked,
@@ -101,10 +135,10 @@ enum State {
 
 impl WatermarkFile {
     /// Returns the file of the partition in `dir`.
-    pub(crate) fn new(disk: &dyn Disk, dir: &Path, has_journal: bool) -> Self {
+    pub(crate) fn new(disk: &dyn Disk, dir: &Path, journal: Option<JournalId>) -> Self {
         let path = dir.join(HWM);
         let state = match disk.metadata(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !has_journal => State::Released,
+            Err(error) if error.kind() == io::ErrorKind::NotFound && journal.is_none() => State::Released,
             Ok(metadata) if metadata.kind != FileKind::File => State::Blocked,
             // Another process emptied it, and its fsync may have failed or never happened.
             Ok(metadata) if metadata.len == 0 => State::Doubtful,
@@ -113,7 +147,15 @@ impl WatermarkFile {
         if state == State::Blocked {
             tracing::warn!(path = %path.display(), "not a regular file; the high watermark cannot be kept across a close");
         }
-        Self { path, state, has_journal }
+        Self { path, state, journal }
+    }
+
+    /// Makes the next [`release`](Self::release) name another journal.
+    pub(crate) fn join(&mut self, journal: JournalId) {
+        self.journal = Some(journal);
+        if self.state == State::Released {
+            self.state = State::Stated;
+        }
     }
 
     /// Durably empties or marks the file, once after an open. Does nothing once it has succeeded.
@@ -122,10 +164,10 @@ impl WatermarkFile {
             return Ok(());
         }
         let _step = crate::trace::step("fsync").entered();
-        if self.has_journal {
+        if let Some(journal) = self.journal {
             // The process that has left a mark may not have synced it.
             self.state = State::Doubtful;
-            self.put(disk, JOURNALED)?;
+            self.put(disk, &encode_journal(journal))?;
             self.state = State::Released;
             return Ok(());
         }

@@ -6,10 +6,8 @@
 
 use parking_lot::RwLock;
 
-use crate::{format::Offset, identity::PartitionId};
+use crate::{format::Offset, identity::PartitionId, log::OFFSET_STEP as STEP};
 
-/// After a loss, offsets continue at the next multiple of this.
-const STEP: u64 = 1 << 32;
 /// How far the limit is set ahead of a log: more offsets than the commits in progress can use.
 const AHEAD: u64 = 1 << 20;
 

@@ -13,7 +13,7 @@ use crate::{
     Error, Result,
     disk::{Disk, FileKind, OpenMode},
     identity::{Incarnation, LogIdentity, PartitionId},
-    log::{Journal, Log, LogOptions, is_journaled},
+    log::{Journal, JournalOptions, Log, LogOptions, is_journaled, named_journal},
     runtime::Runtime,
 };
 
@@ -27,8 +27,9 @@ pub(super) fn open(runtime: &Runtime, layout: &Layout, options: &StoreOptions) -
     let Some(options) = options.journal.clone().or_else(|| has_fence.then(Default::default)) else {
         return Ok(Vec::new());
     };
+    let options = JournalOptions { marks: None, ..options };
     if has_fence && files::kind(disk, &layout.journal())?.is_none() {
-        let reason = "it is missing, and had the newest messages: restore it, or create an empty directory to go on without them";
+        let reason = "it is missing, and may have had the newest messages: restore it, or create an empty directory to learn which partitions need it";
         return Err(files::unusable(&layout.journal(), reason));
     }
     let has_local = disk.replica().is_some() || files::kind(disk, &layout.local_journal())?.is_some();
@@ -126,7 +127,13 @@ impl Inner {
         let replica = self.runtime.disk().replica();
         let is_local = spec.is_local || replica.is_some_and(|replica| !replica.keeps(dir));
         let (own, other) = if is_local { (local, shared) } else { (shared, local) };
-        if other.has_entries(&options.identity) {
+        let is_of_other = |named| {
+            let knows = |journal: &Journal| journal.answers_to(named) || journal.has_replaced(named);
+            knows(other) && !knows(own)
+        };
+        if other.has_entries(&options.identity)
+            || named_journal(&**self.runtime.disk(), dir).is_some_and(is_of_other)
+        {
             let options_before = LogOptions { journal: Some(other.clone()), ..options.clone() };
             Log::open(&self.runtime, dir, options_before)?.close()?;
             other.discard(&options.identity)?;

@@ -7,6 +7,7 @@
 //!        history/<name>/             which partitions were used, unless the caller keeps metadata
 //!        journal/                    the journal, if the store has one; in it positions/, the log of consumer positions
 //!        journal-local/              the journal of topics that are not in the bucket, if there is one
+//!        journal.marks/              how far the journal must reach, and its stand-ins; so is journal-local.marks/
 //!        ingress/produce             a plain file, at which releases without a journal stop
 //!        ingress/old-<n>/            the produce log of such a release, until it is empty; so is ingress-local/
 //!        topics/<name>/incarnation

@@ -75,6 +75,9 @@ impl Store {
             return Ok(open.log.stats().into());
         }
         match guarded.existing(store, spec.incarnation)? {
+            Some(paths) if self.is_missing(spec, partition) && store.lacks_journal(paths.dir()) => {
+                Err(Error::Missing { dir: store.layout.journal() })
+            }
             Some(paths) => log::peek(&store.runtime, paths.dir()),
             None => {
                 let start = topic.directory.remembered(spec.incarnation, partition).start;
@@ -174,18 +177,19 @@ impl Inner {
         }
         let spec = topic.newest(spec);
         topic.unopened.lock().insert(partition);
-        let prepared = guarded.prepare(self, spec.incarnation);
+        let opened = guarded.prepare(self, spec.incarnation).and_then(|paths| {
+            self.keep_origin(&spec);
+            // Only an open log can be emptied.
+            Ok((with_reserve(|| self.open_partition(paths.dir(), &spec, partition))?, paths))
+        });
         // A delete can come between a failed claim and this check.
-        if matches!(prepared, Err(Error::Missing { .. })) && !topic.directory.is_retired(spec.incarnation) {
+        if matches!(opened, Err(Error::Missing { .. })) && !topic.directory.is_retired(spec.incarnation) {
             topic.missing.lock().insert(partition);
             self.has_missing.store(true, Ordering::Release);
         } else {
             topic.missing.lock().remove(&partition);
         }
-        let paths = prepared?;
-        self.keep_origin(&spec);
-        // Only an open log can be emptied.
-        let log = with_reserve(|| self.open_partition(paths.dir(), &spec, partition))?;
+        let (log, paths) = opened?;
         self.note_use(&topic, (&spec, partition), &paths, log.next_offset())?;
         if let Some(followers) = self.followers.get() {
             with_reserve(|| followers.opened(&log)).inspect_err(|_| _ = log.close())?;

@@ -96,9 +96,19 @@ impl Store {
     /// again at the next multiple of 2^32. The [`history`](Self::history) changes accordingly: a caller with
     /// metadata stores it before it acknowledges the acceptance. Idempotent.
     ///
+    /// A partition whose [journal](crate::log::Journal::loss) is not whole keeps all that is left of it, as in
+    /// [`Log::accept_loss`](crate::log::Log::accept_loss). Call [`clear_loss`](Self::clear_loss) after the last topic.
+    ///
     /// # Errors
-    /// `Io` when a partition cannot be examined; nothing is given up then.
+    /// `Io` when a partition cannot be examined. Any error of [`log`](Self::log). Call it again then.
     pub fn accept_loss(&self, spec: &TopicSpec) -> Result<Vec<PartitionId>> {
+        let mut given_up = self.give_up_missing(spec)?;
+        given_up.extend(self.give_up_journal(spec)?);
+        given_up.sort();
+        Ok(given_up)
+    }
+
+    fn give_up_missing(&self, spec: &TopicSpec) -> Result<Vec<PartitionId>> {
         let store = &*self.inner;
         let topic = store.topic(&spec.name)?;
         let history = topic.directory.history(spec.incarnation);

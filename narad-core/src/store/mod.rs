@@ -50,6 +50,7 @@ mod followers;
 mod handle;
 mod history;
 mod incarnation;
+mod journal_loss;
 mod journals;
 mod key_check;
 mod layout;

@@ -103,6 +103,8 @@ pub struct TopicSpec {
     pub prepare_segments: bool,
     /// True to use the [local journal](super::Store::journals) even if the disk's replica keeps the topic.
     pub is_local: bool,
+    /// See [`Log::accept_loss`](crate::log::Log::accept_loss).
+    pub(super) accepts_loss: bool,
 }
 
 impl TopicSpec {
@@ -132,6 +134,7 @@ impl TopicSpec {
             segment_bytes,
             prepare_segments,
             is_local: false,
+            accepts_loss: false,
         }
     }
 
@@ -163,6 +166,7 @@ impl TopicSpec {
         // The store has locked the data directory.
         options.lock_dir = false;
         options.partitions = self.partitions;
+        options.accepts_loss = self.accepts_loss;
         options.wake = self.wake.clone();
         options.segment_bytes = self.segment_bytes;
         options.prepare_segments = self.prepare_segments;

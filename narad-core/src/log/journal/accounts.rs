@@ -57,6 +57,7 @@ impl Account {
 }
 
 /// Calls `each` for the entries of a journal below `end`, with their offsets. `None` stands for a reset.
+/// Fails at damage: a checkpoint must not delete what it could not write again.
 pub(super) fn visit(
     journal: &Inner,
     end: Offset,
@@ -65,11 +66,7 @@ pub(super) fn visit(
     let mut next = journal.view.read().oldest();
     while next < end {
         let count = end.since(next).min(READ_RECORDS as u64) as usize;
-        let read = journal.read_batch(next, count, READ_BYTES, AtDamage::Skip, &journal.sight())?;
-        for lost in &read.unreadable {
-            tracing::error!(journal = %journal.dir.display(), from = %lost.start, to = %lost.end,
-                "commits in the journal are damaged; their records are lost unless their logs have them");
-        }
+        let read = journal.read_batch(next, count, READ_BYTES, AtDamage::Stop, &journal.sight())?;
         for record in read.records.iter().take_while(|record| record.offset < end) {
             let unknown =
                 |reason: &str| Error::Unusable { path: journal.dir.clone(), reason: reason.to_owned() };
@@ -189,7 +186,7 @@ impl Account {
 }
 
 /// A checkpoint writes entries again, so they can come late and twice.
-fn sort(entries: &mut Vec<Entry>) {
+pub(super) fn sort(entries: &mut Vec<Entry>) {
     entries.sort_by_key(|entry| (entry.first, std::cmp::Reverse(entry.count)));
     entries.dedup_by_key(|entry| entry.first);
 }
@@ -277,6 +274,7 @@ impl Shared {
     pub(super) fn let_go(&self) {
         self.log.buffer.lock().gate = Gate::Closed;
         self.stop();
+        self.lineage.mark.iter().for_each(|mark| mark.stop());
         let logs: Vec<_> =
             self.accounts.lock().0.values_mut().flat_map(|account| account.log.take()).collect();
         logs.iter().for_each(|log| log.buffer.lock().gate = Gate::Closed);
@@ -300,6 +298,9 @@ impl Journal {
 
     /// Returns the codecs that the entries of a closed log need; `None` if that is not known.
     pub(crate) fn codecs_of(&self, log: &LogIdentity) -> Option<BTreeSet<CodecNumber>> {
+        if self.shared().lineage.former.has_entries(log) {
+            return None;
+        }
         let accounts = self.shared().accounts.lock();
         let Some(account) = accounts.0.get(log) else { return Some(BTreeSet::new()) };
         if account.tail.as_ref().is_some_and(|tail| tail.records.lock().start().is_some()) {

@@ -73,10 +73,11 @@ impl Shared {
 
     fn begin_round(&self) -> Result<Round> {
         let log = &self.log;
+        let is_own = self.check_folder();
         let mut writer = log.writer.lock();
         let end = log.high_watermark();
         let mark = (self.now(), self.plan.lock().written);
-        let is_open = log.buffer.lock().check_open();
+        let is_open = log.buffer.lock().check_open().and(is_own);
         let sealed = is_open
             .and_then(|()| if writer.end > 0 { with_reserve(|| log.roll(&mut writer, end)) } else { Ok(()) });
         drop(writer);
@@ -167,6 +168,7 @@ impl Shared {
         let log = &self.log;
         // After a drop, another journal may have the directory.
         log.buffer.lock().check_open()?;
+        self.pass_start(end)?;
         let mut passed = log.segment_infos();
         passed.retain(|segment| segment.sealed && segment.end <= end);
         log.expire(&passed, crate::log::retain::CHECKPOINT)?;

@@ -111,6 +111,9 @@ impl Shared {
             buffer.drain(&mut [frame])?
         };
         let outcome = self.log.store(writer, drained);
+        if let Some(mark) = self.lineage.mark.as_ref().filter(|_| outcome.is_ok()) {
+            mark.note(self.log.high_watermark(), writer.newest_ms);
+        }
         self.note_write(outcome.as_ref().map(|()| weight));
         outcome
     }

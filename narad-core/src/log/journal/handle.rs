@@ -4,13 +4,15 @@ use std::{
     collections::VecDeque,
     fmt,
     ops::Range,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use super::{
     accounts::Accounts,
+    folders::Places,
+    open::{Lineage, is_replicated},
     plan::Plan,
     route::{Held, other_journal},
     tail::Tail,
@@ -19,7 +21,11 @@ use crate::{
     error::{Error, Result},
     format::{Batch, Offset},
     identity::LogIdentity,
-    log::{Commit, Inner, Log, LogOptions},
+    log::{
+        Commit, Inner, Log, LogOptions,
+        claim::{self, Claim},
+        recover::ensure_dir,
+    },
     plugin::{BatchedSync, SyncPolicy},
     runtime::Runtime,
     segment::Plain,
@@ -51,6 +57,10 @@ pub struct JournalOptions {
     /// Runs the function that answers the callers of a cycle, if there are several. An executor can wake them from one
     /// of its own tasks, and so saves a change of threads for each. It must not wait for blocking callers.
     pub answer_with: Option<Arc<dyn Fn(Answers) + Send + Sync>>,
+    /// The directory of the mark that says how far the journal must reach. By default, its own with the suffix `.marks`.
+    /// If the journal has a volume of its own, choose a directory beside the logs: an older copy of that whole volume
+    /// is then noticed too. Each journal needs its own. A [`Store`](crate::store::Store) ignores this.
+    pub marks: Option<PathBuf>,
 }
 
 impl Default for JournalOptions {
@@ -61,6 +71,7 @@ impl Default for JournalOptions {
             sync: Arc::new(BatchedSync::default()),
             prepare_segments: true,
             answer_with: None,
+            marks: None,
         }
     }
 }
@@ -79,7 +90,8 @@ impl fmt::Debug for JournalOptions {
 ///
 /// A log joins through [`LogOptions::journal`], and needs an identity that no other log of the journal has. Its
 /// committed records wait in memory, where readers find them, until a flush moves them to its segments. So its directory
-/// is whole only after [`Log::close`]. After a crash, it opens only with its journal.
+/// is whole only after [`Log::close`]. After a crash, it opens only with its journal, and only if that is
+/// whole: see [`loss`](Self::loss).
 ///
 /// ```
 /// use std::sync::Arc;
@@ -118,6 +130,7 @@ pub(in crate::log) struct Shared {
     /// Each of its records is a commit. Its queue and its leader serve the commits of all logs.
     pub(super) log: Arc<Inner>,
     pub(in crate::log) options: JournalOptions,
+    pub(super) lineage: Lineage,
     pub(super) accounts: Mutex<Accounts>,
     pub(super) held: Mutex<VecDeque<Held>>,
     pub(super) plan: Mutex<Plan>,
@@ -170,6 +183,8 @@ impl Journal {
     /// Opens the journal in `dir`, and creates the directory if it is missing. Reads the entries that the last process
     /// has left; each log takes its own when it opens. Opens no log, and needs no key.
     ///
+    /// Files that are not whole stay as they are, and are no error: see [`loss`](Self::loss).
+    ///
     /// # Errors
     /// As [`Log::open`]. `Unusable` for an entry of a newer format.
     pub fn open(runtime: &Runtime, dir: &Path, options: JournalOptions) -> Result<Self> {
@@ -183,15 +198,27 @@ impl Journal {
         options: JournalOptions,
         (name, lock_dir): (&str, bool),
     ) -> Result<Self> {
+        let disk = &**runtime.disk();
+        ensure_dir(disk, dir)?;
+        let lock = if lock_dir { claim::lock(disk, dir)? } else { None };
+        let lineage = Lineage::open(runtime, Places::new(dir, options.marks.as_deref()))?;
         let mut own = LogOptions::new(name, Arc::new(Plain));
         own.sync = Arc::clone(&options.sync);
         own.segment_bytes = SEGMENT_BYTES;
         own.prepare_segments = options.prepare_segments;
-        own.lock_dir = lock_dir;
+        own.lock_dir = false;
+        own.is_journal = true;
         // Journals of one name must not wait for each other's workers.
         own.group = Some(dir.to_string_lossy().into());
-        let log = Log::open(runtime, dir, own)?;
+        let mut log = Log::open(runtime, &lineage.dir, own)?;
+        *log.0.dir_lock.lock() = lock;
+        log.1 = lock_dir.then(|| Arc::new(Claim { log: Arc::clone(&log.0), journal: None }));
+        // A checkpoint may have died before it deleted the segments that it had passed.
+        log.0.change_segments(|view| view.start = lineage.from);
         let (accounts, recovered) = Accounts::read(&log)?;
+        if let Some(mark) = &lineage.mark {
+            mark.note(log.high_watermark(), log.0.writer.lock().newest_ms);
+        }
         let shared = Arc::new_cyclic(|me| Shared {
             me: me.clone(),
             log: Arc::clone(&log.0),
@@ -201,7 +228,8 @@ impl Journal {
             plan: Mutex::default(),
             passing: Mutex::default(),
             is_full: AtomicBool::new(false),
-            is_replicated: runtime.disk().replica().is_some_and(|replica| replica.keeps(dir)),
+            is_replicated: is_replicated(runtime, &lineage.dir),
+            lineage,
             cycles: AtomicU64::new(0),
             checkpointers: format!("{} checkpoint", dir.display()).into(),
         });
@@ -328,6 +356,8 @@ impl Journal {
         }
         let has_entries = shared.plan.lock().since.is_some();
         let passed = if has_entries { shared.checkpoint() } else { Ok(()) };
+        let is_needed = passed.is_err() || shared.log.oldest_offset() < shared.log.high_watermark();
+        shared.lineage.mark.iter().for_each(|mark| mark.close(is_needed));
         let closed = shared.log.close();
         shared.stop();
         passed.and(closed)

@@ -13,6 +13,12 @@
 //! | `accounts.rs` | knows which entries each log still needs |
 //! | `floor.rs` | voids the entries of records that a log has removed |
 //! | `replay.rs` | gives a log that opens its entries |
+//! | `stamp.rs` | the empty files that name a journal, its start and its reach |
+//! | `mark.rs` | moves the mark of the reach, in the background |
+//! | `folders.rs` | says what each folder of the journal lacks |
+//! | `open.rs` | chooses the folder to write to |
+//! | `former.rs`, `remains.rs` | keep a journal that was not whole, and read its entries |
+//! | `inherit.rs` | opens a log that needs such a journal, or refuses it |
 //!
 //! No segment gets a frame that is not synced at once. So the files of a log are an ordinary log that is a little behind.
 //!
@@ -24,14 +30,23 @@ mod cycle;
 mod entry;
 mod floor;
 mod flush;
+mod folders;
+mod former;
 mod handle;
+mod inherit;
+mod mark;
+mod open;
 mod plan;
+mod remains;
 mod replay;
 mod route;
+mod stamp;
 mod tail;
 
+pub(crate) use self::stamp::JournalId;
 pub use self::{
     entry::{JournalEntry, journal_entries},
+    folders::{FoundJournal, find_journal},
     handle::{Journal, JournalOptions},
 };
 pub(super) use self::{

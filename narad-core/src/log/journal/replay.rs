@@ -31,18 +31,24 @@ impl Inner {
             }
             found.iter().try_for_each(|entry| self.take(member, entry))?;
         }
+        self.skip_to_reached()?;
+        self.rest_files(&mut self.writer.lock());
+        member.journal.welcome(self);
+        Ok(())
+    }
+
+    /// Goes on at the high watermark that the log is known to have had, if it is shorter.
+    pub(super) fn skip_to_reached(&self) -> Result<()> {
         let lost = self.high_watermark()..self.options.reached;
         if !lost.is_empty() {
             self.skip_lost(lost.end)?;
             self.skipped_at_open.store(lost.end.since(lost.start), Ordering::Relaxed);
             self.note_lost(lost);
         }
-        self.rest_files(&mut self.writer.lock());
-        member.journal.welcome(self);
         Ok(())
     }
 
-    fn take(&self, member: &Member, entry: &Entry) -> Result<()> {
+    pub(super) fn take(&self, member: &Member, entry: &Entry) -> Result<()> {
         if entry.end() <= self.high_watermark() {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use super::{TICK, TopicPositions, TrackedPosition, ahead::AheadFile, details_files::DetailsFiles};
 use crate::{
-    Result,
+    Error, Result,
     format::{Batch, Offset},
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{Log, LogOptions},
@@ -57,6 +57,8 @@ impl Journaled {
         }
         let mut options = LogOptions::new(NAME, Arc::new(Plain));
         options.journal = store.journals.first().cloned();
+        // Without its newest records, messages only come again.
+        options.accepts_loss = true;
         (options.lock_dir, options.segment_bytes) = (false, 1 << 20);
         Ok(self.log.insert(Log::open(&store.runtime, &store.layout.positions(), options)?).clone())
     }
@@ -72,7 +74,10 @@ impl Journaled {
         let Some(last) = log.high_watermark().get().checked_sub(1).and_then(Offset::new) else {
             return Ok(());
         };
-        let record = log.read(last)?;
+        let record = match log.read(last) {
+            Err(Error::Removed { .. }) => return Ok(()),
+            record => record?,
+        };
         let mut rest = record.payload.strip_prefix(&[VERSION]).unwrap_or_default();
         let mut entries: Vec<_> = std::iter::from_fn(|| Entry::take(&mut rest)).collect();
         let has_entries = !entries.is_empty();

@@ -260,7 +260,9 @@ fn jn_15_before_its_first_entry_a_log_has_a_durable_marker_and_segment() {
 
     let disk = rig.after(Survival::Nothing).disk;
     for name in ["a", "b"] {
-        assert_eq!(disk.contents(format!("/d/{name}/hwm")).unwrap(), b"in a journal");
+        let hwm = disk.contents(format!("/d/{name}/hwm")).unwrap();
+        let id = u64::from_be_bytes(hwm[..8].try_into().unwrap()) - (1 << 63);
+        assert!(disk.contents(format!("/d/journal/{id:016x}-0-0.start")).is_some());
         assert!(disk.contents(format!("/d/{name}/{:020}.log", 0)).is_some());
     }
 }

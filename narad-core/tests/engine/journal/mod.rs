@@ -4,6 +4,7 @@ mod commits;
 mod full_disk;
 mod hangs;
 mod histories;
+mod loss;
 mod positions;
 mod recovery;
 mod removals;

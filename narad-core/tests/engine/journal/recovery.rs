@@ -94,7 +94,7 @@ fn jn_31_on_a_drive_that_lies_nothing_torn_is_served_and_honest_records_survive(
         let journal = rig.journal();
 
         for name in ["a", "b"] {
-            let log = rig.log(&journal, name);
+            let log = rig.accept_loss(&journal, name).unwrap();
             for number in 0..12 {
                 match log.read(at(number)) {
                     Ok(record) => assert_eq!(text(&record), format!("{name}{number}")),

@@ -82,6 +82,13 @@ impl Rig {
         self.try_log(Some(journal), name, |_| ()).unwrap()
     }
 
+    /// Opens a log that may not truncate, without what its journal has lost.
+    pub fn accept_loss(&self, journal: &Journal, name: &str) -> Result<Log> {
+        let mut options = LogOptions::new(name, Arc::new(Verbatim));
+        options.journal = Some(journal.clone());
+        Log::accept_loss(&self.runtime, &Path::new("/d").join(name), options)
+    }
+
     /// Opens the journal and the logs `a` and `b`, and commits `a0` and `b0`.
     pub fn used(&self) -> (Journal, Log, Log) {
         let journal = self.journal();

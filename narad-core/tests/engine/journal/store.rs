@@ -100,7 +100,29 @@ fn jn_36_a_store_whose_journal_is_missing_opens_only_with_an_empty_directory_in_
 
     rig.disk.plant_dir("/d/journal");
     let store = open(&rig, true).unwrap();
-    assert_eq!(log(&store, 1).unwrap().commit(one("new")).unwrap().start, at(0));
+    assert!(matches!(log(&store, 1), Err(Error::Missing { .. })));
+}
+
+#[test]
+fn jn_39_a_store_counts_a_partition_without_its_journal_as_missing_until_the_loss_is_accepted() {
+    let rig = crashed();
+    rename(&rig, "/d/journal", "/elsewhere");
+    let rig = rig.after(Survival::Nothing);
+    rig.disk.plant_dir("/d/journal");
+    let store = open(&rig, true).unwrap();
+    store.clear_loss().unwrap();
+    assert_eq!(store.open_all(&[orders(1)], Some(1)).len(), 1);
+    assert_eq!(store.missing(), [(Arc::<str>::from("orders"), PartitionId(0))]);
+    assert!(store.journals()[0].loss().is_some());
+
+    assert_eq!(store.accept_loss(&orders(1)).unwrap(), [PartitionId(0)]);
+    store.clear_loss().unwrap();
+
+    assert!(store.missing().is_empty() && store.journals()[0].loss().is_none());
+    assert_eq!(log(&store, 1).unwrap().commit(one("new")).unwrap().start, at(1 << 32));
+    assert!(store.accept_loss(&orders(1)).unwrap().is_empty());
+    let store = open(&rig.after(Survival::Nothing), true).unwrap();
+    assert_eq!(log(&store, 1).unwrap().read(at(1 << 32)).unwrap().payload, "new");
 }
 
 #[test]

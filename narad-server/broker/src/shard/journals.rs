@@ -200,6 +200,7 @@ impl Passes {
         if let Err(error) = shard.catalog.old.remove_if_done().await {
             tracing::warn!(%error, "the old produce log could not be removed");
         }
+        shard.clear_journal_loss().await;
         let has_work = shard.waiting_messages().iter().any(|(log, _)| !self.orphans.contains(log));
         Some(if has_work { RETRY } else { RARELY })
     }

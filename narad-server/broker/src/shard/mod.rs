@@ -18,6 +18,7 @@ mod create_times;
 mod damage;
 mod ends;
 mod files;
+mod journal_loss;
 mod journals;
 mod leases;
 mod metadata;

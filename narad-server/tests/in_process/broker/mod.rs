@@ -30,6 +30,7 @@ mod group_metrics;
 mod journal;
 #[cfg(feature = "bucket")]
 mod journal_bucket;
+mod journal_loss;
 #[cfg(feature = "codec-aead")]
 mod keys;
 mod lives;

@@ -33,10 +33,11 @@ use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
 /// see. Each directory below `shards` has a prefix of its own.
-const LOCAL_ONLY: [&str; 8] = [
+const LOCAL_ONLY: [&str; 9] = [
     "LOCK",
     "admin-password",
     "journal-local",
+    "journal-local.marks",
     "ingress-local",
     "shards",
     SET_ASIDE,

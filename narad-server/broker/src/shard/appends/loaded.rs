@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use narad_core::{Error, format::Offset, log::Log, runtime::Runtime};
+use narad_core::{Error, format::Offset, internal::OFFSET_STEP, log::Log, runtime::Runtime};
 
 use super::{
     note::Note,
@@ -159,6 +159,7 @@ impl Loaded {
                 }
                 record => record?,
             };
+            is_behind_loss |= ends_loss(record.offset);
             match (record.offset > self.through, std::mem::take(&mut is_behind_loss)) {
                 (true, true) => self.producers.open.note_unread(self.through..record.offset),
                 (true, false) => self.producers.open.note_gap(),
@@ -176,7 +177,7 @@ impl Loaded {
             }
             Ok(())
         });
-        if is_behind_loss && records.offset() > self.through {
+        if (is_behind_loss || ends_loss(records.offset())) && records.offset() > self.through {
             self.producers.open.note_unread(self.through..records.offset());
         }
         if hole || records.offset() > self.through {
@@ -243,6 +244,11 @@ impl Loaded {
         self.saved = self.through;
         Ok(())
     }
+}
+
+/// Returns true if a gap before `offset` is that of a journal's accepted loss. Markers may be lost in it.
+fn ends_loss(offset: Offset) -> bool {
+    offset.get().is_multiple_of(OFFSET_STEP)
 }
 
 /// Returns false if the log has lost batches that a summary with this anchor may name.

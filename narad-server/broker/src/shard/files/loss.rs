@@ -178,9 +178,10 @@ impl Hosted {
 }
 
 impl Shard {
-    /// Gives up the messages in partitions whose files are missing, and serves these partitions again.
+    /// Gives up the messages that missing files or a journal have lost, and serves their partitions again.
     pub(crate) async fn accept_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {
         let spec = hosted.spec()?;
+        self.before_journal_loss(hosted).await?;
         let (store, lost) = (self.store.clone(), Arc::clone(spec));
         let given_up = blocking(move || store.accept_loss(&lost)).await??;
         // Do this even if no files are missing: an earlier attempt may have failed here.
@@ -192,6 +193,7 @@ impl Shard {
         for partition in given_up {
             self.store.log_async(spec, partition).await?;
         }
+        self.clear_journal_loss().await;
         self.accept_damage(hosted).await
     }
 

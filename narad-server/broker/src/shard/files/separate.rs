@@ -33,7 +33,16 @@ use crate::{
 };
 
 /// The folders of a shard that a topic needs besides its own. Earlier releases keep messages in the last two.
-const NEEDED: [&str; 6] = ["meta", "coordinators", "journal", "journal-local", "ingress", "ingress-local"];
+const NEEDED: [&str; 8] = [
+    "meta",
+    "coordinators",
+    "journal",
+    "journal.marks",
+    "journal-local",
+    "journal-local.marks",
+    "ingress",
+    "ingress-local",
+];
 
 /// Returns true if [`separate_topic`] needs this path of a backup.
 pub fn is_needed_for(topic: &str, path: &Path) -> bool {

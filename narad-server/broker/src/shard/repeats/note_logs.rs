@@ -7,7 +7,7 @@ use narad_core::{
     format::{Offset, Record},
     identity::{Incarnation, PartitionId},
     log::Log,
-    store::TopicSpec,
+    store::{Store, TopicSpec},
     units::duration::millis,
 };
 use narad_meta::Durability;
@@ -92,6 +92,22 @@ pub(in crate::shard) async fn for_commit(catalog: &Catalog, is_local: bool) -> R
         replica.settled().await.map_err(|error| Error::io("place", store.topic_dir(LOCAL_NOTES), error))?;
     }
     old.deliver(&spec, PartitionId(0), &log).await.map(|()| log)
+}
+
+/// Opens the logs of the notes, without those notes that a journal has lost. Their requests count as new. Blocks.
+pub(in crate::shard) fn accept_loss(store: &Store) -> Result<(), Error> {
+    for spec in [false, true].map(spec) {
+        if store.has_files(&spec.name)? && !store.lacking_journal(&spec)?.is_empty() {
+            store.accept_loss(&spec)?;
+            store.log(&spec, PartitionId(0))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns true for the directory of notes.
+pub(in crate::shard) fn is_directory(name: &str) -> bool {
+    name == NOTES || name == LOCAL_NOTES
 }
 
 fn directory(is_local: bool) -> &'static str {

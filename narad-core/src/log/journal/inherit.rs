@@ -1,0 +1,124 @@
+//! Opens a log whose `hwm` names another journal than the open one, or refuses it.
+//!
+//! Its `hwm` keeps that name until its segments have all that it takes from there. So a crash here changes nothing.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{Member, Shared, entry::Entry, stamp::JournalId};
+use crate::{
+    error::{Error, Result},
+    format::Offset,
+    log::{Inner, LogOptions},
+    sync::atomic::Ordering,
+};
+
+/// What a log gets from the journal that it had.
+pub(in crate::log) struct Inheritance {
+    /// The journal that its `hwm` names.
+    pub(in crate::log) named: JournalId,
+    entries: Vec<Entry>,
+    certainty: Certainty,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Certainty {
+    /// The journal is whole.
+    Whole,
+    /// The log's last entry is there, but earlier ones may be lost. A hole of up to so many offsets is no reason to wait.
+    End { most_lost: u64 },
+    /// Any offset beyond the entries may have been given.
+    Unknown,
+}
+
+impl Shared {
+    pub(in crate::log) fn id(&self) -> JournalId {
+        self.lineage.id
+    }
+
+    /// Returns what a log inherits whose `hwm` has `named`; `None` if that is this journal.
+    ///
+    /// # Errors
+    /// `Missing` if the log may lack records, and `options` do not accept that.
+    pub(in crate::log) fn inheritance(
+        &self,
+        named: JournalId,
+        options: &LogOptions,
+    ) -> Result<Option<Inheritance>> {
+        if self.id().answers_to(named) {
+            return Ok(None);
+        }
+        let known = self.lineage.former.look()?;
+        let folders = || known.found.folders.iter().zip(&known.remains);
+        let own = folders().find(|(folder, _)| folder.answers_to(named));
+        let certainty = match own {
+            Some((folder, _)) if folder.lack.is_none() => Certainty::Whole,
+            // The damage may hide a truncate.
+            Some((_, remains)) if remains.has_end_of(&options.identity) && !options.may_truncate => {
+                // A marker holds no message, and its coordinator writes it again.
+                Certainty::End { most_lost: remains.has_lost_marker.into() }
+            }
+            _ if options.accepts_loss => Certainty::Unknown,
+            _ => return Err(self.missing()),
+        };
+        // The journal may have lost only its stamp.
+        let source =
+            own.or_else(|| folders().find(|(folder, _)| folder.id().is_none() && folder.has_segments()));
+        let entries = source.map(|(_, remains)| remains.entries_of(&options.identity).to_vec());
+        Ok(Some(Inheritance { named, entries: entries.unwrap_or_default(), certainty }))
+    }
+
+    fn missing(&self) -> Error {
+        Error::Missing { dir: self.lineage.former.places.home.clone() }
+    }
+}
+
+impl Inner {
+    /// Like [`replay`](Self::replay), with the entries of a former journal. The log then belongs to the open one.
+    pub(in crate::log) fn inherit(self: &Arc<Self>, inheritance: &Inheritance) -> Result<()> {
+        let Some(member @ Member { journal, tail }) = &self.member else { return Ok(()) };
+        let Inheritance { entries, certainty, .. } = inheritance;
+        let holes = holes(self.high_watermark(), entries);
+        if let Certainty::End { most_lost } = *certainty
+            && !self.options.accepts_loss
+            && holes.iter().map(|hole| hole.end.since(hole.start)).sum::<u64>() > most_lost
+        {
+            return Err(journal.missing());
+        }
+        // They are those of another log of this name.
+        if !journal.found(&self.options.identity).is_empty() {
+            journal.reset(&self.options.identity)?;
+        }
+        let newest_ms = self.writer.lock().newest_ms;
+        tail.newest_ms.store(newest_ms, Ordering::Relaxed);
+        let taken = entries.iter().try_for_each(|entry| self.take(member, entry));
+        let taken = taken
+            .and_then(|()| if *certainty == Certainty::Unknown { Ok(()) } else { self.skip_to_reached() });
+        let mut writer = self.writer.lock();
+        // The open journal has none of these records, so they must not stay in its tail.
+        taken.and_then(|()| self.flush_with(&mut writer, Offset::MAX)).inspect_err(|_| {
+            drop(tail.records.lock().take());
+        })?;
+        if self.options.accepts_loss && !holes.is_empty() {
+            self.accept_lost(&holes)?;
+        }
+        if *certainty == Certainty::Unknown {
+            self.give_up(&mut writer)?;
+        }
+        writer.watermark.join(journal.id());
+        writer.watermark.release(&**self.runtime.disk())?;
+        self.rest_files(&mut writer);
+        drop(writer);
+        journal.welcome(self);
+        Ok(())
+    }
+}
+
+/// Returns the offsets from `end` up to the last entry that no entry has.
+fn holes(mut end: Offset, entries: &[Entry]) -> Vec<Range<Offset>> {
+    let mut holes = Vec::new();
+    for entry in entries {
+        holes.extend((end < entry.first).then_some(end..entry.first));
+        end = end.max(entry.end());
+    }
+    holes
+}

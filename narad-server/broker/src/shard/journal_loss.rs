@@ -1,0 +1,73 @@
+//! Tells the operator which topics a journal that is not whole can have hit, and tidies up once none needs it.
+//!
+//! The store counts their partitions as missing. So `files/loss.rs` refuses their requests, and takes the acceptance.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use narad_core::{Error, log::Journal, store::Store};
+use tokio::time::timeout;
+
+use super::{Hosted, Shard, repeats::note_logs};
+use crate::{BrokerError, tasks::blocking};
+
+/// How long readiness waits for the files of a journal to be removed.
+const CLEARING: Duration = Duration::from_secs(1);
+/// How many topics the entry of `/readyz` lists. Each partition has an entry of its own.
+const MOST_LISTED: usize = 20;
+
+/// Returns the topics with a partition that was missing at its last use.
+fn missing_topics(store: &Store) -> BTreeSet<Arc<str>> {
+    store
+        .missing()
+        .into_iter()
+        .map(|(topic, _)| topic)
+        .filter(|name| !note_logs::is_directory(name))
+        .collect()
+}
+
+impl Shard {
+    /// Describes each journal that is not whole. Call it after trying the missing partitions again.
+    pub(super) async fn journal_losses(&self) -> Vec<String> {
+        _ = timeout(CLEARING, self.clear_journal_loss()).await;
+        let describe = |loss: Error| {
+            let topics = missing_topics(&self.store);
+            let listed: Vec<&str> = topics.iter().take(MOST_LISTED).map(|name| &**name).collect();
+            let more = if topics.len() > MOST_LISTED { " and others" } else { "" };
+            if listed.is_empty() {
+                return format!("journal: {loss}; no topic that is served needs it");
+            }
+            format!(
+                "journal: {loss}; the newest messages of {}{more} may be lost: bring its files back, or run `narad topic \
+                 accept-loss` for each of these topics",
+                listed.join(", ")
+            )
+        };
+        self.store.journals().iter().filter_map(Journal::loss).map(describe).collect()
+    }
+
+    /// Ends the idempotency keys of a topic that is about to give up what its journal has lost. Otherwise the repeat of
+    /// a lost request would count as stored.
+    pub(in crate::shard) async fn before_journal_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {
+        let store = self.store.clone();
+        let spec = Arc::clone(hosted.spec()?);
+        if blocking(move || store.lacking_journal(&spec)).await??.is_empty() {
+            return Ok(());
+        }
+        self.catalog.end_keys(&hosted.topic).await?;
+        let store = self.store.clone();
+        Ok(blocking(move || note_logs::accept_loss(&store)).await??)
+    }
+
+    /// Deletes what is left of a former journal, if no topic waits for it. Call it only after all partitions were tried.
+    pub(in crate::shard) async fn clear_journal_loss(&self) {
+        let has_work = self.store.has_former_journal() || !self.store.missing().is_empty();
+        if !has_work || !missing_topics(&self.store).is_empty() {
+            return;
+        }
+        let store = self.store.clone();
+        let clear = move || note_logs::accept_loss(&store).and_then(|()| store.clear_loss());
+        if let Ok(Err(error)) = blocking(clear).await {
+            tracing::warn!(%error, "the files of a former journal could not be removed");
+        }
+    }
+}
