@@ -159,3 +159,15 @@ fn rc_10_an_open_and_a_compaction_report_what_they_meet_and_an_idle_log_keeps_it
     assert_eq!(at_the_open, std::slice::from_ref(&(at(7)..at(8))));
     assert_eq!(pending(&store), [at(1)..at(2), at(7)..at(8)]);
 }
+
+#[test]
+fn rc_10_damage_to_hidden_records_alone_is_no_loss() {
+    let bench = damaged_at(&[1, 4, 5]);
+    let (store, log) = open(&bench);
+    log.hide(&[at(0)..at(3), at(4)..at(5)]);
+
+    log.unscreened().salvage(at(0), 100, 1 << 20).unwrap();
+
+    assert_eq!(pending(&store), std::slice::from_ref(&(at(4)..at(6))));
+    assert_eq!([1, 4].map(|offset| log.behind_accepted_loss(at(offset))), [Some(at(2)), None]);
+}

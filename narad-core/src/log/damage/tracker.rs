@@ -42,18 +42,23 @@ impl Tracker {
 
 impl Log {
     /// Returns the offsets that reads could not return, and whose loss nobody has accepted. Only a log of a
-    /// [`Store`](crate::store::Store) has any. Touches no file.
+    /// [`Store`](crate::store::Store) has any. Damage to records that are all [hidden](Self::hide) is no loss.
+    /// Touches no file.
     #[doc(hidden)]
     pub fn pending_damage(&self) -> Vec<Range<Offset>> {
         self.0.pending_damage()
     }
 
-    /// Returns the offset behind the accepted loss that contains `offset`, if there is one. Touches no file.
+    /// Returns the offset behind the damage that contains `offset`, if its loss is accepted or it is no loss. Touches no
+    /// file.
     #[doc(hidden)]
     pub fn behind_accepted_loss(&self, offset: Offset) -> Option<Offset> {
+        let sight = self.0.sight();
         let state = self.0.damage.as_ref()?.0.lock();
-        let next = state.known.accepted.within(offset..Offset::MAX).next();
-        next.filter(|range| range.start == offset).map(|range| range.end)
+        let accepted = state.known.accepted.within(offset..Offset::MAX).next();
+        let hidden =
+            state.known.pending.within(offset..Offset::MAX).next().filter(|lost| is_hidden(&sight, lost));
+        accepted.into_iter().chain(hidden).find(|range| range.start == offset).map(|range| range.end)
     }
 
     /// Accepts the loss of the [pending damage](Self::pending_damage), each up to the next readable record. That survives
@@ -79,7 +84,9 @@ impl Log {
 impl Inner {
     fn pending_damage(&self) -> Vec<Range<Offset>> {
         let Some(Tracker(state)) = &self.damage else { return Vec::new() };
-        state.lock().known.pending.within(self.oldest_offset()..Offset::MAX).collect()
+        let mut lost: Vec<_> = state.lock().known.pending.within(self.oldest_offset()..Offset::MAX).collect();
+        lost.retain(|range| !is_hidden(&self.sight(), range));
+        lost
     }
 
     /// Notes offsets that a read could not return. Touches no file.
@@ -187,4 +194,9 @@ impl Inner {
         }
         Ok(())
     }
+}
+
+/// Returns true if all offsets in `lost` are those of aborted records or of markers.
+fn is_hidden(sight: &Sight, lost: &Range<Offset>) -> bool {
+    sight.behind_hidden(lost.start).is_some_and(|behind| behind >= lost.end)
 }
