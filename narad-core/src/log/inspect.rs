@@ -5,6 +5,7 @@
 
 use std::{ops::ControlFlow, ops::Range, path::Path, sync::Arc};
 
+pub use super::journal::JournalTails;
 use super::{
     listing::SegmentFile,
     recover::{ActiveSurvey, Survey, survey},

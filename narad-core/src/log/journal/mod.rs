@@ -19,6 +19,7 @@
 //! | `open.rs` | chooses the folder to write to |
 //! | `former.rs`, `remains.rs` | keep a journal that was not whole, and read its entries |
 //! | `inherit.rs` | opens a log that needs such a journal, or refuses it |
+//! | `offline.rs` | reads the tails from the files, for `narad log` |
 //!
 //! No segment gets a frame that is not synced at once. So the files of a log are an ordinary log that is a little behind.
 //!
@@ -36,6 +37,7 @@ mod handle;
 mod inherit;
 mod mark;
 mod open;
+mod offline;
 mod plan;
 mod remains;
 mod replay;
@@ -48,6 +50,7 @@ pub use self::{
     entry::{JournalEntry, journal_entries},
     folders::{FoundJournal, find_journal},
     handle::{Journal, JournalOptions},
+    offline::JournalTails,
 };
 pub(super) use self::{
     handle::{Member, Shared},

@@ -39,7 +39,7 @@ pub(crate) fn run(
         &command;
     let url = dir.to_str().filter(|dir| dir.contains("://"));
     let mut examine = |disk| {
-        let reader = Reader { registry, disk };
+        let reader = Reader::new(registry, disk);
         match &command {
             LogCommand::Dump(args) => dump::run(args, &reader, out),
             LogCommand::Verify(args) => {
@@ -47,7 +47,7 @@ pub(crate) fn run(
                 for (dir, disk) in
                     url.map(|url| other_shards(url, open_bucket)).transpose()?.unwrap_or_default()
                 {
-                    parts.push((dir, Reader { registry, disk }));
+                    parts.push((dir, Reader::new(registry, disk)));
                 }
                 verify::run(args, &parts, out)
             }

@@ -36,8 +36,9 @@ use crate::{
         {\"from\",\"to\",\"error\":\"gap\"} with both ends included. Offsets that compaction has removed are \
         {\"from\",\"to\",\"removed\":true}, and trimmed ones are left out. The last line is \
         {\"next_offset\",\"high_watermark\",\"segments\",\"torn_tail_bytes\",\"damaged_tail_bytes\",\
-        \"prepared_bytes\"} as an open would recover them from these files.\n\n\
-        The newest messages of a partition can be in data/journal only. A dump of that has a line for each entry: \
+        \"prepared_bytes\"} as a start would recover them.\n\n\
+        Messages that are only in the journal come last, with \"segment\":\"journal\". If the partition was not closed \
+        and its journal is missing or damaged, an error takes the place of the last line. A dump of data/journal itself has a line for each entry: \
         {\"commit\",\"topic\",\"id\",\"partition\"} with \"reset\":true, or with \"first\", \"count\", \"encrypted\" and, \
         unless they are encrypted, \"records\". There, --from and --to choose commits."
 )]
@@ -215,8 +216,12 @@ pub(super) fn run(args: &DumpArgs, reader: &Reader<'_>, out: &mut Output) -> Res
         ControlFlow::Continue(())
     });
     written?;
-    let summary = walked.map_err(|error| CliError::cannot_inspect(&args.dir, error))?;
-    out.object(&Line::from(summary))?;
+    out.flush()?;
+    let walked = walked.map_err(|error| CliError::cannot_inspect(&args.dir, error))?;
+    if let Some(doubt) = walked.doubt {
+        return Err(CliError::cannot_inspect(&args.dir, doubt));
+    }
+    out.object(&Line::from(walked.summary))?;
     Ok(Outcome::Complete)
 }
 
@@ -244,7 +249,7 @@ mod tests {
         };
         let mut registry = narad_core::plugin::Registry::new();
         narad_codecs::register(&mut registry).unwrap();
-        args.lines(found, &Reader { registry: &registry, disk: Arc::new(OsDisk) }, &mut emit).unwrap();
+        args.lines(found, &Reader::new(&registry, Arc::new(OsDisk)), &mut emit).unwrap();
         lines
     }
 

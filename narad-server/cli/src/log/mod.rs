@@ -6,6 +6,7 @@ mod command;
 mod dump;
 mod entries;
 mod reader;
+mod tails;
 mod target;
 mod verify;
 

@@ -18,10 +18,20 @@ use narad_core::{
     plugin::{CodecSet, PluginContext, Registry},
 };
 
+use super::tails::{Journals, in_full};
+
 /// Reads log files with those codecs of this build that need no configuration.
 pub(super) struct Reader<'a> {
     pub(super) registry: &'a Registry,
     pub(super) disk: Arc<dyn Disk>,
+    journals: Journals,
+}
+
+/// What a start would make of a log.
+pub(super) struct Walked {
+    pub(super) summary: Summary,
+    /// Why its newest messages may be missing.
+    pub(super) doubt: Option<String>,
 }
 
 /// Read-only access to the files that plugins keep beside a log.
@@ -58,7 +68,11 @@ fn identity_of(disk: &dyn Disk, dir: &Path) -> LogIdentity {
     partition().unwrap_or_else(|| LogIdentity::named(dir.display().to_string()))
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub(super) fn new(registry: &'a Registry, disk: Arc<dyn Disk>) -> Self {
+        Self { registry, disk, journals: Journals::default() }
+    }
+
     /// Returns the codecs for the partition at `dir`, with access to their files in the topic's directory.
     fn codecs(&self, dir: &Path, identity: &LogIdentity) -> narad_core::Result<CodecSet> {
         let mut context = PluginContext::new(identity.clone());
@@ -71,14 +85,22 @@ impl Reader<'_> {
             .map_err(|error| narad_core::Error::InvalidArgument { name: "codec", reason: error.to_string() })
     }
 
-    /// Visits everything in the partition at `dir` in offset order. Ends early if `visit` breaks.
+    /// Visits everything in the partition at `dir` in offset order: its segments, then what only its journal has.
+    /// Ends early if `visit` breaks.
     pub(super) fn walk(
         &self,
         dir: &Path,
         visit: &mut dyn FnMut(Inspected<'_>) -> ControlFlow<()>,
-    ) -> narad_core::Result<Summary> {
+    ) -> narad_core::Result<Walked> {
+        let dir = &in_full(dir);
         let identity = identity_of(&*self.disk, dir);
-        inspect(&*self.disk, dir, &identity, &self.codecs(dir, &identity)?, visit)
+        let codecs = self.codecs(dir, &identity)?;
+        let tail = self.journals.tail_of(&*self.disk, dir);
+        let mut summary = inspect(&*self.disk, dir, &identity, &codecs, visit)?;
+        if let Some((log, journal)) = &tail.found {
+            _ = journal.inspect(log, (&identity, &codecs), &mut summary, visit);
+        }
+        Ok(Walked { summary, doubt: tail.doubt })
     }
 
     /// Returns a codec's name, or its number if this build does not have it.

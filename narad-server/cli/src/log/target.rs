@@ -10,7 +10,7 @@ use narad_core::disk::{DirEntry, Disk, FileKind};
 
 use crate::error::CliError;
 
-const JOURNALS: [&str; 2] = ["journal", "journal-local"];
+pub(super) const JOURNALS: [&str; 2] = ["journal", "journal-local"];
 
 /// A partition to examine.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -22,6 +22,7 @@ use serde::Serialize;
 
 use super::{
     Reader,
+    reader::Walked,
     target::{self, Target},
 };
 use crate::{
@@ -32,7 +33,8 @@ use crate::{
 /// What to check.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit status: 0 when nothing is damaged, 1 when a message is (a corrupt record, a gap), 2 when something \
+    after_help = "Exit status: 0 when nothing is damaged, 1 when a message is (a corrupt record, a gap) or a partition \
+        lacks its journal, 2 when something \
         could not be looked at. A torn tail alone, which the next open cuts, and frames of a codec that \
         is not registered are reported and are not damage. Nor are offsets that compaction has removed. BYTES are those of frames; PREPARED are zeros behind the \
         last one, which a broker keeps ready for frames to come and leaves there when it is killed."
@@ -50,7 +52,7 @@ struct Findings {
     #[serde(skip)]
     is_journal: bool,
     segments: usize,
-    /// Readable records.
+    /// Readable records, with those that only the journal has.
     records: u64,
     /// The number of offsets whose records compaction has removed.
     #[serde(skip_serializing_if = "is_zero")]
@@ -79,6 +81,9 @@ struct Findings {
     /// True if the file that says where the partition was trimmed is damaged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     damaged_start: bool,
+    /// Why its newest messages may be missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incomplete: Option<String>,
     /// Why the partition could not be checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
@@ -123,7 +128,7 @@ impl Findings {
     }
 
     fn is_damaged(&self) -> bool {
-        self.gaps > 0 || self.corrupt > 0 || self.misplaced_frames > 0 || self.damaged_start
+        self.gaps > 0 || self.corrupt > 0 || self.misplaced_frames > 0 || self.damaged_start || self.incomplete.is_some()
     }
 
     fn state(&self) -> String {
@@ -136,6 +141,7 @@ impl Findings {
                 let unit = if self.is_journal { "commits" } else { "messages" };
                 format!("DAMAGED, {} {unit} lost", self.missing.saturating_add(self.corrupt))
             }
+            None if let Some(doubt) = &self.incomplete => format!("INCOMPLETE: {doubt}"),
             None if self.damaged_start => "DAMAGED, the file `start`: trim again".to_owned(),
             None if self.is_lacking => {
                 "NOT DECODED: a key (NARAD_AEAD_KEYS) or a dictionary is missing or wrong".to_owned()
@@ -212,7 +218,8 @@ fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
     // Count the bytes that belong to no frame as well.
     bar.set_position(start.saturating_add(target.bytes));
     match walked {
-        Ok(summary) => {
+        Ok(Walked { summary, doubt }) => {
+            findings.incomplete = doubt;
             findings.segments = summary.segments;
             findings.lose(summary.next_offset..summary.committed);
             findings.torn_tail_bytes = summary.torn_tail_bytes;

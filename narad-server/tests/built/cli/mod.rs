@@ -9,6 +9,7 @@ mod failed_lines;
 mod groups;
 mod input;
 mod log;
+mod log_tails;
 mod offsets;
 mod pipe;
 mod plugin;

@@ -113,6 +113,11 @@ async fn sh_12_no_file_has_a_message_of_an_encrypted_topic_in_clear() {
         }
     };
     assert_hidden(narad.dir.path());
+    let (_, without_key, _) = log_command("dump", narad.dir.path(), None);
+    let (_, dumped, _) = log_command("dump", narad.dir.path(), Some(ONE));
+    assert_eq!(without_key[MESSAGES - 1], json!({"offset": MESSAGES - 1, "error": "lacking"}));
+    assert_eq!(dumped[MESSAGES - 1]["segment"], "journal");
+    assert!(dumped[MESSAGES - 1]["committed_at_ms"].as_i64().unwrap() > 0);
     let dir = narad.stop().await;
     assert_hidden(dir.path());
     let narad = start_in(dir).await;

@@ -1,0 +1,166 @@
+//! Reads the tails of logs from the files of their journal, for `narad log dump` and `narad log verify`.
+//!
+//! Changes nothing and takes no lock. Read the journal before the segments of a log: a record leaves the journal only
+//! after it is in a segment, so none is missed while a broker runs.
+
+use std::{
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
+
+use bytes::Bytes;
+use foldhash::HashMap;
+
+use super::{
+    entry::{Entry, journal_entries},
+    folders::{FoundJournal, find_journal, walk},
+};
+use crate::{
+    disk::{Disk, files::kind},
+    error::{Error, Result},
+    format::{Batch, CodecNumber},
+    identity::LogIdentity,
+    log::{
+        detached::{decode_detached, detached_codec},
+        inspect::{Inspected, Summary, Visit},
+        is_journaled,
+    },
+    plugin::{Codec, CodecSet},
+    segment::{DecodedFrame, Plain, Unreadable},
+};
+
+/// How often a journal is read before a fault counts. A running checkpoint or write can look like one.
+const ATTEMPTS: usize = 4;
+
+/// The entries of a journal that an open would give to its logs.
+#[derive(Debug, Default)]
+pub struct JournalTails {
+    dir: PathBuf,
+    entries: HashMap<LogIdentity, Vec<Entry>>,
+    lack: Option<String>,
+}
+
+impl JournalTails {
+    /// Finds the journal of the log in `log_dir` among `homes`, and reads it into memory. The result holds for each log
+    /// with the same file `hwm`. If that names no journal, an open takes what the first one has.
+    ///
+    /// # Errors
+    /// `Io` for a file that cannot be read. A missing or damaged journal is no error: see [`lack`](Self::lack).
+    pub fn read(disk: &dyn Disk, homes: &[PathBuf], log_dir: &Path) -> Result<Self> {
+        for _ in 1..ATTEMPTS {
+            if let Ok(tails) = Self::read_once(disk, homes, log_dir)
+                && tails.lack.is_none()
+            {
+                return Ok(tails);
+            }
+        }
+        Self::read_once(disk, homes, log_dir)
+    }
+
+    /// Returns true if the log in `dir` is open with a journal, or was not closed. Its segments may then lack records.
+    pub fn are_needed(disk: &dyn Disk, dir: &Path) -> bool {
+        is_journaled(disk, dir)
+    }
+
+    fn read_once(disk: &dyn Disk, homes: &[PathBuf], log_dir: &Path) -> Result<Self> {
+        let mut lack = None;
+        for home in homes {
+            match find_journal(disk, home, log_dir)? {
+                Some(FoundJournal { dir: Some(dir), lack }) => return Self::in_folder(disk, dir, lack),
+                Some(absent) => lack = absent.lack,
+                None if kind(disk, home)?.is_some() => return Self::in_folder(disk, home.clone(), None),
+                None => {}
+            }
+        }
+        Ok(Self { lack, ..Self::default() })
+    }
+
+    fn in_folder(disk: &dyn Disk, dir: PathBuf, lack: Option<String>) -> Result<Self> {
+        let mut entries: HashMap<LogIdentity, Vec<Entry>> = HashMap::default();
+        let mut oldest: Option<PathBuf> = None;
+        let mut is_known = true;
+        walk(disk, &dir, |found| match found {
+            Inspected::Segment { path, .. } if oldest.is_none() => oldest = Some(path.to_owned()),
+            Inspected::Record { record, .. } => {
+                for (log, entry) in journal_entries(&record).inspect_err(|_| is_known = false).unwrap_or_default() {
+                    match entry {
+                        Some(entry) => entries.entry(log).or_default().push(entry),
+                        None => _ = entries.remove(&log),
+                    }
+                }
+            }
+            _ => {}
+        })?;
+        // A checkpoint may have moved its entries to a segment that was not listed.
+        if let Some(path) = oldest
+            && kind(disk, &path)?.is_none()
+        {
+            return Err(Error::io("read", path, std::io::ErrorKind::NotFound.into()));
+        }
+        // A checkpoint writes entries again, so they can come late and twice.
+        entries.values_mut().for_each(|entries| entries.sort_by_key(|entry| entry.first));
+        let lack = lack.or_else(|| (!is_known).then(|| "it has entries of a newer format".to_owned()));
+        Ok(Self { dir, entries, lack })
+    }
+
+    /// Returns why entries may be missing, as the rest of a sentence about the journal.
+    pub fn lack(&self) -> Option<&str> {
+        self.lack.as_deref()
+    }
+
+    /// Goes on where an inspection of the segments of `log` has ended, and advances its `summary`. The segment of each
+    /// record is the journal's directory. `name` identifies the log to the codecs.
+    pub fn inspect(
+        &self,
+        log: &LogIdentity,
+        (name, codecs): (&LogIdentity, &CodecSet),
+        summary: &mut Summary,
+        visit: &mut Visit<'_>,
+    ) -> ControlFlow<()> {
+        let entries = self.entries.get(log).map(Vec::as_slice).unwrap_or_default();
+        // An entry without records says that those below it are removed.
+        let floor = entries.iter().filter(|entry| entry.count == 0).map(|entry| entry.first).max();
+        let mut next = summary.next_offset.max(summary.oldest_offset).max(floor.unwrap_or_default());
+        for entry in entries {
+            if entry.end() <= next {
+                continue;
+            }
+            if entry.first > next {
+                visit(Inspected::Gap { offsets: next..entry.first })?;
+                next = entry.first;
+            }
+            match decode(entry, name, codecs) {
+                Ok((frame, codec)) => {
+                    for offset in (0..entry.end().since(next)).map(|index| next.saturating_add(index)) {
+                        let offsets = offset..offset.saturating_add(1);
+                        visit(match frame.record(offset) {
+                            Ok(record) => Inspected::Record { record, codec, segment: &self.dir },
+                            Err(why) => Inspected::Unreadable { offsets, reason: why.into() },
+                        })?;
+                    }
+                }
+                Err(why) => visit(Inspected::Unreadable { offsets: next..entry.end(), reason: why.into() })?,
+            }
+            next = entry.end();
+            summary.next_offset = next;
+            summary.high_watermark = next;
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns the records of an entry at their offsets, and the codec with which the journal has them.
+fn decode(
+    entry: &Entry,
+    name: &LogIdentity,
+    codecs: &CodecSet,
+) -> Result<(DecodedFrame, CodecNumber), Unreadable> {
+    let at_offsets = |raw| DecodedFrame::new(entry.first, entry.count, raw);
+    let Some(codec) = detached_codec(&entry.stored).filter(|_| entry.is_encrypted) else {
+        return Ok((at_offsets(entry.stored.clone())?, Plain.number()));
+    };
+    let mut records = Batch::new();
+    records.extend_stored(entry.count, decode_detached(codecs, name, entry.count, &entry.stored)?.raw());
+    records.stamp(entry.committed_at_ms);
+    Ok((at_offsets(Bytes::copy_from_slice(records.as_bytes()))?, codec))
+}

@@ -1,0 +1,99 @@
+//! Finds the journal that has the newest messages of a partition.
+
+use std::{
+    cell::RefCell,
+    collections::HashMap,
+    path::{self, Component, Path, PathBuf},
+    rc::Rc,
+};
+
+use narad_core::{
+    disk::Disk,
+    identity::{Incarnation, LogIdentity, PartitionId},
+    internal::{DiskExt, inspect::JournalTails},
+};
+
+use super::target::JOURNALS;
+
+/// A journal, or why it cannot be read.
+type Read = Result<Rc<JournalTails>, String>;
+
+/// The journals of the data directory that was asked for last. So a check of all its partitions reads each once.
+#[derive(Default)]
+pub(super) struct Journals {
+    root: RefCell<PathBuf>,
+    /// The key is the file `hwm` of the partitions that name the journal. It is empty for all that name none.
+    by_name: RefCell<HashMap<Vec<u8>, Read>>,
+}
+
+/// What a start would add to the segments of a partition.
+pub(super) struct Tail {
+    /// The partition as its journal names it, and that journal.
+    pub(super) found: Option<(LogIdentity, Rc<JournalTails>)>,
+    /// Why the newest messages may be missing.
+    pub(super) doubt: Option<String>,
+}
+
+impl Journals {
+    /// Returns the tail of the log in `dir`. Call it before its segments are read.
+    pub(super) fn tail_of(&self, disk: &dyn Disk, dir: &Path) -> Tail {
+        let is_needed = JournalTails::are_needed(disk, dir);
+        let found = self.find(disk, dir, is_needed);
+        let cause = match &found {
+            Ok((_, journal)) => journal.lack().map(|lack| format!("its journal is not whole: {lack}")),
+            Err(cause) => Some(format!("its journal cannot be read: {cause}")),
+        };
+        let doubt = cause.filter(|_| is_needed).map(|cause| format!("it was not closed, and {cause}"));
+        Tail { found: found.ok(), doubt }
+    }
+
+    fn find(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        is_needed: bool,
+    ) -> Result<(LogIdentity, Rc<JournalTails>), String> {
+        let root = data_dir(dir).ok_or("the directory is not below `topics` of a data directory")?;
+        let log = partition_at(disk, dir).ok_or("the topic's file `incarnation` is missing or damaged")?;
+        let mut by_name = self.by_name.borrow_mut();
+        if self.root.replace(root.to_owned()) != root {
+            by_name.clear();
+        }
+        let name = is_needed.then(|| disk.read_small(&dir.join("hwm"), 64)).transpose();
+        let name = name.map_err(|error| error.to_string())?.unwrap_or_default();
+        let read = || {
+            let homes = JOURNALS.map(|home| root.join(home));
+            JournalTails::read(disk, &homes, dir).map(Rc::new).map_err(|error| error.to_string())
+        };
+        let journal = by_name.entry(name).or_insert_with(read).clone()?;
+        Ok((log, journal))
+    }
+}
+
+/// Returns the path of a partition with the directories above it, which a path such as `p00000` or `.` lacks.
+pub(super) fn in_full(dir: &Path) -> PathBuf {
+    let full = if dir.components().any(|part| part == Component::ParentDir) {
+        dir.canonicalize()
+    } else {
+        path::absolute(dir)
+    };
+    full.ok().filter(|full| data_dir(dir).is_none() && number(full).is_some()).unwrap_or_else(|| dir.to_owned())
+}
+
+fn data_dir(partition: &Path) -> Option<&Path> {
+    partition.parent()?.parent().filter(|topics| topics.ends_with("topics"))?.parent()
+}
+
+fn number(partition: &Path) -> Option<PartitionId> {
+    partition.file_name()?.to_str()?.strip_prefix('p')?.parse().ok().map(PartitionId)
+}
+
+fn partition_at(disk: &dyn Disk, dir: &Path) -> Option<LogIdentity> {
+    let topic = dir.parent()?;
+    let marker = disk.read_small(&topic.join("incarnation"), 64).ok()?;
+    let id: Incarnation = str::from_utf8(&marker).ok()?.trim_end().parse().ok()?;
+    let entry = topic.file_name()?.to_str()?;
+    // The entries of a directory that was set aside still have the name of its topic.
+    let name = entry.rsplit_once(&format!(".stale-{id}")).map_or(entry, |(name, _)| name);
+    Some(LogIdentity::partition(name, id, number(dir)?))
+}

@@ -1,0 +1,81 @@
+//! `narad log dump` and `narad log verify` show the messages that only the journal has, or say why they cannot.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Output,
+};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use serde_json::Value;
+use test_support::real_broker::{Broker, JOURNAL, file_in, large};
+
+/// Starts a broker whose partition has two messages in its segment, and three more in the journal.
+async fn with_a_tail(data: &Path) -> (Broker, PathBuf) {
+    let broker = Broker::start(data).await;
+    broker.create_topic("orders").await;
+    let sent = [(0, "first"), (0, &*large("direct")), (0, "tail 2"), (1, "other"), (0, "tail 3"), (0, "tail 4")]
+        .map(|(partition, payload)| (format!("?partition={partition}"), payload.to_owned()));
+    for (query, payload) in sent {
+        assert_eq!(broker.client("orders").produce(&query, &payload).await.status, 202);
+    }
+    (broker, data.join("topics/orders/p00000"))
+}
+
+/// Runs a command in `dir`, on that directory.
+fn narad(args: &[&str], dir: &Path) -> Output {
+    test_support::clean_env::narad().args(args).arg(".").current_dir(dir).output().unwrap()
+}
+
+fn objects(output: &Output) -> Vec<Value> {
+    let lines = str::from_utf8(&output.stdout).unwrap().lines();
+    lines.map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn assert_shows_all(partition: &Path) {
+    let dumped = narad(&["log", "dump", "--payload"], partition);
+    let verified = narad(&["--json", "log", "verify"], partition);
+
+    assert!(dumped.status.success() && verified.status.success(), "{verified:?}");
+    let mut lines = objects(&dumped);
+    let last = lines.pop().unwrap();
+    assert_eq!([&last["next_offset"], &last["high_watermark"], &objects(&verified)[0]["records"]], [5, 5, 5]);
+    assert_eq!(lines.iter().map(|line| &line["offset"]).collect::<Vec<_>>(), [0, 1, 2, 3, 4]);
+    assert_eq!(lines[4]["payload"], BASE64_STANDARD.encode("tail 4"));
+    assert_eq!(lines[4]["segment"], "journal");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dump_and_verify_show_each_accepted_message_once_beside_a_broker_and_after_its_kill() {
+    let data = tempfile::tempdir().unwrap();
+    let (mut broker, partition) = with_a_tail(data.path()).await;
+
+    assert_shows_all(&partition);
+    broker.kill();
+    assert_shows_all(&partition);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dump_and_verify_fail_without_the_whole_journal_of_a_partition_that_was_not_closed() {
+    let data = tempfile::tempdir().unwrap();
+    let (mut broker, partition) = with_a_tail(data.path()).await;
+    broker.kill();
+    let assert_both_fail = |what: &str| {
+        for verb in ["dump", "verify"] {
+            let output = narad(&["log", verb], &partition);
+            let said = String::from_utf8([&*output.stdout, &*output.stderr].concat()).unwrap();
+            assert!(!output.status.success() && said.contains("journal"), "{what}, {verb}: {said}");
+        }
+    };
+    let segment = file_in(data.path(), JOURNAL);
+    let mut bytes = fs::read(&segment).unwrap();
+    let at = bytes.windows(5).position(|window| window == b"other").unwrap();
+    bytes[at] ^= 1;
+
+    fs::write(&segment, bytes).unwrap();
+    assert_both_fail("damaged");
+    fs::remove_dir_all(data.path().join("journal")).unwrap();
+    assert_both_fail("missing");
+    fs::create_dir(data.path().join("journal")).unwrap();
+    assert_both_fail("empty");
+}
