@@ -27,6 +27,7 @@ use super::{
 use crate::{
     Error, Result,
     identity::{Incarnation, PartitionId},
+    plugin::Visit,
 };
 
 /// How many retired incarnations are remembered. By the time one drops off the list, no caller still uses it.
@@ -77,6 +78,17 @@ impl Directory {
             Some(id) => Ok(Owner::Of(id)),
             None => incarnation::owner(&**store.runtime.disk(), &store.layout.topic(&self.name)?),
         }
+    }
+
+    /// Calls `visit` with the directory and returns true, if it exists and belongs to `id`. Takes a share of the topic's
+    /// guard, as a partition does.
+    pub(super) fn visit_if_owned(&self, store: &Inner, id: Incarnation, visit: Visit<'_>) -> Result<bool> {
+        let _share = self.claimed.read();
+        // The marker counts, not the claim: the directory may have been moved by hand.
+        if self.is_retired(id) || self.owner(store, None)? != Owner::Of(id) {
+            return Ok(false);
+        }
+        visit(&**store.runtime.disk(), store.layout.topic(&self.name)?.dir()).map(|()| true)
     }
 
     /// Returns the error for a caller that asks for `wanted`, while the directory belongs to `found`.

@@ -59,6 +59,7 @@ mod loss;
 mod maintenance;
 mod open_log;
 mod origin;
+mod own_files;
 mod own_history;
 mod plugin_place;
 mod presence;

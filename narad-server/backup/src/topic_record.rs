@@ -1,4 +1,5 @@
-//! A topic's metadata from a backup. A restore writes it to the topic's directory, and adoption applies it.
+//! A topic's metadata in its directory, for an adoption. A broker keeps the topic's own record there, and a restore
+//! writes another with what the backup has.
 
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -6,15 +7,18 @@ use narad_core::{
     disk::{Disk, OpenMode},
     format::Offset,
     identity::Incarnation,
-    internal::{FileExt, PartitionHistory},
+    internal::{FileExt, PartitionHistory, if_there},
 };
 use narad_meta::{Durability, GivenSettings, Group, GroupStart, Table, Topic, TopicSettings, UpTo};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-/// The name of the file.
+/// The file that a restore writes.
 const FILE: &str = "restored.json";
+/// The file that a broker keeps current, and its next version until that is whole.
+const OWN: &str = "topic.json";
+const NEXT: &str = "topic.json.new";
 /// Begins the last field, which has the checksum of the text before it. Releases up to 388f939d wrote none.
 const CHECKSUM: &str = r#","record_sha256":"#;
 
@@ -26,6 +30,12 @@ pub struct TopicRecord {
     pub name: String,
     /// Its settings.
     pub settings: TopicSettings,
+    /// True if a request has asked for its retention. Only in the topic's own record.
+    #[serde(default)]
+    pub has_own_retention: bool,
+    /// The codec of its broker, if that encrypts and the topic has none of its own. Only in the topic's own record.
+    #[serde(default)]
+    pub default_codec: Option<Value>,
     /// The codecs that it had before, and that its messages may still need.
     pub former_codecs: Vec<Value>,
     /// The newest version of its records.
@@ -83,6 +93,8 @@ impl TopicRecord {
             name: topic.name.to_string(),
             offset_groups: BTreeMap::new(),
             settings: topic.settings.clone(),
+            has_own_retention: false,
+            default_codec: None,
             former_codecs: topic.former_codecs.clone(),
             record_version: topic.record_version,
             schema,
@@ -138,6 +150,15 @@ impl TopicRecord {
         given
     }
 
+    /// Returns the topic's retention as a request gives it, if a request has asked for one that deletes.
+    pub fn retention(&self) -> Option<GivenSettings> {
+        let retention = self.settings.retention.clone();
+        let ms = Some(self.settings.retention_ms).filter(|&ms| ms > 0 && retention.is_none());
+        let retention_ms = ms.and_then(|ms| UpTo::new(ms).ok());
+        Some(GivenSettings { retention, retention_ms, ..GivenSettings::default() })
+            .filter(|given| self.has_own_retention && given.names_retention())
+    }
+
     /// Returns the history of the partitions. Without this, the offsets that an accepted loss has skipped would count as
     /// messages that retention has deleted. Never `None`: a topic that had no messages has an empty history.
     pub fn history(&self) -> Option<Arc<[PartitionHistory]>> {
@@ -161,45 +182,103 @@ impl TopicRecord {
         })
     }
 
-    /// Reads the record in a topic's directory, if there is one.
+    /// Reads the record that a restore has left in a topic's directory, if there is one.
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
-        let file = match disk.open(&dir.join(FILE), OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            file => file?,
-        };
-        let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
-        file.read_exact_at(&mut bytes, 0)?;
-        let is_intact = |text: &str| text.rsplit_once(CHECKSUM).is_none_or(|(open, _)| sealed(open) == text);
-        if !str::from_utf8(&bytes).is_ok_and(is_intact) {
-            let reason = format!("{FILE} is damaged; restore the topic again");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-        }
-        Ok(Some(serde_json::from_slice(&bytes)?))
+        let damaged = format!("{FILE} is damaged; restore the topic again");
+        read_file(disk, &dir.join(FILE))?.map(|bytes| Self::parse(&bytes, damaged)).transpose()
     }
 
-    /// Writes the record durably.
+    /// Reads the topic's own record, if there is one.
+    ///
+    /// # Errors
+    /// The file cannot be read. `InvalidData` or `UnexpectedEof` if it is damaged.
+    pub fn read_own(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
+        read_file(disk, &dir.join(OWN))?
+            .map(|bytes| Self::parse(&bytes, format!("{OWN} is damaged")))
+            .transpose()
+    }
+
+    fn parse(bytes: &[u8], damaged: String) -> io::Result<Self> {
+        let is_intact = |text: &str| text.rsplit_once(CHECKSUM).is_none_or(|(open, _)| sealed(open) == text);
+        if !str::from_utf8(bytes).is_ok_and(is_intact) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, damaged));
+        }
+        Ok(serde_json::from_slice(bytes)?)
+    }
+
+    fn text(&self) -> io::Result<String> {
+        let mut open = serde_json::to_string(self)?;
+        open.pop();
+        Ok(sealed(&open))
+    }
+
+    /// Writes the record of a restore durably.
     ///
     /// # Errors
     /// The file exists, or cannot be written.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        let mut open = serde_json::to_string(self)?;
-        open.pop();
-        let file = disk.open(&dir.join(FILE), OpenMode::CreateNew)?;
-        file.write_all_at(sealed(&open).as_bytes(), 0).map_err(|(_, error)| error)?;
-        file.sync_data()?;
+        create_file(disk, &dir.join(FILE), &self.text()?)?;
         disk.sync_dir(dir)
     }
 
-    /// Removes the record after adoption has applied it.
+    /// Durably makes this the topic's own record, unless it is that already. A crash leaves the old one or the new one.
+    ///
+    /// # Errors
+    /// The file cannot be written. The outdated one is then removed, which needs no room.
+    pub fn write_own(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let text = self.text()?;
+        if read_file(disk, &dir.join(OWN)).is_ok_and(|found| found.as_deref() == Some(text.as_bytes())) {
+            return Ok(());
+        }
+        let next = dir.join(NEXT);
+        let replace = || {
+            if_there(disk.remove_file(&next))?;
+            create_file(disk, &next, &text)?;
+            disk.rename(&next, &dir.join(OWN))?;
+            disk.sync_dir(dir)
+        };
+        replace().inspect_err(|_| {
+            _ = disk.remove_file(&next);
+            _ = Self::remove_own(disk, dir);
+        })
+    }
+
+    /// Durably removes the topic's own record, if there is one.
+    ///
+    /// # Errors
+    /// The file cannot be removed.
+    pub fn remove_own(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let own = dir.join(OWN);
+        if if_there(disk.metadata(&own))?.is_none() {
+            return Ok(());
+        }
+        disk.remove_file(&own)?;
+        disk.sync_dir(dir)
+    }
+
+    /// Removes the record of a restore after adoption has applied it.
     ///
     /// # Errors
     /// The file cannot be removed.
     pub fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         disk.remove_file(&dir.join(FILE))
     }
+}
+
+fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let Some(file) = if_there(disk.open(path, OpenMode::Read))? else { return Ok(None) };
+    let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
+    file.read_exact_at(&mut bytes, 0)?;
+    Ok(Some(bytes))
+}
+
+fn create_file(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::CreateNew)?;
+    file.write_all_at(text.as_bytes(), 0).map_err(|(_, error)| error)?;
+    file.sync_data()
 }
 
 /// Ends a JSON object that lacks its closing brace with the field of its checksum.

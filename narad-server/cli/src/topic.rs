@@ -90,8 +90,8 @@ pub struct AddArgs {
     delay: Option<u64>,
 }
 
-/// The directory to turn into a topic. Missing settings get the broker's defaults, with two exceptions: messages are
-/// kept for ever, and the partitions are those in the directory.
+/// The directory to turn into a topic. It keeps the settings in its topic.json. Without that file, give --partitions,
+/// and --ordered if the topic was ordered.
 #[derive(Debug, Args)]
 pub struct AdoptArgs {
     /// The directory's name below topics/; without one, lists the directories without a topic
@@ -199,7 +199,7 @@ struct Settings {
     quotas: Quotas,
 }
 
-/// The compaction policy. An adopted directory gets none, so that no message is removed by surprise.
+/// The compaction policy. An adopted directory keeps the one that it had.
 #[derive(Debug, Args, Serialize)]
 struct Policy {
     /// Remove messages that later ones replace: `latest` keeps the last of each key, `tombstones` all until a tombstone

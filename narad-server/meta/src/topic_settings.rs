@@ -114,7 +114,7 @@ impl Default for TopicSettings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GivenSettings {
-    /// 0 means the default. For an adopted directory, that is the number of partitions in it, at least 3.
+    /// 0 means the default. For an adopted directory, that is the number in its record.
     pub partitions: Option<UpTo<{ MAX_PARTITIONS as u64 }>>,
     /// 0 keeps messages forever.
     #[schemars(extend("not" = {"exclusiveMinimum": 0, "exclusiveMaximum": MIN_RETENTION_MS}))]

@@ -100,7 +100,8 @@ async fn adopt(dir: &Path) {
     let broker = Broker::start(dir).await;
     let asking = Asking::of(&broker);
     for topic in 0..TOPICS {
-        let (status, body) = asking.post(&format!("/v1/directories/{}/adopt", name(topic)), "").await;
+        let path = format!("/v1/directories/{}/adopt", name(topic));
+        let (status, body) = asking.post(&path, r#"{"partitions":3}"#).await;
         assert_eq!(status, 201, "{body}");
     }
     assert!(broker.terminate().await.success());

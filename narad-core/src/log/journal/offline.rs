@@ -82,7 +82,9 @@ impl JournalTails {
         walk(disk, &dir, |found| match found {
             Inspected::Segment { path, .. } if oldest.is_none() => oldest = Some(path.to_owned()),
             Inspected::Record { record, .. } => {
-                for (log, entry) in journal_entries(&record).inspect_err(|_| is_known = false).unwrap_or_default() {
+                for (log, entry) in
+                    journal_entries(&record).inspect_err(|_| is_known = false).unwrap_or_default()
+                {
                     match entry {
                         Some(entry) => entries.entry(log).or_default().push(entry),
                         None => _ = entries.remove(&log),

@@ -26,11 +26,11 @@ impl Session {
     }
 
     /// Adopts a directory as a topic, with the messages and consumer positions in it. Unless `settings` says otherwise,
-    /// the topic keeps its messages forever and has the partitions of the directory.
+    /// the topic keeps the settings in the directory's record. It keeps a retention only if that deletes nothing at once.
     ///
     /// # Errors
     /// `Forbidden` unless the caller is an admin; `NoDirectory`; `NameTaken` if another topic has the name; `Invalid`
-    /// for settings that do not fit.
+    /// for settings that do not fit, and without `partitions` if the directory has no record.
     pub async fn adopt_topic(&self, directory: &str, settings: GivenSettings) -> Result<Topic, BrokerError> {
         let name = directory.to_owned();
         self.audited(Change::new("topic.adopt", directory).with_settings(&settings), |session| async move {

@@ -226,6 +226,7 @@ impl Shard {
             catalog,
             last_pass: parking_lot::Mutex::default(),
             is_closed: false.into(),
+            keeps_records: false.into(),
             requests: Arc::default(),
             queues,
             groups,
@@ -262,6 +263,7 @@ impl Shard {
         group_expiry::sweep_periodically(self, group_expiry);
         self.meta.follow(self, follow::round);
         directories::tidy_periodically(self);
+        super::files::own_record::update_periodically(self);
         unreported::report_periodically(self);
         reached::update_periodically(self);
         idempotency::sweep_periodically(self);
@@ -299,6 +301,7 @@ impl Shard {
         let close = async {
             self.stop_deliveries().await;
             group_expiry::store_uses(self).await;
+            self.update_records().await;
             // A bucket repairs damaged files, and each summary would wait for it.
             let catalog = (!self.has_bucket()).then(|| Arc::clone(&self.catalog));
             let store = self.store.clone();

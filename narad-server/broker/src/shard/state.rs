@@ -34,6 +34,8 @@ pub(crate) struct Shard {
     pub(super) last_pass: parking_lot::Mutex<Vec<(LogIdentity, Error)>>,
     /// Set before the store closes.
     pub(super) is_closed: AtomicBool,
+    /// Set once the shard of a single broker has started: see [`own_record`](super::files::own_record).
+    pub(super) keeps_records: AtomicBool,
     pub(super) requests: Arc<Requests>,
     pub(super) queues: Arc<Queues>,
     pub(super) groups: Arc<Groups>,

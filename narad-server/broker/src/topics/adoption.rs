@@ -5,11 +5,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use narad_backup::TopicRecord;
 use narad_core::internal::TopicDirectory;
-use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettings, UpTo};
+use narad_meta::{Durability, GivenSettings, Group, Topic, TopicName, TopicSettings};
 use narad_security::Caller;
 use tokio::sync::oneshot;
 
-use super::{Planned, Topics};
+use super::{Planned, Topics, adopted_settings::Adopted};
 use crate::{
     BrokerError,
     routing::{
@@ -22,15 +22,9 @@ use crate::{
     shard::{BackedUp, Prepared, Shard},
 };
 
-/// The likely minimum number of partitions of an adopted topic: our default, and the minimum of other engines. A
-/// partition that was never used has no directory.
-const LIKELY_PARTITIONS: u32 = 3;
-
 impl Topics {
-    /// Adopts a directory as a topic, with the messages and consumer positions in it. Settings missing from `settings`
-    /// get their defaults, with two exceptions. The topic has as many partitions as the directory, and at least 3, so
-    /// that keys most likely map to the same partitions. It keeps its messages forever, so that none is deleted by
-    /// surprise.
+    /// Adopts a directory as a topic, with the messages and consumer positions in it. It keeps the settings that
+    /// `settings` omits: see `adopted_settings.rs`.
     ///
     /// A crash leaves the whole topic, or the directory ready to be adopted again. With a bucket, the next start sets
     /// that directory aside or removes it.
@@ -143,7 +137,7 @@ impl Topics {
         Ok(directory)
     }
 
-    /// Gives `topic` what the record of a backup knows about it, besides its settings.
+    /// Gives `topic` what the record in its directory knows about it, besides its settings.
     async fn restore(&self, topic: &mut Topic, record: &TopicRecord) -> Result<(), BrokerError> {
         topic.history = record.history();
         topic.former_codecs = record.former_codecs.clone();
@@ -174,12 +168,8 @@ impl Topics {
         adoption: u32,
     ) -> Result<Topic, BrokerError> {
         let directory = self.adoptable(shard, name).await?;
-        let record = shard.restored_record(&directory).await?;
-        let settings = match &record {
-            Some(record) => record.complete(settings),
-            None => settings,
-        };
-        let settings = fitting(settings, &directory)?;
+        let Adopted { record, settings, retention } =
+            Box::pin(self.adopted_settings(shard, &directory, settings)).await?;
         self.check_dead_letter(
             caller,
             &directory.topic,
@@ -222,25 +212,6 @@ impl Topics {
             shard.finish_adoption(&hosted, record.is_some()).await?;
         }
         tracing::info!(topic = %topic.name, id = %topic.id, directory = %directory.entry, "adopted a directory");
-        Ok(topic)
+        Ok(self.resume_retention(shard, caller, topic, retention).await)
     }
-}
-
-/// Fills in the settings whose defaults differ for an adopted topic.
-fn fitting(mut settings: GivenSettings, directory: &TopicDirectory) -> Result<GivenSettings, BrokerError> {
-    if settings.retention.is_none() {
-        settings.retention_ms = settings.retention_ms.or(Some(UpTo::ZERO));
-    }
-    let partitions = match settings.partitions.map_or(0, u32::from) {
-        0 => directory.partitions.max(LIKELY_PARTITIONS),
-        given if given < directory.partitions => {
-            let reason = format!("the directory has {}, not {given}", directory.partitions);
-            return Err(BrokerError::invalid("partitions", reason));
-        }
-        given => given,
-    };
-    let partitions = UpTo::new(partitions.into());
-    settings.partitions =
-        Some(partitions.map_err(|error| BrokerError::invalid("partitions", error.to_string()))?);
-    Ok(settings)
 }

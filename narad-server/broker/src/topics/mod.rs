@@ -3,6 +3,7 @@
 //! A change has three steps: check it, store it in the metastore, and wait until the shard has caught up. Nothing here
 //! touches a file.
 
+mod adopted_settings;
 mod adoption;
 mod compaction;
 mod copies;

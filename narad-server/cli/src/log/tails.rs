@@ -77,7 +77,9 @@ pub(super) fn in_full(dir: &Path) -> PathBuf {
     } else {
         path::absolute(dir)
     };
-    full.ok().filter(|full| data_dir(dir).is_none() && number(full).is_some()).unwrap_or_else(|| dir.to_owned())
+    full.ok()
+        .filter(|full| data_dir(dir).is_none() && number(full).is_some())
+        .unwrap_or_else(|| dir.to_owned())
 }
 
 fn data_dir(partition: &Path) -> Option<&Path> {

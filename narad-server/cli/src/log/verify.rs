@@ -128,7 +128,11 @@ impl Findings {
     }
 
     fn is_damaged(&self) -> bool {
-        self.gaps > 0 || self.corrupt > 0 || self.misplaced_frames > 0 || self.damaged_start || self.incomplete.is_some()
+        self.gaps > 0
+            || self.corrupt > 0
+            || self.misplaced_frames > 0
+            || self.damaged_start
+            || self.incomplete.is_some()
     }
 
     fn state(&self) -> String {

@@ -14,8 +14,9 @@ use test_support::real_broker::{Broker, JOURNAL, file_in, large};
 async fn with_a_tail(data: &Path) -> (Broker, PathBuf) {
     let broker = Broker::start(data).await;
     broker.create_topic("orders").await;
-    let sent = [(0, "first"), (0, &*large("direct")), (0, "tail 2"), (1, "other"), (0, "tail 3"), (0, "tail 4")]
-        .map(|(partition, payload)| (format!("?partition={partition}"), payload.to_owned()));
+    let sent =
+        [(0, "first"), (0, &*large("direct")), (0, "tail 2"), (1, "other"), (0, "tail 3"), (0, "tail 4")]
+            .map(|(partition, payload)| (format!("?partition={partition}"), payload.to_owned()));
     for (query, payload) in sent {
         assert_eq!(broker.client("orders").produce(&query, &payload).await.status, 202);
     }

@@ -40,6 +40,7 @@ mod many_waiting;
 mod message_check;
 mod metadata_comes_back;
 mod metrics;
+mod moved_topics;
 mod old_produce_log;
 mod positions_beyond;
 mod race_delete;

@@ -175,13 +175,13 @@ async fn an_adoption_that_does_not_fit_is_refused_and_changes_nothing() {
     let adopt = |path: &'static str, body: &'static str| narad.post(path, body);
     adopt("/v1/directories/%ff/adopt", "").await.error(400);
     adopt("/v1/directories/found/adopt", r#"{"partitions":4}"#).await.error(400);
-    adopt("/v1/directories/found/adopt", r#"{"retention_ms":5}"#).await.error(400);
+    adopt("/v1/directories/found/adopt", r#"{"partitions":5,"retention_ms":5}"#).await.error(400);
     adopt("/v1/directories/found/adopt", r#"{"name":"x"}"#).await.error(400);
     fs::create_dir_all(dir.join("empty")).unwrap();
     fs::create_dir_all(dir.join("odd name/p00000")).unwrap();
     adopt("/v1/directories/lost+found/adopt", "").await.error(404);
     adopt("/v1/directories/empty/adopt", "").await.error(404);
-    adopt("/v1/directories/odd%20name/adopt", "").await.error(400);
+    adopt("/v1/directories/odd%20name/adopt", r#"{"partitions":1}"#).await.error(400);
     let listed: Vec<_> = directories(&narad).await.iter().map(|one| one["directory"].clone()).collect();
     assert_eq!(listed, ["found", "odd name"], "what holds nothing of a topic is not offered");
     for nowhere in ["nothing", "..", "%2e%2e", "..%2fmeta", "found%2fp00000", "meta"] {
@@ -209,7 +209,7 @@ async fn partitions_that_another_server_wrote_are_adopted_with_its_consumers_pos
         // With a journal, no whole frame stays hidden above the high watermark of a killed server.
         expected.push((number("consumer_frontier_file") + 1, number("next_offset")));
     }
-    let topic = narad.post("/v1/directories/orders/adopt", "").await.is(201).json();
+    let topic = narad.post("/v1/directories/orders/adopt", r#"{"partitions":3}"#).await.is(201).json();
     assert_eq!(topic["partitions"], 3);
     for (index, (next, end)) in expected.into_iter().enumerate() {
         let one = narad.get(&format!("/v1/topics/orders/consume?wait=10s&partition={index}")).await.is(200);

@@ -191,7 +191,7 @@ async fn sh_03_an_adopted_topic_without_its_directory_has_lost_it() {
     let narad = Narad::start().await;
     narad.ready().await;
     fs::create_dir_all(narad.path("topics/orders/p00000")).unwrap();
-    narad.post("/v1/directories/orders/adopt", r#"{"retention_ms":3600000}"#).await.is(201);
+    narad.post("/v1/directories/orders/adopt", r#"{"partitions":3,"retention_ms":3600000}"#).await.is(201);
 
     let narad = narad.restart_without("topics/orders", "elsewhere").await;
 

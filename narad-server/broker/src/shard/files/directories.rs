@@ -135,6 +135,7 @@ impl Shard {
             }
         }
         leases::take_up(self, hosted).await;
+        self.update_record(hosted).await;
         let (shard, hosted) = (Arc::downgrade(self), Arc::clone(hosted));
         tokio::spawn(async move {
             if let Some(shard) = shard.upgrade() {

@@ -3,7 +3,9 @@
 mod decided;
 pub(super) mod directories;
 pub(super) mod durability;
+mod evidence;
 pub(super) mod loss;
+pub(super) mod own_record;
 pub(super) mod reached;
 mod scratch;
 pub(super) mod separate;

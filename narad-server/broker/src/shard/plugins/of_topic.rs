@@ -236,6 +236,11 @@ impl Plugins {
         names.filter(is_unused).map(str::to_owned).collect()
     }
 
+    /// Returns the name of the codec with this number, if this broker has it.
+    pub(crate) fn codec_name(&self, number: CodecNumber) -> Option<&str> {
+        self.registry.plugins().find(|plugin| plugin.number == Some(number)).map(|plugin| plugin.name)
+    }
+
     /// Returns the configuration of the codec for the topic's new frames.
     pub(crate) fn codec_of<'a>(&'a self, topic: &'a Topic) -> &'a Value {
         topic.settings.codec.as_ref().unwrap_or(&self.settings.codec)

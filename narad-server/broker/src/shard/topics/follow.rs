@@ -136,6 +136,11 @@ impl Shard {
         if may_have_other_links {
             links::catch_up(self).await?;
         }
+        if let Ok(Some(now)) = &now
+            && now.topic.version != before.topic.version
+        {
+            self.update_record(now).await;
+        }
         now.map(drop)
     }
 

@@ -26,6 +26,7 @@ use crate::{
         appends::{Line, Sequences},
         count::Counted,
         create_times::CreateTimes,
+        files::own_record::Recorded,
         repeats::reach::CachedName,
         running_calls::RunningCalls,
         writes::Health,
@@ -81,6 +82,8 @@ pub(in crate::shard) struct TopicState {
     pub(super) wish: Mutex<Option<Wish>>,
     /// Set once the logs were compared with the notes of idempotent requests.
     pub(in crate::shard) reach_checked: tokio::sync::OnceCell<()>,
+    /// Locked while the record in the topic's directory is written.
+    pub(in crate::shard) recorded: tokio::sync::Mutex<Option<Recorded>>,
     uses: Uses,
 }
 
@@ -144,6 +147,7 @@ impl Hosted {
                 dead_letters: RunningCalls::default(),
                 wish: Mutex::default(),
                 reach_checked: tokio::sync::OnceCell::new(),
+                recorded: tokio::sync::Mutex::default(),
                 uses: Uses::default(),
             }),
         };

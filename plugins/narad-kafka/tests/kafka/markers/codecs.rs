@@ -54,16 +54,21 @@ async fn tx_06_a_partition_stays_closed_while_the_codec_of_a_marker_is_unknown()
     set_codec(&broker, aead.clone()).await;
     session.end_transaction("t", topic.unwrap().id, PARTITION, &one, Outcome::Commit).await.unwrap();
     broker.close(PATIENCE).await.unwrap();
-    // An adopted topic does not know which codecs it has had.
+    // Without its record, an adopted topic does not know which codecs it has had.
     let (source, disk) = (disk, SimDisk::new(seed()));
     let broker = start(&disk, false).await;
-    let is_copied = |path: &PathBuf| path.starts_with("/data/topics/t") && !path.ends_with(SUMMARY);
+    let is_copied = |path: &PathBuf| {
+        path.starts_with("/data/topics/t") && !path.ends_with(SUMMARY) && !path.ends_with("topic.json")
+    };
     for path in source.paths().into_iter().filter(is_copied) {
         source.contents(&path).into_iter().for_each(|bytes| disk.plant(&path, bytes));
     }
     let session = broker.session(Caller::anybody());
 
-    session.adopt_topic("t", GivenSettings::default()).await.unwrap();
+    let given = serde_json::from_value::<GivenSettings>(json!({ "partitions": 1 })).unwrap();
+    let unknown = session.adopt_topic("t", given.clone()).await.unwrap_err();
+    assert!(unknown.to_string().contains("--codec"), "{unknown}");
+    session.adopt_topic("t", GivenSettings { codec: Some("none".into()), ..given }).await.unwrap();
 
     let refused = session.stable_offset_here("t", PARTITION).await.unwrap_err();
     assert!(format!("{refused:?}").contains("UnknownCodec"), "{refused:?}");
