@@ -210,7 +210,7 @@ impl Inner {
         let mut options = spec.log_options(partition);
         options.tracks_damage = true;
         options.reached =
-            self.options.reached.get(&(spec.incarnation, partition)).copied().unwrap_or_default();
+            self.options.reached_by(spec.incarnation, partition);
         if let Some(topic) = self.topics.get(&spec.name) {
             options.begins_at = topic.directory.remembered(spec.incarnation, partition).start;
         }

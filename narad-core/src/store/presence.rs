@@ -53,9 +53,9 @@ pub(super) fn is_here(disk: &dyn Disk, paths: &PartitionPaths, history: Partitio
     })
 }
 
-/// Like [`is_here`], but also notices a closed log that has lost all its segments and kept its other files. That takes
-/// a listing of the directory.
-pub(super) fn is_whole(disk: &dyn Disk, paths: &PartitionPaths, history: PartitionHistory) -> Result<bool> {
+/// Like [`is_here`], but also notices a log that has lost all its segments and kept its other files, if it was closed
+/// or has `reached` beyond its start. That takes a listing of the directory.
+pub(super) fn is_whole(disk: &dyn Disk, paths: &PartitionPaths, history: PartitionHistory, reached: Offset) -> Result<bool> {
     if !is_here(disk, paths, history)? {
         return Ok(false);
     }
@@ -67,7 +67,7 @@ pub(super) fn is_whole(disk: &dyn Disk, paths: &PartitionPaths, history: Partiti
         .read_small(&paths.dir().join(HWM), POSITION_LEN + 1)
         .ok()
         .and_then(|bytes| decode_watermark(&bytes));
-    Ok(stated.is_none_or(|end| end <= history.start))
+    Ok(stated.unwrap_or_default().max(reached) <= history.start)
 }
 
 /// Durably prepares the directory for a log that begins at `start`. Segments from before `start` have reappeared after

@@ -50,6 +50,10 @@ impl StoreOptions {
     pub fn with_metadata() -> Self {
         Self { has_metadata: true, ..Self::default() }
     }
+
+    pub(super) fn reached_by(&self, id: Incarnation, partition: PartitionId) -> Offset {
+        self.reached.get(&(id, partition)).copied().unwrap_or_default()
+    }
 }
 
 impl Default for StoreOptions {

@@ -198,6 +198,10 @@ impl<'a> Entry<'a> {
             return Ok(());
         }
         files::require_directory(disk, paths.dir())?;
+        // Its disk may not be mounted. With a file in it, the partition would no longer count as missing.
+        if files::list_if_there(disk, paths.dir())?.is_empty() {
+            return Ok(());
+        }
         DetailsFiles::restore(disk, &paths, self.details)?;
         AheadFile::restore(disk, &paths, self.ahead)
     }

@@ -88,7 +88,7 @@ impl Directory {
             Owner::Of(other) if other != id => history.limit.is_none(),
             Owner::NoDirectory => history.limit.is_none(),
             Owner::Of(_) | Owner::Unmarked | Owner::Illegible => {
-                if presence::is_whole(disk, &paths, history)? {
+                if presence::is_whole(disk, &paths, history, store.options.reached_by(id, partition))? {
                     return Ok(exists(disk, &paths)?.then_some(paths));
                 }
                 false
@@ -126,7 +126,7 @@ impl PartitionGuard<'_> {
         let topic = store.layout.topic(&directory.name)?;
         let paths = topic.partition(self.partition);
         let history = directory.remembered(id, self.partition);
-        if !presence::is_whole(disk, &paths, history)? {
+        if !presence::is_whole(disk, &paths, history, store.options.reached_by(id, self.partition))? {
             return Err(Error::Missing { dir: paths.dir().to_owned() });
         }
         self.own.is_unsynced |= files::create_dir(disk, paths.dir())?;
