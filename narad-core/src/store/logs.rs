@@ -209,8 +209,7 @@ impl Inner {
         check_unlocked(&**self.runtime.disk(), dir)?;
         let mut options = spec.log_options(partition);
         options.tracks_damage = true;
-        options.reached =
-            self.options.reached_by(spec.incarnation, partition);
+        options.reached = self.options.reached_by(spec.incarnation, partition);
         if let Some(topic) = self.topics.get(&spec.name) {
             options.begins_at = topic.directory.remembered(spec.incarnation, partition).start;
         }

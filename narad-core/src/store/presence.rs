@@ -55,7 +55,12 @@ pub(super) fn is_here(disk: &dyn Disk, paths: &PartitionPaths, history: Partitio
 
 /// Like [`is_here`], but also notices a log that has lost all its segments and kept its other files, if it was closed
 /// or has `reached` beyond its start. That takes a listing of the directory.
-pub(super) fn is_whole(disk: &dyn Disk, paths: &PartitionPaths, history: PartitionHistory, reached: Offset) -> Result<bool> {
+pub(super) fn is_whole(
+    disk: &dyn Disk,
+    paths: &PartitionPaths,
+    history: PartitionHistory,
+    reached: Offset,
+) -> Result<bool> {
     if !is_here(disk, paths, history)? {
         return Ok(false);
     }

@@ -5,7 +5,8 @@
 //! 3. Readers and groups get each accepted record, and groups keep their offsets. Otherwise they get an error, or
 //!    readiness names the place. A group or a child may get a record twice.
 //! 4. A transaction has one outcome in all its partitions and in its group. It ends, or readiness names the place.
-//! 5. After an accepted loss, each partition takes messages. The next start serves what this one has served.
+//! 5. After an accepted loss, each partition takes messages, and the rules above hold.
+//!    The next start serves what this one has served.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -90,7 +91,8 @@ impl<'a> Trial<'a> {
     async fn run(mut self) -> Vec<String> {
         self.listen().await;
         self.produce("new").await;
-        self.end_transactions().await;
+        self.resume().await;
+        self.outlast_transactions().await;
         self.check_records().await;
         self.check_offsets().await;
         self.check_groups().await;
@@ -106,21 +108,21 @@ impl<'a> Trial<'a> {
         self.degraded.into_iter().chain(self.errors).collect()
     }
 
-    /// Notes what readiness names now.
-    async fn listen(&mut self) {
-        let Readiness::Ready { degraded } = self.bed.broker.readiness().await else {
+    /// Notes and returns what readiness names now.
+    async fn listen(&mut self) -> Vec<String> {
+        let Readiness::Ready { mut degraded } = self.bed.broker.readiness().await else {
             panic!("it is not ready")
         };
         // The jumps of the clocks make running calls look slow.
         let is_slow =
             |line: &String| line.contains("no answer within") || line.contains("has waited for the disk");
-        self.degraded.extend(degraded.into_iter().filter(|line| !is_slow(line)));
+        degraded.retain(|line| !is_slow(line));
+        self.degraded.extend(degraded.clone());
+        degraded
     }
 
-    /// Returns true if readiness has named the partition, or its whole topic.
-    fn is_named(&self, (topic, partition): Place) -> bool {
-        let names = [format!("{topic}/{partition}:"), format!("{topic}:")];
-        self.degraded.iter().any(|line| names.iter().any(|name| line.starts_with(name)))
+    fn is_named(&self, place: Place) -> bool {
+        self.degraded.iter().any(|line| names(line, place))
     }
 
     fn are_tables_named(&self) -> bool {
@@ -154,22 +156,26 @@ impl<'a> Trial<'a> {
         refusals
     }
 
-    /// Commits one open transaction, and lets the others time out.
-    async fn end_transactions(&mut self) {
+    /// Commits the transaction whose producer has outlived the crash.
+    async fn resume(&mut self) {
         match self.past.survivor.clone().take(&mut self.bed.client().await, &Step::Commit).await {
             None => drop(self.outcomes.insert("resumed".to_owned(), true)),
             Some(error) => drop(self.errors.insert(format!("EndTxn: {error}"))),
         }
+    }
+
+    /// Lets all transactions time out. Waits until each has ended, or readiness names its place.
+    async fn outlast_transactions(&mut self) {
         pass(&self.bed, LONGEST_TRANSACTION).await;
         let wait = Wait::new();
         for place in PLACES {
-            while read(&self.bed, place, self.last(place), false)
-                .await
-                .is_ok_and(|run| run.stable < run.high_watermark)
-                && !(self.is_named(place) || self.are_tables_named())
-            {
-                wait.go_on(|| format!("a transaction stays open in {place:?}; {:?}", self.degraded)).await;
-                self.listen().await;
+            let is_held = |run: PartitionRun| run.stable < run.high_watermark;
+            while read(&self.bed, place, self.last(place), false).await.is_ok_and(is_held) {
+                let now = self.listen().await;
+                if now.iter().any(|line| names(line, place)) {
+                    break;
+                }
+                wait.go_on(|| format!("a transaction stays open in {place:?}; {now:?}")).await;
             }
         }
     }
@@ -300,15 +306,24 @@ impl<'a> Trial<'a> {
     }
 
     async fn accept_loss(&mut self) {
-        for name in ["t", "in", "copy", "late"] {
+        for name in BTreeSet::from(PLACES.map(|(topic, _)| topic)) {
             if let Ok(topic) = self.bed.session.topic(name).await {
                 self.bed.session.accept_loss(&topic).await.expect("the loss cannot be accepted");
             }
         }
         let refusals = self.produce("after the loss").await;
         assert!(refusals.is_empty(), "after the accepted loss: {refusals:?}");
+        self.outlast_transactions().await;
         self.check_records().await;
+        self.check_offsets().await;
+        self.check_groups().await;
+        self.check_child().await;
     }
+}
+
+/// Returns true if a line of readiness is about the partition, or about its whole topic.
+fn names(line: &str, (topic, partition): Place) -> bool {
+    line.starts_with(&format!("{topic}/{partition}:")) || line.starts_with(&format!("{topic}:"))
 }
 
 /// The deadline of a loop that waits for the broker.

@@ -23,7 +23,9 @@ use crate::{
 pub(super) type Place = (&'static str, u32);
 
 /// Transactions write to `t`. `copy` is a child of `in`. `late` is newer than all copies of the directory.
-pub(super) const PLACES: [Place; 6] = [("t", 0), ("t", 1), ("t", 2), ("in", 0), ("copy", 0), ("late", 0)];
+/// The journal has nothing of `quiet`, and the last run does not write to its first partition.
+pub(super) const PLACES: [Place; 8] =
+    [("t", 0), ("t", 1), ("t", 2), ("in", 0), ("copy", 0), ("late", 0), ("quiet", 0), ("quiet", 1)];
 /// The groups that lease the messages of `t`. The empty name is the default group.
 pub(super) const GROUPS: [&str; 2] = ["", "named"];
 /// The offset that each transaction that is not ended commits for the group of its name.
@@ -57,14 +59,19 @@ impl Past {
         let disk = SimDisk::with_clock(seed, Arc::new(clock.clone()));
         let bed = with_topics(start(disk.clone(), clock.clone()).await.unwrap()).await;
         bed.create_topic("copy", 1).await;
+        bed.create_topic("quiet", 2).await;
         let parent = bed.session.topic("in").await.unwrap();
         bed.session.attach(&parent, &bed.session.topic("copy").await.unwrap(), 0).await.unwrap();
         bed.session.consumer("t").unwrap().create_group("named", GroupStart::Earliest).await.unwrap();
         let mut copies = Vec::new();
 
         let mut acked = work(&bed, 1).await;
+        for partition in 0..2 {
+            append(&bed, ("quiet", partition), "plain 1").await.unwrap();
+        }
         let bed = bed.restart_after(|| copies.push(Directory::of(&disk))).await;
         acked.extend(work(&bed, 2).await);
+        append(&bed, ("quiet", 1), "plain 2").await.unwrap();
         checkpoint(&bed).await;
         acked.extend(work(&bed, 3).await);
         copies.push(Directory::of(&disk));
