@@ -247,7 +247,10 @@ impl<'a> Trial<'a> {
             }
         }
         for name in ["resumed", "abandoned", "unanswered"] {
-            // An error says that the outcome has not reached the group.
+            let wait = Wait::new();
+            while client.stable_offset(name).await.is_err() && self.listen().await.is_empty() {
+                wait.go_on(|| format!("the offset of {name} stays pending")).await;
+            }
             if let Ok(found) = client.stable_offset(name).await
                 && !(self.are_tables_named() || self.is_named(("in", 0)))
             {
