@@ -312,6 +312,16 @@ impl Machine {
         self.disk.rename(&partition_dir(topic, partition), Path::new(&aside)).unwrap();
     }
 
+    /// Empties the folder of each journal. The broker is stopped.
+    pub(crate) fn lose_journals(&self) {
+        for path in self.disk.paths() {
+            if let Some(dir) = path.parent().filter(|dir| dir.starts_with(DATA) && dir.ends_with("journal")) {
+                self.disk.remove_file(&path).unwrap();
+                self.disk.sync_dir(dir).unwrap();
+            }
+        }
+    }
+
     /// Truncates the newest segment of a partition within its last frame, if it has one. The broker is stopped.
     pub(crate) fn lose_last_frame(&self, topic: &Topic, partition: u32) {
         let dir = partition_dir(topic, partition);

@@ -44,6 +44,7 @@ pub(super) enum Act {
     Move,
     MoveSegments,
     Lose,
+    LoseJournal,
     Restart,
     Crash,
     TimeOut,
@@ -66,7 +67,7 @@ pub(super) const ACTS: &[Act] = &[
     Act::Move,
     Act::MoveSegments,
     Act::Lose,
-    Act::Lose,
+    Act::LoseJournal,
     Act::Restart,
     Act::Crash,
     Act::TimeOut,
@@ -113,13 +114,16 @@ impl Run {
             Act::Move if is_single && owns_files => Box::pin(self.move_topic(name, false)).await,
             Act::MoveSegments if is_single && owns_files => Box::pin(self.move_topic(name, true)).await,
             Act::Lose if owns_files => Box::pin(self.lose_partition(name)).await,
+            Act::LoseJournal if owns_files => Box::pin(self.lose_journal()).await,
             Act::FillDisk if owns_files => Box::pin(self.fill_disk(name)).await,
             Act::TimeOut => self.time_out().await,
             Act::Restart => {
                 self.stop(false).await;
                 self.machine.start().await;
             }
-            Act::Crash | Act::Move | Act::MoveSegments | Act::Lose | Act::FillDisk => self.crash().await,
+            Act::Crash | Act::Move | Act::MoveSegments | Act::Lose | Act::LoseJournal | Act::FillDisk => {
+                self.crash().await
+            }
         }
     }
 
@@ -274,11 +278,29 @@ impl Run {
         self.trace.push(format!("lose {name}/{partition}, and accept the loss"));
         self.machine.lose_partition(&topic, partition);
         self.machine.start().await;
+        self.accept_loss(name, [partition]).await;
+    }
+
+    /// Empties the journals of a killed broker, and accepts the loss. Any partition can lose records and markers.
+    async fn lose_journal(&mut self) {
+        self.stop(true).await;
+        self.trace.push("lose the journal, and accept the loss".to_owned());
+        self.machine.lose_journals();
+        self.machine.start().await;
+        for name in TOPICS {
+            self.accept_loss(name, 0..PARTITIONS).await;
+        }
+    }
+
+    async fn accept_loss(&mut self, name: Name, partitions: impl IntoIterator<Item = u32>) {
         let session = self.machine.session();
         session.accept_loss(&session.topic(name).await.unwrap()).await.unwrap();
-        let lost = self.oracle.topic(name).lane_mut(Lane::Partition(partition));
-        lost.filter(|entry| entry.presence == Presence::Kept)
-            .for_each(|entry| entry.presence = Presence::GivenUp);
+        for partition in partitions {
+            let lost = self.oracle.topic(name).lane_mut(Lane::Partition(partition));
+            for entry in lost.filter(|entry| entry.presence == Presence::Kept) {
+                entry.presence = Presence::GivenUp;
+            }
+        }
         self.weaken_producers(Health::Disturbed);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use narad_broker::{OpenTransaction, Outcome, Transaction};
+use narad_broker::{OpenTransaction, Outcome, TableChange, Transaction};
 use narad_core::internal::testkit::{CallKind, Fault};
 use rand::RngExt;
 use serde_json::Value;
@@ -246,7 +246,8 @@ impl Run {
     /// Returns true if the coordinator's table says that `transaction` is committed. Only Kafka could tell otherwise.
     async fn is_committed(&self, transaction: &Transaction) -> bool {
         let session = self.machine.session();
-        let table = session.durable_own_table(&transaction.coordinator).await.unwrap();
+        // Unlike a read, an empty change waits for the write that is under way.
+        let table = session.update_own_table(&transaction.coordinator, TableChange::default()).await.unwrap();
         let head: Value = serde_json::from_str(&table["head"]).unwrap();
         head["cause"].as_str() == Some("Commit") && head["number"].as_u64() == Some(transaction.number + 1)
     }
