@@ -57,7 +57,7 @@ fn first_writes_of_a_key_at_different_nodes_agree_on_its_partition() {
 }
 
 #[test]
-fn a_copy_of_a_topic_takes_no_batch_for_a_repeat_but_the_restored_topic_does() {
+fn in_05_neither_a_copy_nor_the_restored_topic_takes_a_new_batch_for_a_repeat() {
     simulate(async {
         let mut cluster = start(calm()).await;
         let topic = create(&cluster.session("a"), "t", json!({})).await;
@@ -70,7 +70,8 @@ fn a_copy_of_a_topic_takes_no_batch_for_a_repeat_but_the_restored_topic_does() {
         restore(&cluster, Some("copy")).await.unwrap();
         restore(&cluster, None).await.unwrap();
 
-        assert!(append(&cluster, "t", partition, "old", first).await.unwrap().is_repeat);
+        // Both have a new id, so a producer may count from 0 again.
+        assert!(!append(&cluster, "t", partition, "new", first).await.unwrap().is_repeat);
         assert!(!append(&cluster, "copy", partition, "new", first).await.unwrap().is_repeat);
         kill(&mut cluster, "a").await;
         assert!(append(&cluster, "copy", partition, "new", first).await.unwrap().is_repeat);
