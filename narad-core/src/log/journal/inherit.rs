@@ -17,6 +17,7 @@ pub(in crate::log) struct Inheritance {
     /// The journal that its `hwm` names.
     pub(in crate::log) named: JournalId,
     entries: Vec<Entry>,
+    floor: Offset,
     certainty: Certainty,
 }
 
@@ -64,7 +65,8 @@ impl Shared {
         let source =
             own.or_else(|| folders().find(|(folder, _)| folder.id().is_none() && folder.has_segments()));
         let entries = source.map(|(_, remains)| remains.entries_of(&options.identity).to_vec());
-        Ok(Some(Inheritance { named, entries: entries.unwrap_or_default(), certainty }))
+        let floor = source.map_or(Offset::ZERO, |(_, remains)| remains.floor_of(&options.identity));
+        Ok(Some(Inheritance { named, entries: entries.unwrap_or_default(), floor, certainty }))
     }
 
     fn missing(&self) -> Error {
@@ -76,8 +78,8 @@ impl Inner {
     /// Like [`replay`](Self::replay), with the entries of a former journal. The log then belongs to the open one.
     pub(in crate::log) fn inherit(self: &Arc<Self>, inheritance: &Inheritance) -> Result<()> {
         let Some(member @ Member { journal, tail }) = &self.member else { return Ok(()) };
-        let Inheritance { entries, certainty, .. } = inheritance;
-        let holes = holes(self.high_watermark(), entries);
+        let Inheritance { entries, floor, certainty, .. } = inheritance;
+        let holes = holes(self.high_watermark(), entries, *floor);
         if let Certainty::End { most_lost } = *certainty
             && !self.options.accepts_loss
             && holes.iter().map(|hole| hole.end.since(hole.start)).sum::<u64>() > most_lost
@@ -90,7 +92,7 @@ impl Inner {
         }
         let newest_ms = self.writer.lock().newest_ms;
         tail.newest_ms.store(newest_ms, Ordering::Relaxed);
-        let taken = entries.iter().try_for_each(|entry| self.take(member, entry));
+        let taken = self.take_all(member, entries, *floor);
         let taken = taken
             .and_then(|()| if *certainty == Certainty::Unknown { Ok(()) } else { self.skip_to_reached() });
         let mut writer = self.writer.lock();
@@ -113,9 +115,10 @@ impl Inner {
     }
 }
 
-/// Returns the offsets from `end` up to the last entry that no entry has.
-fn holes(mut end: Offset, entries: &[Entry]) -> Vec<Range<Offset>> {
-    let mut holes = Vec::new();
+/// Returns the offsets from `end` up to the last entry that no entry has, or that lie below `floor`.
+fn holes(mut end: Offset, entries: &[Entry], floor: Offset) -> Vec<Range<Offset>> {
+    let mut holes = Vec::from_iter((end < floor).then_some(end..floor));
+    end = end.max(floor);
     for entry in entries {
         holes.extend((end < entry.first).then_some(end..entry.first));
         end = end.max(entry.end());

@@ -29,6 +29,7 @@ pub(super) struct Remains {
 #[derive(Debug, Default)]
 struct OfLog {
     entries: Vec<Entry>,
+    floor: Offset,
     /// True if it has committed after all damage.
     has_gone_on: bool,
 }
@@ -76,7 +77,7 @@ impl Remains {
         for (log, entry) in journal_entries(record)? {
             let log = self.logs.entry(log).or_default();
             match entry {
-                Some(entry) if entry.count == 0 => {}
+                Some(entry) if entry.count == 0 => log.floor = log.floor.max(entry.first),
                 Some(entry) => {
                     log.has_gone_on |= entry.committed_at_ms >= since_ms;
                     log.entries.push(entry.detached());
@@ -90,6 +91,11 @@ impl Remains {
     /// Returns the entries of a log, by their first offset.
     pub(super) fn entries_of(&self, log: &LogIdentity) -> &[Entry] {
         self.logs.get(log).map(|log| log.entries.as_slice()).unwrap_or_default()
+    }
+
+    /// Returns the offset below which the records of a log are void.
+    pub(super) fn floor_of(&self, log: &LogIdentity) -> Offset {
+        self.logs.get(log).map_or(Offset::ZERO, |log| log.floor)
     }
 
     /// Returns true if the log's last entry is certainly there. Its offsets then show whether it has lost others.

@@ -24,12 +24,8 @@ impl Inner {
         let floor = member.journal.accounts.lock().floor(&self.options.identity);
         if found.first().is_some_and(|first| first.first < self.options.begins_at) {
             self.commit_anew(member, &found, floor)?;
-        } else {
-            // The files are older than a removal.
-            if !found.is_empty() && floor > self.high_watermark() {
-                self.skip_lost(floor)?;
-            }
-            found.iter().try_for_each(|entry| self.take(member, entry))?;
+        } else if !found.is_empty() {
+            self.take_all(member, &found, floor)?;
         }
         self.skip_to_reached()?;
         self.rest_files(&mut self.writer.lock());
@@ -48,7 +44,15 @@ impl Inner {
         Ok(())
     }
 
-    pub(super) fn take(&self, member: &Member, entry: &Entry) -> Result<()> {
+    /// Takes the records of `entries` from `floor` on. Files that end below it are older than a removal.
+    pub(super) fn take_all(&self, member: &Member, entries: &[Entry], floor: Offset) -> Result<()> {
+        if floor > self.high_watermark() {
+            self.skip_lost(floor)?;
+        }
+        entries.iter().try_for_each(|entry| self.take(member, entry))
+    }
+
+    fn take(&self, member: &Member, entry: &Entry) -> Result<()> {
         if entry.end() <= self.high_watermark() {
             return Ok(());
         }

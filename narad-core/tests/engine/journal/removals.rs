@@ -143,3 +143,29 @@ fn jn_37_a_journal_without_room_stops_no_trim() {
     assert_eq!(log.oldest_offset(), at(1));
     assert!(journal.failure().is_none());
 }
+
+#[test]
+fn jn_37_a_damaged_journal_gives_a_log_without_segments_no_trimmed_record() {
+    let rig = Rig::new(1);
+    let journal = rig.journal();
+    rig.log(&journal, "b").commit(one("damaged")).unwrap();
+    let log = rig.log(&journal, "a");
+    trim_within_an_entry(&log);
+    let rig = rig.after(Survival::Nothing);
+    for path in rig.disk.paths() {
+        let Some(mut bytes) = rig.disk.contents(&path) else { continue };
+        if path.starts_with("/d/a") && !path.ends_with("hwm") {
+            rig.disk.remove_file(&path).unwrap();
+        } else if let Some(found) = bytes.windows(7).position(|window| window == b"damaged") {
+            bytes[found] ^= 1;
+            rig.disk.plant(&path, bytes);
+        }
+    }
+    let journal = rig.journal();
+    assert!(journal.loss().is_some());
+
+    let log = rig.accept_loss(&journal, "a").unwrap();
+
+    assert!(log.read(at(0)).is_err());
+    assert_eq!(text(&log.read(at(1)).unwrap()), "kept");
+}

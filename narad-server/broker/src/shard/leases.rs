@@ -13,7 +13,10 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::{Hosted, Shard, topics::groups::InUse};
-use crate::{BrokerError, tasks::for_partitions};
+use crate::{
+    BrokerError,
+    tasks::{blocking, for_partitions, within},
+};
 
 /// What a consumer does with a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,7 +154,14 @@ impl Shard {
         let (queue, _in_use) = queue_of(self, hosted, group)?;
         self.deliver_old(hosted).await?;
         let settle = |partition| self.queues.settle_below(&queue, partition, Offset::MAX);
-        self.explained(hosted, for_partitions(hosted.partitions_here(), settle).await).await.map(drop)
+        self.explained(hosted, for_partitions(hosted.partitions_here(), settle).await).await?;
+        // Only the partition's files know what is settled. After their loss, the journal would deliver it again.
+        let spec = hosted.spec()?;
+        let logs: Vec<_> = hosted.partitions_here().filter_map(|one| self.store.opened(spec, one)).collect();
+        let void = blocking(move || logs.iter().for_each(|log| log.void_journaled()));
+        // The purge is done, even if the bucket hangs.
+        _ = within(self.patience(), void).await;
+        Ok(())
     }
 
     /// Counts the unsettled messages of the default group, without those committed before `since_ms`.

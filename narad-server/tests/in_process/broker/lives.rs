@@ -6,7 +6,7 @@ use narad_core::{disk::Disk, testkit::SimDisk};
 use narad_server::broker::{GivenSettings, Topic};
 use serde_json::{Value, json};
 
-use crate::broker::simulated::{NOTHING, Simulated, message, until};
+use crate::broker::simulated::{Simulated, message, until};
 
 /// A topic `t` with the message `saved`, and a copy of its files.
 struct Saved {
@@ -107,17 +107,41 @@ async fn in_05_each_life_of_an_encrypted_topic_reads_the_messages_of_the_earlier
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn jn_37_an_accepted_loss_brings_no_purged_message_back() {
+async fn jn_37_an_accepted_loss_brings_back_no_message_of_a_purged_topic_or_queue() {
     let narad = Simulated::start().await;
-    let topic = narad.create("t", json!({})).await;
-    narad.put("t", message("purged")).await;
-    narad.session.purge_topic(&topic, false).await.unwrap();
+    let topics = [narad.create("topic", json!({})).await, narad.create("queue", json!({})).await];
+    for topic in &topics {
+        narad.put(&topic.name, message("purged")).await;
+    }
+    narad.session.purge_topic(&topics[0], false).await.unwrap();
+    narad.consumer("queue", "").purge().await.unwrap();
+    for topic in &topics {
+        narad.put(&topic.name, message("later")).await;
+    }
     let (disk, clock) = narad.cut_power();
-    disk.rename("/data/topics/t/p00000".as_ref(), "/elsewhere".as_ref()).unwrap();
+    for name in ["topic", "queue"] {
+        disk.rename(format!("/data/topics/{name}/p00000").as_ref(), format!("/{name}").as_ref()).unwrap();
+    }
     let narad = Simulated::start_on(disk, clock).await;
 
-    narad.session.accept_loss(&topic).await.unwrap();
+    for topic in &topics {
+        narad.session.accept_loss(topic).await.unwrap();
 
-    assert_eq!(narad.drain("t", "new").await, NOTHING);
+        assert_eq!(narad.drain(&topic.name, "").await, ["later"], "{}", topic.name);
+    }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jn_37_other_groups_keep_the_messages_of_a_purged_queue_through_a_crash() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("kept")).await;
+    narad.fail_segments("t", 0);
+
+    narad.consumer("t", "").purge().await.unwrap();
+
+    let narad = narad.lose_power().await;
+    assert_eq!(narad.drain("t", "other").await, ["kept"]);
     narad.stop().await;
 }
