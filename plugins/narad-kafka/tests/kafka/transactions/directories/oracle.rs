@@ -316,11 +316,28 @@ impl<'a> Trial<'a> {
         }
         let refusals = self.produce("after the loss").await;
         assert!(refusals.is_empty(), "after the accepted loss: {refusals:?}");
+        self.find_saved_records().await;
         self.outlast_transactions().await;
         self.check_records().await;
         self.check_offsets().await;
         self.check_groups().await;
         self.check_child().await;
+    }
+
+    /// Adds the records that the journal had of a partition of `t` that was given up. They have new offsets.
+    async fn find_saved_records(&mut self) {
+        for &place in &PLACES[..3] {
+            let start = self.bed.session.bounds_here(place.0, PartitionId(place.1)).await.unwrap().start;
+            if start < self.past.ends[&place] {
+                continue;
+            }
+            for record in read(&self.bed, place, start, true).await.unwrap().records {
+                let records = self.records.get_mut(&place).unwrap();
+                let found = value(&record);
+                assert!(records.values().any(|old| *old == found), "{place:?} has made up {found:?}");
+                records.entry(record.offset).or_insert(found);
+            }
+        }
     }
 }
 
