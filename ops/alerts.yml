@@ -73,7 +73,7 @@ groups:
           summary: "The lag of group {{ $labels.group }} of {{ $labels.topic }} is not known"
           description: "The files of a partition cannot be read, or do not say where it ends. `narad topic info` looks at them."
       - alert: NaradTransactionOpen
-        # Longer than the default of kafka.max_transaction_timeout, and than the search for orphans.
+        # Longer than the default of kafka.max_transaction_timeout, and than the wait for a lost coordinator.
         expr: narad_open_transaction_age_seconds > 1200
         labels: {severity: warning}
         annotations:
