@@ -253,7 +253,9 @@ async fn tx_40_adopted_segments_are_searched_for_transactions_of_any_age() {
 
     assert_eq!(committed(&bed).await, ["committed", "plain"]);
     until(async || bed.session.topic("t").await.unwrap().transactions_since_ms().is_some()).await;
-    assert_is_filled(&bed.crash().await).await;
+    let bed = bed.crash().await;
+    assert_eq!(committed(&bed).await, ["committed", "plain"]);
+    assert_eq!(stable(&bed).await, 6);
 }
 
 #[tokio::test]

@@ -8,20 +8,16 @@ use std::{
 use kafka_protocol::{
     ResponseError::*,
     messages::{
-        DescribeProducersRequest, EndTxnRequest, WriteTxnMarkersRequest,
+        DescribeProducersRequest, WriteTxnMarkersRequest,
         describe_producers_request::TopicRequest,
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
 };
 use narad_broker::{
-    Action, BrokerError, Outcome, PartitionId, Readiness, TableChange,
+    Action, BrokerError, Message, Outcome, PartitionId, Readiness, TableChange, Transaction,
     internal::{NewRestore, backup::BackupState},
 };
-use narad_core::{
-    disk::Disk,
-    internal::testkit::{CallKind, Failure, Fault},
-    testkit::SimDisk,
-};
+use narad_core::{disk::Disk, testkit::SimDisk};
 
 use super::producer::{Producer, Step, Step::*, Version, pass, start, with_topics, write};
 use crate::{
@@ -315,28 +311,36 @@ async fn tx_09_a_table_that_is_older_than_a_log_decides_nothing() {
 async fn tx_42_a_restored_topic_gets_the_outcomes_of_its_backup() {
     let bed = start().await;
     let client = &mut bed.client().await;
-    let mut decided = Producer::start(client, "p", Version::Two).await;
-    decided.run(client, &[write(0, "a"), write(1, "b")]).await;
+    let mut decided = Producer::start(client, "p", Version::One).await;
+    decided.run(client, &[write(0, "a"), write(1, "b"), Offset(1), Commit]).await;
+    decided.run(client, &[write(0, "c"), write(1, "d")]).await;
+    let message = || Message { payload: "input".to_owned().into(), ..Message::default() };
+    bed.session.producer("in").unwrap().append(PartitionId(0), vec![message(), message()]).await.unwrap();
+    decided.run(client, &[Offset(2)]).await;
     Producer::start(client, "open", Version::Two).await.run(client, &[write(0, "undecided")]).await;
-    // The head is stored, and the backup comes before the markers.
-    let fault = bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("journal/*.log").onwards());
-    client.send(5, decided.end_request(true)).await;
-    until(async || bed.disk.fired(fault) > 0).await;
+    // The coordinator stops after its decision and one marker.
+    bed.kafka.abort();
+    let head = bed.session.own_table("kafka-txn.p").await.unwrap()["head"].replace("ber\":2,", "ber\":3,");
+    let decision = TableChange::default().set("head", Some(head)).clone();
+    bed.session.update_own_table("kafka-txn.p", decision).await.unwrap();
+    let transaction = Transaction::new("kafka-txn.p", decided.id.cast_unsigned(), 0, 2);
+    let id = bed.session.topic("t").await.unwrap().id;
+    bed.session.end_transaction("t", id, PartitionId(0), &transaction, Outcome::Commit).await.unwrap();
     bed.session.begin_backup("/backup").await.unwrap();
     until(async || matches!(bed.session.backups().unwrap()[0].state, BackupState::Done { .. })).await;
-    bed.disk.clear_faults();
-    client.receive::<EndTxnRequest>().await.unwrap();
-    bed.session.delete_topic(&bed.session.topic("t").await.unwrap()).await.unwrap();
 
-    let new = NewRestore { from: "/backup".to_owned(), topic: "t".to_owned(), new_name: None };
-    let id = bed.session.begin_restore(new).await.unwrap().id;
-    until(async || {
-        bed.clock.advance(Duration::from_millis(10));
-        bed.session.restore_report(id.clone()).await.unwrap().outcome.map(Result::unwrap).is_some()
-    })
-    .await;
+    for topic in ["t", "in"] {
+        bed.session.delete_topic(&bed.session.topic(topic).await.unwrap()).await.unwrap();
+        let new = NewRestore { from: "/backup".to_owned(), topic: topic.to_owned(), new_name: None };
+        let id = bed.session.begin_restore(new).await.unwrap().id;
+        let outcome = async || bed.session.restore_report(id.clone()).await.unwrap().outcome;
+        soon(&bed, async || outcome().await.map(Result::unwrap).is_some()).await;
+    }
 
+    let bed = bed.crash().await;
     let client = &mut bed.client().await;
     assert!(client.is_stable(0).await && client.is_stable(1).await);
-    assert_eq!([client.committed_values(0).await, client.committed_values(1).await], [["a"], ["b"]]);
+    assert_eq!(client.committed_values(0).await, ["a", "c"]);
+    assert_eq!(client.committed_values(1).await, ["b", "d"]);
+    assert_eq!(client.stable_offset("p").await, Ok(2));
 }
