@@ -5,7 +5,7 @@
 //!
 //! Each entry is a zero byte, `+` or `-`, and a path. Later entries replace earlier ones. Only removals are synced, so
 //! the list can lack folders, and a start then keeps too much. The top level is left out: a start removes nothing unknown
-//! there.
+//! there. The path `incarnation/<id>` stands for the topic of a listed folder: see `markers.rs`.
 
 use std::{collections::BTreeSet, io, iter, path::Path};
 
@@ -14,7 +14,12 @@ use narad_core::{
     internal::{DiskExt, FileExt, if_there},
 };
 
-use super::{piece::index, state::Shared, tree::Name};
+use super::{
+    markers::{MARKER, TopicId},
+    piece::index,
+    state::Shared,
+    tree::{Name, below, parent},
+};
 
 pub(super) const NAME: &str = "BUCKET-FOLDERS";
 /// The file is written anew when it has this many bytes for each name in the directory.
@@ -75,9 +80,27 @@ impl Shared {
         iter::once(dir.to_owned()).chain(inside.map(|(path, _)| path.to_owned())).collect()
     }
 
-    /// Adds folders to the list.
+    /// Adds folders to the list, with the topics that they lie in.
     pub(super) fn list_folders(&self, folders: &[String]) {
-        warn_if_failed(self.append_folders('+', folders));
+        let above: BTreeSet<&str> = folders.iter().filter_map(|folder| parent(folder)).collect();
+        let mut entries: Vec<String> = above.into_iter().filter_map(|dir| self.entry_of_topic(dir)).collect();
+        entries.extend_from_slice(folders);
+        warn_if_failed(self.append_folders('+', &entries));
+    }
+
+    /// Returns the entry of the topic whose folder is `dir`, if it is one that the bucket keeps.
+    fn entry_of_topic(&self, dir: &str) -> Option<String> {
+        let stored = {
+            let state = self.state.lock();
+            state.tree.get(&below(dir, MARKER))?;
+            TopicId::in_tree(&state.tree, dir)
+        };
+        Some(stored.or_else(|| TopicId::on_disk(&*self.local, &self.dir.join(dir)))?.entry())
+    }
+
+    /// Returns the entry that goes with the file `name`, if that is the marker of a topic.
+    pub(super) fn entry_of_marker(&self, name: &str) -> Option<String> {
+        self.entry_of_topic(name.strip_suffix(MARKER)?.strip_suffix('/')?)
     }
 
     /// Takes folders off the list.
@@ -93,7 +116,11 @@ impl Shared {
     fn all_folders(&self) -> BTreeSet<String> {
         let state = self.state.lock();
         let folders = state.tree.names().filter(|(path, name)| *name == Name::Dir && is_nested(path));
-        folders.map(|(path, _)| path.to_owned()).collect()
+        let mut all: BTreeSet<String> = folders.map(|(path, _)| path.to_owned()).collect();
+        drop(state);
+        let topics: Vec<String> = all.iter().filter_map(|dir| self.entry_of_topic(dir)).collect();
+        all.extend(topics);
+        all
     }
 
     fn append_folders(&self, sign: char, folders: &[String]) -> io::Result<()> {

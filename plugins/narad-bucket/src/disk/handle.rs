@@ -267,8 +267,10 @@ impl Disk for BucketDisk {
         let Some(name) = shared.name_of(path)? else { return shared.local.remove_file(path) };
         let _names = shared.names.lock();
         shared.take_inventory();
+        let topic = shared.entry_of_marker(&name);
         let copy = self.unless_copy_is_missing(&name, shared.local.remove_file(path))?;
         shared.record(Kind::Remove(name))?;
+        shared.unlist_folders(topic.as_slice());
         if copy.is_none() {
             shared.fewer_copies_missing.notify_one();
         }

@@ -43,6 +43,7 @@ mod held;
 mod inventory;
 mod local_file;
 mod manifest;
+mod markers;
 mod note;
 mod objects;
 mod piece;

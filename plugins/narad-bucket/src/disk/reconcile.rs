@@ -10,6 +10,7 @@ use narad_core::{
 use super::{
     copy::complete,
     excluded, folders,
+    markers::is_other_topic,
     state::{SET_ASIDE, is_local_only, is_of_file_system},
     tree::{FileState, Name, Tree, below, is_index, is_segment},
 };
@@ -125,8 +126,14 @@ fn reconcile_dir(
         }
         if is_dir {
             let is_copy = tree.get(&name) == Some(Name::Dir) || known.copies.contains(&name);
+            let is_copy = is_copy && !is_other_topic(disk, root, &name, tree, &known.copies)?;
             if !is_copy && has_files(disk, &path)? {
-                set_aside_or_leave(disk, root, &path)?;
+                // In its place, it would get the files of the bucket's folder.
+                if tree.get(&name).is_some() {
+                    set_aside(disk, root, &path)?;
+                } else {
+                    set_aside_or_leave(disk, root, &path)?;
+                }
                 continue;
             }
             reconcile_dir(disk, root, &name, tree, known, originals)?;

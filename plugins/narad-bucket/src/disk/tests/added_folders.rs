@@ -130,3 +130,78 @@ async fn without_room_to_set_a_folder_aside_a_start_leaves_it_in_place() {
 
     assert!(segments(&disk).contains(&path("topics/new/p0/0.log")));
 }
+
+const OURS: &str = "0123456789abcdef";
+const THEIRS: &str = "fedcba9876543210";
+
+/// Creates `topics/live` as a store does.
+async fn create_marked(owned: &BucketDisk, id: &str) {
+    owned.create_dir(&path("topics/live")).unwrap();
+    create(owned, "topics/live/incarnation", id.as_bytes());
+    owned.create_dir(&path("topics/live/p0")).unwrap();
+    create(owned, "topics/live/p0/0.log", b"in the bucket");
+    owned.shared.checkpoint().await.unwrap();
+}
+
+async fn delete_marked(owned: &BucketDisk) {
+    owned.remove_file(&path("topics/live/incarnation")).unwrap();
+    delete(owned, "topics/live").await;
+}
+
+fn is_set_aside(disk: &SimDisk) -> bool {
+    disk.paths().iter().any(|found| found.starts_with(path("set-aside")))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_folder_that_was_moved_in_under_the_name_of_a_live_topic_is_set_aside() {
+    // The folder can be a saved one of a topic that this owner has deleted.
+    for was_here in [false, true] {
+        let disk = SimDisk::new(0);
+        let (bucket, first) = with_a_topic(&disk).await;
+        if was_here {
+            create_marked(&first, THEIRS).await;
+            delete_marked(&first).await;
+        }
+        create_marked(&first, OURS).await;
+        disk.crash_process();
+        disk.plant(path("topics/live/incarnation"), THEIRS);
+        disk.plant(path("topics/live/p0/0.log"), "the only copy");
+
+        let second = owner(&disk, &bucket).await;
+
+        assert_eq!(disk.contents(path("set-aside/live/p0/0.log")).unwrap(), b"the only copy");
+        assert!(second.metadata(&path("topics/live/p0/0.log")).is_ok());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_of_a_topic_that_another_owner_has_deleted_or_replaced_is_not_set_aside() {
+    for is_replaced in [false, true] {
+        let disk = SimDisk::new(0);
+        let (bucket, first) = with_a_topic(&disk).await;
+        create_marked(&first, OURS).await;
+        disk.crash_process();
+        let second = owner(&SimDisk::new(1), &bucket).await;
+        delete_marked(&second).await;
+        if is_replaced {
+            create_marked(&second, THEIRS).await;
+        }
+
+        owner(&disk, &bucket).await;
+
+        assert!(!is_set_aside(&disk), "replaced: {is_replaced}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_with_a_damaged_marker_is_not_set_aside() {
+    let disk = SimDisk::new(0);
+    let (bucket, first) = with_a_topic(&disk).await;
+    create_marked(&first, OURS).await;
+    disk.crash_process();
+    disk.alter(path("topics/live/incarnation"), |bytes| bytes[0] ^= 1);
+
+    owner(&disk, &bucket).await;
+
+    assert!(!is_set_aside(&disk));
+}
