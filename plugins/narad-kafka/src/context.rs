@@ -30,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) groups: Groups,
     pub(crate) share: share::Directory,
     pub(crate) markers: transactions::Markers,
+    /// When the front end began, in Unix milliseconds.
+    pub(crate) started_ms: i64,
     pub(crate) connections: transactions::Connections,
     pub(crate) unconfirmed: Unconfirmed,
     pub(crate) batches: SharedBatches,
@@ -83,6 +85,7 @@ impl Shared {
         Self {
             member_memory: Memory::new(broker.memory().bytes()),
             batches: SharedBatches::new(broker.memory()),
+            started_ms: broker.unix_ms(),
             broker,
             stop,
             settings,

@@ -13,7 +13,10 @@ use crate::{
     BrokerError,
     routing::{
         TopicRef,
-        calls::transactions::{self, EndTransaction},
+        calls::{
+            outcomes,
+            transactions::{self, EndTransaction},
+        },
     },
     shard::{OpenTransaction, Outcome, ProducerState, Transaction},
 };
@@ -87,6 +90,24 @@ impl Session {
             let entry = session.parts.topics.get(&topic).await?;
             session.parts.topics.decide_transaction(&entry.topic, partition, offset, outcome).await
         }))
+    }
+
+    /// Returns the outcome of `transaction`, if its marker is the last one of its producer in a partition of `topic`.
+    /// Opens all partitions, at any node, and leaves out those that do not answer.
+    ///
+    /// # Errors
+    /// `Forbidden` unless the caller is an admin; `NoTopic`.
+    pub fn stored_outcome<'a>(
+        &'a self,
+        topic: &'a str,
+        transaction: &'a Transaction,
+    ) -> BoxFuture<'a, Result<Option<Outcome>, BrokerError>> {
+        Box::pin(async move {
+            self.check_admin()?;
+            let entry = self.parts.topics.get(topic).await?;
+            let traces = outcomes::traces_in(&self.parts.shards, &entry.topic, &[transaction.producer]).await;
+            Ok(traces.outcome_of(transaction))
+        })
     }
 
     /// Returns the open transactions in the partitions that this node has opened.

@@ -49,9 +49,13 @@ pub(super) async fn settle(shared: &Arc<Shared>, name: &str, state: &State, pati
     let key = (transaction.producer, transaction.number);
     let begin = || {
         let (done, watched) = watch::channel(None);
-        let sent = send_all(Arc::clone(shared), transaction, outcome, state.last().participants());
+        let to = state.last().participants();
+        let is_from_file = state.last().began_ms().is_some_and(|began_ms| began_ms < shared.started_ms);
+        let sender = Arc::clone(shared);
         shared.spawn(async move {
-            sent.await;
+            let is_wrong =
+                is_from_file && outcome == Outcome::Abort && is_committed(&sender, &transaction, &to).await;
+            send_all(sender, transaction, if is_wrong { Outcome::Commit } else { outcome }, to).await;
             done.send_replace(Some(Instant::now()));
         });
         watched
@@ -61,6 +65,21 @@ pub(super) async fn settle(shared: &Arc<Shared>, name: &str, state: &State, pati
         return done.borrow().is_some();
     }
     matches!(timeout(patience, done.wait_for(Option::is_some)).await, Ok(Ok(_)))
+}
+
+/// Returns true if a partition has committed the transaction. The table is then from a file that has lost the decision.
+async fn is_committed(shared: &Shared, transaction: &Transaction, to: &Participants) -> bool {
+    let session = shared.broker.session(Caller::anybody());
+    for (topic, _) in to.topics.values() {
+        if matches!(session.stored_outcome(topic, transaction).await, Ok(Some(Outcome::Commit))) {
+            tracing::error!(
+                topic,
+                "the coordinator has lost the commit of a transaction, so its marker counts"
+            );
+            return true;
+        }
+    }
+    false
 }
 
 async fn send_all(shared: Arc<Shared>, transaction: Transaction, outcome: Outcome, to: Participants) {
