@@ -127,15 +127,18 @@ impl Inner {
         let replica = self.runtime.disk().replica();
         let is_local = spec.is_local || replica.is_some_and(|replica| !replica.keeps(dir));
         let (own, other) = if is_local { (local, shared) } else { (shared, local) };
-        let is_of_other = |named| {
-            let knows = |journal: &Journal| journal.answers_to(named) || journal.has_replaced(named);
-            knows(other) && !knows(own)
+        let named = named_journal(&**self.runtime.disk(), dir);
+        let is_of = |journal: &Journal| {
+            named.is_some_and(|named| journal.answers_to(named) || journal.has_replaced(named))
         };
-        if other.has_entries(&options.identity)
-            || named_journal(&**self.runtime.disk(), dir).is_some_and(is_of_other)
-        {
+        let has_entries = other.has_entries(&options.identity);
+        // An `hwm` of release 0.5.0 names both journals.
+        let needs_other = if is_of(own) == is_of(other) { has_entries } else { is_of(other) };
+        if needs_other {
             let options_before = LogOptions { journal: Some(other.clone()), ..options.clone() };
             Log::open(&self.runtime, dir, options_before)?.close()?;
+        }
+        if has_entries {
             other.discard(&options.identity)?;
         }
         Ok(Some(own.clone()))

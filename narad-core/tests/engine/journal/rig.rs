@@ -144,7 +144,8 @@ impl Rig {
     /// Returns the bytes of all files below `dir`.
     pub fn bytes_in(&self, dir: &str) -> Vec<u8> {
         let paths = self.disk.paths().into_iter().filter(|path| path.starts_with(dir));
-        paths.flat_map(|path| self.disk.contents(path).unwrap()).collect()
+        // A worker may remove a file meanwhile.
+        paths.filter_map(|path| self.disk.contents(path)).flatten().collect()
     }
 
     pub fn holds(&self, dir: &str, text: &str) -> bool {
