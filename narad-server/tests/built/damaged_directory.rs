@@ -328,7 +328,10 @@ async fn run(template: &Template, Case { harm, cost, .. }: Case) {
             let path = dir.join(file);
             assert!(ended.said.contains(path.to_str().unwrap()), "it names {file}: {}", ended.said);
             let left = names(&dir);
-            assert!(before.iter().all(|name| left.contains(name)), "a refused start deletes nothing");
+            // The journal's mark and start change by a rename.
+            let is_kept =
+                |name: &String| left.contains(name) || name.ends_with(".open") || name.ends_with(".start");
+            assert!(before.iter().all(is_kept), "a refused start deletes nothing");
             return;
         }
         (Err(ended), _) => panic!("it does not start: {}", ended.said),

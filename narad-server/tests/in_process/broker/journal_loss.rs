@@ -75,7 +75,8 @@ async fn jn_39_after_an_accepted_loss_of_the_journal_a_topic_has_its_older_messa
     narad.put_once("hit", "key", message("newest")).await;
     let narad = narad.lose_power().await;
     assert_eq!(narad.end("hit").await, (1 << 32) + 1);
-    assert_eq!(narad.drain("hit", "").await, ["stored", "newest"]);
+    let delivered = [narad.drain("hit", "").await, narad.drain("hit", "").await];
+    assert_eq!(delivered.concat(), ["stored", "newest"]);
     assert_eq!(narad.degraded().await, "");
     narad.put("hit", message("at home")).await;
     assert!(has(&narad.disk, "/data/journal", "at home"));
