@@ -2,7 +2,7 @@
 //! acknowledged message is lost. Reads continue, and the metrics report the problem. After space is freed, everything
 //! works without a restart.
 //!
-//! Needs permission to mount a small tmpfs. Without it, the tests say so and are skipped.
+//! Needs permission to mount a small tmpfs, and one test needs btrfs. Without that, the tests say so and are skipped.
 
 use std::{
     fs,
@@ -20,7 +20,7 @@ const AVAILABLE: &str = "narad_data_dir_available_bytes";
 const REJECTED: &str = "narad_produce_rejections_total{topic=\"full\",reason=\"disk_full\"}";
 const POISONED: &str = "narad_errors_total{component=\"storage\",kind=\"fsync_poisoned\"}";
 
-/// A tmpfs for one test. It is unmounted when dropped.
+/// A file system for one test. It is unmounted when dropped.
 pub(crate) struct SmallDisk {
     dir: tempfile::TempDir,
 }
@@ -35,6 +35,20 @@ impl SmallDisk {
         let works = mounted.is_ok_and(|output| output.status.success());
         if !works {
             test_support::clean_env::report_skip("a full disk, because no tmpfs can be mounted");
+        }
+        works.then_some(Self { dir })
+    }
+
+    /// Mounts the smallest btrfs, which needs room also to overwrite a page. Its image lies below the mount.
+    fn mount_btrfs() -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let image = dir.path().join("image");
+        fs::File::create(&image).unwrap().set_len(130 << 20).unwrap();
+        let runs = |command: &mut Command| command.output().is_ok_and(|output| output.status.success());
+        let works = runs(Command::new("mkfs.btrfs").arg(&image))
+            && runs(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(dir.path()));
+        if !works {
+            test_support::clean_env::report_skip("a full btrfs, because none can be mounted");
         }
         works.then_some(Self { dir })
     }
@@ -267,6 +281,26 @@ async fn a_start_on_a_full_disk_serves_reads_and_deletes() {
     let broker = Broker::start(&disk.data()).await;
     assert_eq!(broker.client("full").consume("").await.status, 404, "a deleted topic stays deleted");
     assert!(!disk.data().join("topics/full").exists());
+    assert!(broker.terminate().await.success());
+}
+
+#[tokio::test]
+async fn a_broker_starts_on_a_full_btrfs_and_a_delete_frees_it() {
+    let Some(disk) = SmallDisk::mount_btrfs() else { return };
+    let broker = Broker::start(&disk.data()).await;
+    broker.create_topic("full").await;
+    broker.create_topic("kept").await;
+    produce_all(&broker.client("full"), &mut Ledger::default(), 0..100, 202).await;
+    assert!(broker.terminate().await.success());
+    // Blocks that were overwritten become free only with a sync.
+    assert!(Command::new("sync").arg("-f").arg(disk.dir.path()).status().unwrap().success());
+    disk.fill();
+
+    let broker = Broker::start(&disk.data()).await;
+    let deleted = broker.client("full").delete().await;
+
+    assert_eq!(deleted.status, 204, "{}", deleted.body);
+    broker.client("kept").produce_until_accepted("", &payload(0), HEALING).await;
     assert!(broker.terminate().await.success());
 }
 
