@@ -24,6 +24,19 @@ async fn send(narad: &Simulated, topic: &str) -> Result<(), BrokerError> {
     narad.session.producer(topic)?.produce(message(&"x".repeat(40_000))).await.map(drop)
 }
 
+/// Sends to `t` until it refuses for some seconds. The journal has preallocated some room, and a checkpoint frees more.
+async fn use_up_the_rest(narad: &Simulated) {
+    let mut refused = 0;
+    while refused < 50 {
+        narad.clock.advance(Duration::from_millis(100));
+        refused = match send(narad, "t").await {
+            Ok(()) => 0,
+            Err(BrokerError::DiskFull) => refused + 1,
+            Err(error) => panic!("{error}"),
+        };
+    }
+}
+
 async fn apply(narad: &Simulated, topic: &Topic, remedy: Remedy) {
     let session = &narad.session;
     match remedy {
@@ -54,11 +67,14 @@ async fn each_remedy_makes_room(count: usize, restarts: bool) {
         }
         narad.disk.set_capacity(Some(narad.disk.used_bytes()));
         let narad = if restarts { start_on(narad.stop().await).await } else { narad };
-        // The first ones can fit into room that the journal has preallocated or freed.
-        until(async || matches!(send(&narad, "t").await, Err(BrokerError::DiskFull))).await;
+        use_up_the_rest(&narad).await;
 
         apply(&narad, &topic, remedy).await;
 
+        if !matches!(remedy, Remedy::Delete) {
+            let is_empty = async || narad.partitions("t").await[0].lag() == 0;
+            narad.while_time_passes(until(is_empty)).await;
+        }
         narad.while_time_passes(until(async || send(&narad, "other").await.is_ok())).await;
         let narad = start_on(narad.cut_power()).await;
         assert_eq!(narad.end("other").await, 2, "{remedy:?}");

@@ -2,19 +2,23 @@
 
 use std::time::Duration;
 
-use narad_broker::{Offset, Outcome};
+use narad_broker::{Action, Offset, Outcome};
 use serde_json::json;
 
 use super::{PARTITION, committed, end, transaction, write};
 use crate::{
     groups::requests::commit,
-    rig::{Batch, Bed, until},
+    rig::{Batch, Bed, Client, until},
 };
 
 async fn start() -> Bed {
     let bed = Bed::start().await.restart_sweeping().await;
     bed.create_topic_with("t", json!({"partitions": 1, "retention": "consumed"})).await;
     bed
+}
+
+async fn client(bed: &Bed) -> Client {
+    bed.user("ann", &[(Action::Produce, "*"), (Action::Consume, "*")]).await
 }
 
 /// Lets retention run until the partition begins at `offset`.
@@ -34,7 +38,7 @@ async fn a_group_that_has_committed_its_last_record_holds_nothing_back() {
     write(&bed, &transaction(1, 2), 1, &["aborted", "also aborted"]).await;
     end(&bed, &transaction(1, 2), Outcome::Abort).await;
 
-    assert_eq!(bed.client().await.commit(commit("g", &[("t", 0, 1)])).await, [None]);
+    assert_eq!(client(&bed).await.commit(commit("g", &[("t", 0, 1)])).await, [None]);
 
     until_oldest_is(&bed, "t", 5).await;
 }
@@ -62,7 +66,7 @@ async fn an_unread_or_open_record_behind_aborted_ones_stays() {
         }
 
         // These deletes prove that whole sweeps have run.
-        let mut client = bed.client().await;
+        let mut client = client(&bed).await;
         for next in 1..=3 {
             client.put("witness", Batch::of_values(&["read"])).await.unwrap();
             assert_eq!(client.commit(commit("g", &[("witness", 0, next.into())])).await, [None]);
