@@ -91,3 +91,28 @@ async fn jn_47_a_local_topic_has_a_journal_of_its_own_until_it_is_shared() {
         assert_eq!(machine.narad.replayed("t").await, ["=replayed", "=in a tail", "=afterwards"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_05_the_bucket_keeps_the_new_life_of_a_directory_that_is_adopted_after_its_delete() {
+    let mut machine = Machine::with_topic("shared").await;
+    machine.narad.put("t", message("saved")).await;
+    machine.narad.broker.close(Duration::from_secs(30)).await.unwrap();
+    let paths = machine.narad.disk.paths().into_iter().filter(|path| path.starts_with("/data/topics/t"));
+    let saved: Vec<_> = paths.filter_map(|path| Some((machine.narad.disk.contents(&path)?, path))).collect();
+    machine = machine.crash(true).await;
+    let narad = &machine.narad;
+    narad.put("t", message("deleted")).await;
+    narad.session.delete_topic(&narad.session.topic("t").await.unwrap()).await.unwrap();
+    until(async || !narad.disk.paths().iter().any(|path| path.starts_with("/data/topics/t"))).await;
+    for (bytes, path) in saved {
+        narad.disk.plant(path, bytes);
+    }
+
+    narad.session.adopt_topic("t", Default::default()).await.unwrap();
+    narad.put("t", message("new")).await;
+
+    for keeps_disk in [true, false] {
+        machine = machine.crash(keeps_disk).await;
+        assert_eq!(machine.narad.replayed("t").await, ["=saved", "=new"]);
+    }
+}
