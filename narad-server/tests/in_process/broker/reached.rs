@@ -9,13 +9,13 @@ use narad_core::{
 use narad_server::broker::{Broker, default_plugins, settings::BrokerSettings};
 use serde_json::json;
 
-use crate::broker::simulated::{Simulated, message, runtime, until};
+use crate::broker::simulated::{CHECKPOINT, Simulated, message, runtime, until};
 
 const MARKS: &str = "/data/reached";
 const META: &str = "/data/meta/meta.redb";
 const SEGMENT: &str = "/data/topics/t/p00000/00000000000000000000.log";
 
-/// Lets the clock go for the first time, and waits until the marks are durable.
+/// Waits until the first marks are durable. The broker writes none while its clock stands still.
 async fn wait_for_marks(narad: &Simulated) {
     let is_open = async || {
         let mut calls = narad.disk.calls().into_iter();
@@ -29,9 +29,13 @@ async fn wait_for_marks(narad: &Simulated) {
 async fn a_log_that_is_cut_after_a_crash_keeps_its_offsets_and_ends_its_keys() {
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;
-    // The journal gets no copy of it.
-    let large = "x".repeat(100_000);
-    narad.put_once("t", "key", message(&large)).await;
+    narad.put_once("t", "key", message("lost")).await;
+    let mut journal = narad.disk.paths();
+    journal.retain(|path| path.starts_with("/data/journal") && path.extension() == Some("log".as_ref()));
+    narad.clock.advance(CHECKPOINT);
+    narad
+        .while_time_passes(until(async || journal.iter().all(|path| narad.disk.contents(path).is_none())))
+        .await;
     wait_for_marks(&narad).await;
     let (disk, clock) = narad.cut_power();
     disk.alter(SEGMENT, |bytes| bytes.truncate(bytes.len() / 2));
@@ -41,7 +45,7 @@ async fn a_log_that_is_cut_after_a_crash_keeps_its_offsets_and_ends_its_keys() {
     assert!(narad.degraded().await.starts_with("t/0: damage has made offsets 0 to 0 unreadable"));
     let narad = narad.restart().await;
     assert!(narad.degraded().await.starts_with("t/0: damage"));
-    narad.put_once("t", "key", message(&large)).await;
+    narad.put_once("t", "key", message("lost")).await;
     assert_eq!(narad.end("t").await, 2);
     narad.stop().await;
 }

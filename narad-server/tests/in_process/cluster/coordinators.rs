@@ -335,8 +335,10 @@ fn cl_32_a_flipped_bit_costs_no_value_and_is_reported() {
 fn cl_32_damage_to_both_copies_of_a_change_is_an_error_and_is_reported() {
     simulate(async {
         let (disk, before_last) = after_three_changes().await;
+        // The last two changes are equally long.
+        let between_copies = before_last - (disk.contents(FILE).unwrap().len() - before_last) / 2;
 
-        disk.alter(FILE, |bytes| bytes[before_last - 100..before_last - 20].fill(b'x'));
+        disk.alter(FILE, |bytes| bytes[between_copies - 40..between_copies + 40].fill(b'x'));
 
         let (broker, session) = single(&disk).await;
         let (coordinator, before) = (session.coordinate("g").await.unwrap(), disk.contents(FILE));
