@@ -39,7 +39,6 @@ impl Inner {
         if !lost.is_empty() {
             self.skip_lost(lost.end)?;
             self.skipped_at_open.store(lost.end.since(lost.start), Ordering::Relaxed);
-            self.note_lost(lost);
         }
         Ok(())
     }
@@ -108,7 +107,7 @@ impl Inner {
         Ok(records.get(last_known.map_or(0, |(start, len)| (start + len) as usize)..).unwrap_or_default())
     }
 
-    /// Goes on at `next` in a new segment. Readers then find the offsets before it lost.
+    /// Goes on at `next` in a new segment, and notes the offsets before it as lost.
     fn skip_lost(&self, next: Offset) -> Result<()> {
         let from = self.high_watermark();
         tracing::error!(log = %self.options.identity, %from, count = next.since(from),
@@ -123,6 +122,7 @@ impl Inner {
         self.roll(&mut writer, next)?;
         self.high_watermark.store(next.get(), Ordering::Release);
         self.buffer.lock().discard(next, next);
+        self.note_lost(from..next);
         Ok(())
     }
 

@@ -51,6 +51,22 @@ async fn a_log_that_is_cut_after_a_crash_keeps_its_offsets_and_ends_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_hole_before_the_messages_in_the_journal_is_named_without_a_reader() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message(&"x".repeat(100_000))).await;
+    narad.put("t", message("only in the journal")).await;
+    let (disk, clock) = narad.cut_power();
+    disk.alter(SEGMENT, Vec::clear);
+
+    let narad = Simulated::start_on(disk, clock).await;
+
+    assert!(narad.degraded().await.starts_with("t/0: damage has made offsets 0 to 0 unreadable"));
+    assert_eq!(narad.end("t").await, 2);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn older_metadata_are_refused_until_the_operator_deletes_the_marks() {
     let narad = Simulated::start().await;
     narad.create("old", json!({})).await;
