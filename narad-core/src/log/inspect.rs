@@ -1,9 +1,9 @@
 //! Read-only inspection of a partition's files, for `narad log dump` and `narad log verify`.
 //!
 //! Uses the same survey and walk as an open, so it reports what an open would recover. Safe on a directory in use; a
-//! write in progress shows as a torn tail.
+//! write in progress shows as a torn tail, and a segment that is removed meanwhile is no error.
 
-use std::{ops::ControlFlow, ops::Range, path::Path, sync::Arc};
+use std::{io::ErrorKind, ops::ControlFlow, ops::Range, path::Path, sync::Arc};
 
 pub use super::journal::JournalTails;
 use super::{
@@ -126,6 +126,8 @@ struct Inspection<'a, 'v> {
     context: ReadContext<'a>,
     /// What lies below this offset was trimmed, and is not reported.
     start: Offset,
+    /// The end of the last sealed segment that was reported.
+    done: Offset,
     visit: &'a mut Visit<'v>,
 }
 
@@ -142,8 +144,26 @@ pub fn inspect(
     visit: &mut Visit<'_>,
 ) -> Result<Summary> {
     let context = ReadContext { disk, codecs, log: name };
+    let mut inspection = Inspection { context, start: Offset::ZERO, done: Offset::ZERO, visit };
+    let mut missed = None;
+    loop {
+        match inspection.rest_of(dir) {
+            // A trim, retention or a compaction has removed the file since it was listed.
+            Err(Error::Io { path, source, .. })
+                if source.kind() == ErrorKind::NotFound && missed.as_ref() != Some(&path) =>
+            {
+                missed = Some(path);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+impl Inspection<'_, '_> {
+    /// Lists the segments, and reports those that are not done.
+    fn rest_of(&mut self, dir: &Path) -> Result<Summary> {
     let Survey { sealed, active, oldest, next, stated, committed, start, is_start_damaged, .. } =
-        survey(context, dir, OpenMode::Read, None)?;
+        survey(self.context, dir, OpenMode::Read, None)?;
     let summary = Summary {
         oldest_offset: oldest,
         next_offset: next,
@@ -155,13 +175,13 @@ pub fn inspect(
         prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
         is_start_damaged,
     };
-    match (Inspection { context, start, visit }).segments(&sealed, active, next) {
+    self.start = start.max(self.done);
+    match self.segments(&sealed, active, next) {
         Err(Some(error)) => Err(error),
         Ok(()) | Err(None) => Ok(summary),
     }
 }
 
-impl Inspection<'_, '_> {
     fn segments(
         &mut self,
         sealed: &[SegmentFile],
@@ -171,8 +191,12 @@ impl Inspection<'_, '_> {
         let ends = sealed.iter().skip(1).map(|next| next.base);
         let last_end = active.as_ref().map_or(next, |active| active.segment.base);
         for (segment, end) in sealed.iter().zip(ends.chain([last_end])) {
+            if end <= self.done {
+                continue;
+            }
             let file = open_file(self.context.disk, &segment.path, OpenMode::Read)?;
             self.segment(segment, file.into(), segment.len, segment.bounds(Some(end)), end)?;
+            self.done = end;
         }
         let Some(active) = active else { return Ok(()) };
         // A damaged segment is read to its end, as in the survey: its end helps to find where a damaged frame ends.

@@ -47,6 +47,7 @@ mod hw_no_step_is_idle;
 mod hw_no_sync_is_idle;
 mod hw_watermark;
 mod in_04_directories;
+mod inspect_in_use;
 mod journal;
 mod lf_01_lying_disk;
 mod log_lock;

@@ -4,6 +4,7 @@
 //! codec, are reported but are not damage.
 
 use std::{
+    io::ErrorKind,
     ops::{ControlFlow, Range},
     path::PathBuf,
 };
@@ -11,6 +12,7 @@ use std::{
 use clap::Args;
 use indicatif::ProgressBar;
 use narad_core::{
+    Error,
     format::Offset,
     internal::{
         inspect::{Inspected, UnreadableReason},
@@ -187,12 +189,12 @@ pub(super) fn run(
     }
     let bytes = targets.iter().map(|(target, _)| target.bytes).sum();
     let bar = progress(Some(bytes), "{bar:30} {percent:>3} %  {binary_bytes_per_sec}  {msg}");
-    let findings: Vec<Findings> =
-        targets.iter().map(|(target, reader)| check(target, reader, &bar)).collect();
+    let (checked, findings): (Vec<&Target>, Vec<Findings>) =
+        targets.iter().filter_map(|(target, reader)| Some((target, check(target, reader, &bar)?))).unzip();
     bar.finish_and_clear();
     report(&findings, out)?;
     out.flush()?;
-    let failed = targets.iter().zip(&findings).find_map(|((target, _), findings)| {
+    let failed = checked.iter().zip(&findings).find_map(|(target, findings)| {
         let reason = findings.error.clone()?;
         Some(CliError::CannotInspect { dir: target.dir.clone(), reason })
     });
@@ -202,7 +204,8 @@ pub(super) fn run(
     }
 }
 
-fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
+/// Returns `None` if the partition's topic has been deleted since it was found.
+fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Option<Findings> {
     let is_journal = target::is_journal(&target.dir);
     let mut findings = Findings { partition: target.name.clone(), is_journal, ..Findings::default() };
     bar.set_message(escaped(&target.name).into_owned());
@@ -230,9 +233,10 @@ fn check(target: &Target, reader: &Reader<'_>, bar: &ProgressBar) -> Findings {
             findings.prepared_bytes = summary.prepared_bytes;
             findings.damaged_start = summary.is_start_damaged;
         }
+        Err(Error::Io { op: "list", source, .. }) if source.kind() == ErrorKind::NotFound => return None,
         Err(error) => findings.error = Some(error.to_string()),
     }
-    findings
+    Some(findings)
 }
 
 fn report(findings: &[Findings], out: &mut Output) -> Result<(), CliError> {
@@ -258,9 +262,9 @@ fn report(findings: &[Findings], out: &mut Output) -> Result<(), CliError> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
+    use std::{path::Path, sync::Arc};
 
-    use narad_core::format::CodecNumber;
+    use narad_core::{format::CodecNumber, plugin::Registry, testkit::SimDisk};
 
     use super::*;
 
@@ -272,6 +276,15 @@ mod tests {
 
     fn unreadable(reason: UnreadableReason) -> Inspected<'static> {
         Inspected::Unreadable { offsets: 3.into()..5.into(), reason }
+    }
+
+    #[test]
+    fn a_partition_that_is_deleted_meanwhile_is_left_out() {
+        let registry = Registry::new();
+        let reader = Reader::new(&registry, Arc::new(SimDisk::new(1)));
+        let target = Target { dir: "/data/topics/a/p00000".into(), name: "a".to_owned(), bytes: 0 };
+
+        assert_eq!(check(&target, &reader, &ProgressBar::hidden()), None);
     }
 
     #[test]
