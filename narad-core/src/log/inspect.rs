@@ -162,25 +162,25 @@ pub fn inspect(
 impl Inspection<'_, '_> {
     /// Lists the segments, and reports those that are not done.
     fn rest_of(&mut self, dir: &Path) -> Result<Summary> {
-    let Survey { sealed, active, oldest, next, stated, committed, start, is_start_damaged, .. } =
-        survey(self.context, dir, OpenMode::Read, None)?;
-    let summary = Summary {
-        oldest_offset: oldest,
-        next_offset: next,
-        high_watermark: stated.unwrap_or(next),
-        committed,
-        segments: sealed.len() + usize::from(active.is_some()),
-        torn_tail_bytes: active.as_ref().map_or(0, |active| active.torn_bytes()),
-        damaged_tail_bytes: active.as_ref().map_or(0, |active| active.damaged_bytes()),
-        prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
-        is_start_damaged,
-    };
-    self.start = start.max(self.done);
-    match self.segments(&sealed, active, next) {
-        Err(Some(error)) => Err(error),
-        Ok(()) | Err(None) => Ok(summary),
+        let Survey { sealed, active, oldest, next, stated, committed, start, is_start_damaged, .. } =
+            survey(self.context, dir, OpenMode::Read, None)?;
+        let summary = Summary {
+            oldest_offset: oldest,
+            next_offset: next,
+            high_watermark: stated.unwrap_or(next),
+            committed,
+            segments: sealed.len() + usize::from(active.is_some()),
+            torn_tail_bytes: active.as_ref().map_or(0, |active| active.torn_bytes()),
+            damaged_tail_bytes: active.as_ref().map_or(0, |active| active.damaged_bytes()),
+            prepared_bytes: active.as_ref().map_or(0, |active| active.preallocated_bytes()),
+            is_start_damaged,
+        };
+        self.start = start.max(self.done);
+        match self.segments(&sealed, active, next) {
+            Err(Some(error)) => Err(error),
+            Ok(()) | Err(None) => Ok(summary),
+        }
     }
-}
 
     fn segments(
         &mut self,

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use narad_core::{format::Offset, log::Log};
+use narad_core::{format::Offset, internal::with_reserve, log::Log};
 
 use super::{Hosted, Shard};
 use crate::{BrokerError, tasks::blocking};
@@ -40,7 +40,8 @@ impl Shard {
         logs.retain(|log| {
             log.identity().name == hosted.topic.name && log.identity().incarnation == Some(hosted.topic.id)
         });
-        blocking(move || logs.iter().try_for_each(Log::accept_damage)).await??;
+        // Readers that wait at the damage can keep retention from freeing a full disk.
+        blocking(move || with_reserve(|| logs.iter().try_for_each(Log::accept_damage))).await??;
         self.after_durable_change(hosted).await
     }
 }

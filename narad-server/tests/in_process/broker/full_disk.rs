@@ -98,3 +98,20 @@ async fn a_full_disk_is_emptied_after_a_restart() {
 async fn a_full_disk_is_emptied_although_only_the_journal_has_messages() {
     each_remedy_makes_room(8, true).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_loss_of_damaged_messages_can_be_accepted_on_a_full_disk() {
+    let narad = Simulated::start().await;
+    let topic = narad.create("t", json!({"codec": "none"})).await;
+    narad.put("t", message(&"x".repeat(100_000))).await;
+    narad.put("t", message("behind")).await;
+    let (disk, clock) = narad.stop().await;
+    disk.alter("/data/topics/t/p00000/00000000000000000000.log", |bytes| bytes[1000] ^= 1);
+    let narad = Simulated::start_on(disk, clock).await;
+    assert!(narad.degraded().await.contains("damage"));
+    narad.disk.set_capacity(Some(narad.disk.used_bytes()));
+
+    narad.session.accept_loss(&topic).await.unwrap();
+
+    assert!(!narad.degraded().await.contains("damage"));
+}
