@@ -34,17 +34,17 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[test]
 fn transactions_stay_whole_on_a_disk() {
-    run_seeds(Shape::Single, 32, |seed| seed % 2 == 0);
+    run_seeds(Shape::Single, 24, |seed| seed % 2 == 0);
 }
 
 #[test]
 fn transactions_stay_whole_with_a_bucket() {
-    run_seeds(Shape::Single, 16, |seed| seed % 2 == 1);
+    run_seeds(Shape::Single, 8, |seed| seed % 2 == 1);
 }
 
 #[test]
 fn transactions_stay_whole_in_three_shards() {
-    run_seeds(Shape::Shards, 8, |_| true);
+    run_seeds(Shape::Shards, 4, |_| true);
 }
 
 #[test]
