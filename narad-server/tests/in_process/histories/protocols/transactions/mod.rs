@@ -26,9 +26,12 @@ use narad_core::internal::testkit::scaled;
 use self::run::Run;
 use crate::histories::{block_on, machine::Shape, model::Name};
 
-const PLAIN: Name = "ledger";
+/// It is encrypted in half of the histories.
+const LEDGER: Name = "ledger";
 const COMPACTED: Name = "accounts";
-const TOPICS: [Name; 2] = [PLAIN, COMPACTED];
+const TOPICS: [Name; 2] = [LEDGER, COMPACTED];
+/// The name of a restored copy, which is deleted again.
+const COPY: Name = "copy";
 /// The timeout of a transaction. All other steps of the clock in a history are shorter together.
 const TIMEOUT: Duration = Duration::from_secs(600);
 

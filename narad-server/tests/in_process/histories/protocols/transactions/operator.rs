@@ -11,7 +11,7 @@ use rand::{
 use serde_json::json;
 
 use super::{
-    COMPACTED, TOPICS,
+    COMPACTED, COPY, LEDGER, TOPICS,
     oracle::{Ack, Entry, Lane, Presence, Topic},
     producer::{Health, key_of},
     readers::id_of,
@@ -25,7 +25,6 @@ use crate::histories::{
     protocols::PARTITIONS,
 };
 
-const COPY: Name = "copy";
 /// The topic that fills the disk.
 const BALLAST: Name = "ballast";
 
@@ -87,6 +86,8 @@ impl Act {
 impl Run {
     pub(super) async fn act(&mut self, act: Act) {
         let name = self.pick(TOPICS);
+        // Encrypted segments can neither be copied nor be adopted alone.
+        let in_clear = if self.encrypts { COMPACTED } else { name };
         let is_single = self.machine.shape == Shape::Single;
         // With a bucket, the disk is only a cache.
         let owns_files = !self.machine.has_bucket();
@@ -100,7 +101,7 @@ impl Run {
                 self.restore_topic(name, name).await;
             }
             Act::RestoreCopy => {
-                self.restore_topic(name, COPY).await;
+                self.restore_topic(in_clear, COPY).await;
                 Box::pin(self.check()).await;
                 self.delete(COPY).await;
             }
@@ -112,10 +113,10 @@ impl Run {
             Act::Trim => self.trim(name).await,
             Act::Erase => self.erase().await,
             Act::Move if is_single && owns_files => Box::pin(self.move_topic(name, false)).await,
-            Act::MoveSegments if is_single && owns_files => Box::pin(self.move_topic(name, true)).await,
+            Act::MoveSegments if is_single && owns_files => Box::pin(self.move_topic(in_clear, true)).await,
             Act::Lose if owns_files => Box::pin(self.lose_partition(name)).await,
             Act::LoseJournal if owns_files => Box::pin(self.lose_journal()).await,
-            Act::FillDisk if owns_files => Box::pin(self.fill_disk(name)).await,
+            Act::FillDisk if self.machine.shape != Shape::Nodes => Box::pin(self.fill_disk(name)).await,
             Act::TimeOut => self.time_out().await,
             Act::Restart => {
                 self.stop(false).await;
@@ -133,7 +134,11 @@ impl Run {
         if is_compacted {
             table.set_compaction(Some(&json!("tombstones")));
         }
-        let settings = settings(json!({"partitions": PARTITIONS, "retention": "forever"}));
+        let mut given = json!({"partitions": PARTITIONS, "retention": "forever"});
+        if name == LEDGER && self.encrypts {
+            given["codec"] = self.machine.aead();
+        }
+        let settings = settings(given);
         let new =
             NewTopic { name: name.to_owned(), settings, spread: Some(true), table, ..NewTopic::default() };
         self.machine.session().create_topic(new).await.unwrap();
@@ -376,9 +381,15 @@ impl Run {
         if self.rng.random_bool(0.4) {
             self.crash().await;
         }
+        let purges_first = self.rng.random_bool(0.5);
+        if purges_first {
+            self.purge(name).await;
+        }
         self.time_out().await;
         Box::pin(self.check()).await;
-        self.purge(name).await;
+        if !purges_first {
+            self.purge(name).await;
+        }
         self.delete(BALLAST).await;
 
         self.trace.push("the disk has room".to_owned());

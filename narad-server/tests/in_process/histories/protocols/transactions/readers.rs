@@ -16,7 +16,7 @@ use rand::RngExt;
 use test_support::kafka_client::{name, text};
 
 use super::{
-    TOPICS,
+    COPY, TOPICS,
     oracle::{Ack, Lane},
     run::Run,
 };
@@ -100,6 +100,8 @@ impl Run {
         if self.oracle.has_doubts() {
             self.end_doubts().await;
         }
+        let has_copy = self.machine.session().topic(COPY).await.is_ok();
+        assert!(!has_copy || self.oracle.topics.contains_key(COPY), "a deleted topic is back");
         let kafka = self.kafka().await;
         for (name, lane) in self.lanes() {
             let place = format!("{name} {lane:?}");

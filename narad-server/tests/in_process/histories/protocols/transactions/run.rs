@@ -22,8 +22,8 @@ use crate::histories::{
     protocols::{front_ends::FrontEnds, kafka::Kafka, oracle::Id},
 };
 
-/// How many of the operator's acts one history has.
-const ROUNDS: usize = 12;
+/// How often the producers and the operator take turns.
+const ROUNDS: usize = 10;
 
 pub(super) struct Run {
     pub(super) machine: Machine,
@@ -31,6 +31,7 @@ pub(super) struct Run {
     pub(super) producers: [Producer; 2],
     pub(super) rng: StdRng,
     pub(super) next_id: Id,
+    pub(super) encrypts: bool,
     /// The URL of the newest backup, and what it gives back.
     pub(super) backup: Option<(String, Oracle)>,
     /// `None` while Kafka is stopped. No coordinator sends markers then.
@@ -55,11 +56,13 @@ impl Run {
             producers: [Producer::new("one", false), Producer::new("two", true)],
             rng: StdRng::seed_from_u64(seed),
             next_id: 0,
+            encrypts: seed % 4 >= 2,
             backup: None,
             front_ends: None,
             seed,
             trace: Vec::new(),
         };
+        run.machine.write_keys(1, 0);
         run.machine.start().await;
         run.kafka().await;
         for name in TOPICS {
@@ -89,6 +92,11 @@ impl Run {
                 }
             }
             Box::pin(self.act(act)).await;
+            // A read opens each partition, and Kafka sends what it owes. So some acts follow each other without both.
+            while !self.oracle.has_doubts() && self.rng.random_bool(0.3) {
+                let next = self.pick(ACTS.iter().copied().filter(|act| act.can_interrupt()));
+                Box::pin(self.act(next)).await;
+            }
             Box::pin(self.check()).await;
             Box::pin(self.consume_at_times()).await;
         }
