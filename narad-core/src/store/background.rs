@@ -27,6 +27,7 @@ const MOST_REPLACED: u64 = 16;
 /// The progress of the threads that may hang.
 #[derive(Debug, Default)]
 pub(super) struct Beats {
+    positions: Beat,
     pub(super) reaper: Beat,
     pub(super) cold_walk: Beat,
     /// Also that of compaction, which has the same thread.
@@ -64,7 +65,12 @@ struct Job {
 }
 
 const JOBS: [Job; 5] = [
-    Job { name: "narad-positions", step: write_positions, heeds_positions: true, beat: None },
+    Job {
+        name: "narad-positions",
+        step: write_positions,
+        heeds_positions: true,
+        beat: Some(|store| &store.beats.positions),
+    },
     Job { name: "narad-reaper", step: reap, heeds_positions: false, beat: Some(|store| &store.beats.reaper) },
     Job {
         name: "narad-cold-walk",
@@ -82,7 +88,9 @@ const JOBS: [Job; 5] = [
 ];
 
 fn write_positions(store: &Inner, now: Duration) -> Duration {
+    store.beats.positions.at_work(now);
     let (due, _) = store.committer.pass(store, now, false);
+    store.beats.positions.rests();
     due.map_or(LONGEST_SLEEP, |due| due.saturating_sub(now))
 }
 

@@ -17,7 +17,10 @@ use narad_core::{
     testkit::{ManualClock, SimDisk, Survival},
 };
 
-use crate::store_support::{DATA, at, p, position, topic};
+use crate::{
+    store_support::{DATA, at, p, position, topic},
+    threads::bounded,
+};
 
 const PARTITIONS: u32 = 64;
 
@@ -252,4 +255,30 @@ fn the_name_of_a_partition_is_synced_again_after_a_failure() {
 
     disk.power_loss_keeping(Survival::Nothing);
     assert!(disk.contents("/data/topics/wide/p00001/hwm").is_some());
+}
+
+#[test]
+fn a_topic_whose_position_hangs_holds_up_the_positions_of_no_other() {
+    bounded(|| {
+        let (disk, store) = used();
+        let other = topic("other", 2);
+        store.log(&other, p(0)).unwrap().commit(Batch::of(b"", b"x")).unwrap();
+        store.record_position(&other, p(0), position(0, &[]));
+        let gate = Gate::new();
+        disk.inject(Fault::hold(CallKind::SyncData, &gate).named("consumer*").at(1));
+
+        thread::scope(|scope| {
+            scope.spawn(|| store.sync_positions(&wide()).unwrap());
+            gate.wait_for(1);
+            store.sync_positions(&other).unwrap();
+            gate.open();
+        });
+
+        disk.power_loss_keeping(Survival::Nothing);
+        let store = open(&disk);
+        let frontier =
+            |spec: &TopicSpec, partition| store.consumer_position(spec, p(partition)).unwrap().frontier;
+        assert_eq!(frontier(&other, 0), Some(at(0)));
+        assert!((0..PARTITIONS).all(|partition| frontier(&wide(), partition) == Some(at(0))));
+    });
 }

@@ -15,6 +15,7 @@ use super::{
     details::Allowance,
     journaled::{Journaled, Listed},
     topic::{Change, Recorded},
+    turns::{Then, Turn, Turns},
 };
 use crate::{
     Result,
@@ -28,10 +29,10 @@ use crate::{
 /// Tracks the partitions whose position in memory is newer than their files.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Committer {
-    trailing: Mutex<Vec<Listed>>,
-    /// Held for a whole pass, so that a close cannot miss consumers that another pass has taken off the list.
-    turn: Mutex<Allowance>,
-    /// Locked after `turn`.
+    /// A turn lasts for a whole pass, so that a close cannot miss consumers that another pass has taken off the list.
+    turns: Turns,
+    allowance: Mutex<Allowance>,
+    /// Locked during a turn.
     journaled: Mutex<Journaled>,
     phases: AtomicU32,
 }
@@ -50,7 +51,7 @@ impl Committer {
             Recorded::Nothing => false,
             Recorded::Newer => true,
             Recorded::Unlisted(tracked) => {
-                self.trailing.lock().push((topic.clone(), tracked));
+                self.turns.push((topic.clone(), tracked));
                 true
             }
         }
@@ -77,14 +78,30 @@ impl Committer {
         exact: bool,
         chosen: impl Fn(&TopicPositions) -> bool,
     ) -> (Option<Duration>, Result<()>) {
-        let mut allowance = self.turn.lock();
-        let work: Vec<_> = self.trailing.lock().extract_if(.., |(topic, _)| chosen(topic)).collect();
-        let held = AtomicUsize::new(work.iter().map(|(_, tracked)| tracked.held_files()).sum());
-        let (due, failure) = (Mutex::new(None::<Duration>), OnceLock::new());
-        let late = Mutex::new(Vec::new());
+        loop {
+            match self.pass_in(&self.turns.take(exact, &chosen), store, now, exact) {
+                Some(outcome) => return outcome,
+                None if exact => {}
+                None => return (Some(now), Ok(())),
+            }
+        }
+    }
+
+    /// Returns `None` if the pass has lost its turn.
+    fn pass_in(
+        &self,
+        turn: &Turn<'_>,
+        store: &Inner,
+        now: Duration,
+        exact: bool,
+    ) -> Option<(Option<Duration>, Result<()>)> {
+        let mut allowance = std::mem::take(&mut *self.allowance.lock());
+        let held = AtomicUsize::new(turn.work.iter().map(|(_, tracked)| tracked.held_files()).sum());
+        let due = Mutex::new(turn.leaves_out.then(|| now.saturating_add(TICK)));
+        let failure = OnceLock::new();
         // In the background, more threads would take the disk and the processor away from commits.
         let most = if exact { MOST_SYNCING } else { 1 };
-        side_by_side(&**store.runtime.clock(), &work, 1..=most, |(topic, tracked)| {
+        let step = |(topic, tracked): &Listed| {
             let effort = if exact {
                 Effort::Everything
             } else if store.now().saturating_sub(now) > TICK {
@@ -103,33 +120,33 @@ impl Committer {
                 _ = failure.set(error);
             }
             if next.is_none() && topic.forget_if_written(tracked) {
-                return;
+                return Then::Forget;
             }
-            let (list, next) = if effort == Effort::WritesOnly {
-                (&late, now)
+            let (then, next) = if effort == Effort::WritesOnly {
+                (Then::Prefer, now)
             } else {
-                (&self.trailing, next.unwrap_or(now.saturating_add(TICK)))
+                (Then::Keep, next.unwrap_or(now.saturating_add(TICK)))
             };
-            list.lock().push((Arc::clone(topic), Arc::clone(tracked)));
             let mut due = due.lock();
             *due = Some(due.map_or(next, |due| due.min(next)));
-        });
+            then
+        };
+        side_by_side(&**store.runtime.clock(), &turn.work, 1..=most, |_| turn.step(step));
+        if !turn.finish() {
+            return None;
+        }
         allowance.end_pass(now);
-        self.trailing.lock().splice(..0, late.into_inner());
+        *self.allowance.lock() = allowance;
         let (mut due, mut journaled) = (due.into_inner(), self.journaled.lock());
         if !exact {
-            due = due.into_iter().chain(journaled.step(store, now, || self.listed())).min();
-        } else if let Err(error) = journaled.write(store, &self.listed())
+            due = due.into_iter().chain(journaled.step(store, now, || self.turns.listed())).min();
+        } else if let Err(error) = journaled.write(store, &self.turns.listed())
             // Otherwise the files have the higher sequences.
             && journaled.is_unapplied
         {
             _ = failure.set(error);
         }
-        (due, failure.into_inner().map_or(Ok(()), Err))
-    }
-
-    fn listed(&self) -> Vec<Listed> {
-        self.trailing.lock().clone()
+        Some((due, failure.into_inner().map_or(Ok(()), Err)))
     }
 
     /// Gives the files what only the journal has. A failure does not prevent a start.
@@ -147,8 +164,8 @@ impl Committer {
         if !self.journaled.lock().may_name(id) {
             return Ok(());
         }
-        let _turn = self.turn.lock();
-        self.journaled.lock().write(store, &self.listed())
+        let _turn = self.turns.take(false, |_| false);
+        self.journaled.lock().write(store, &self.turns.listed())
     }
 
     /// Closes the log of positions.

@@ -14,6 +14,7 @@ mod positions;
 mod recover;
 mod topic;
 mod tracked;
+mod turns;
 
 pub(super) use self::{
     committer::Committer,
