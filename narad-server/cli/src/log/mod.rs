@@ -5,6 +5,7 @@
 mod command;
 mod dump;
 mod entries;
+mod marks;
 mod reader;
 mod tails;
 mod target;

@@ -100,6 +100,11 @@ impl<'a> Reader<'a> {
         if let Some((log, journal)) = &tail.found {
             _ = journal.inspect(log, (&identity, &codecs), &mut summary, visit);
         }
+        if summary.next_offset < tail.reached {
+            _ = visit(Inspected::Gap { offsets: summary.next_offset..tail.reached });
+            summary.next_offset = tail.reached;
+            summary.high_watermark = tail.reached;
+        }
         Ok(Walked { summary, doubt: tail.doubt })
     }
 

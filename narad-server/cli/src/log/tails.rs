@@ -9,11 +9,12 @@ use std::{
 
 use narad_core::{
     disk::Disk,
+    format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
     internal::{DiskExt, inspect::JournalTails},
 };
 
-use super::target::JOURNALS;
+use super::{marks::Marks, target::JOURNALS};
 
 /// A journal, or why it cannot be read.
 type Read = Result<Rc<JournalTails>, String>;
@@ -22,6 +23,8 @@ type Read = Result<Rc<JournalTails>, String>;
 #[derive(Default)]
 pub(super) struct Journals {
     root: RefCell<PathBuf>,
+    /// Read before the journals, so that a running broker cannot move them beyond what those have.
+    marks: RefCell<Marks>,
     /// The key is the file `hwm` of the partitions that name the journal. It is empty for all that name none.
     by_name: RefCell<HashMap<Vec<u8>, Read>>,
 }
@@ -32,6 +35,8 @@ pub(super) struct Tail {
     pub(super) found: Option<(LogIdentity, Rc<JournalTails>)>,
     /// Why the newest messages may be missing.
     pub(super) doubt: Option<String>,
+    /// The high watermark that the partition is known to have had. Zero if there is a `doubt`.
+    pub(super) reached: Offset,
 }
 
 impl Journals {
@@ -44,7 +49,9 @@ impl Journals {
             Err(cause) => Some(format!("its journal cannot be read: {cause}")),
         };
         let doubt = cause.filter(|_| is_needed).map(|cause| format!("it was not closed, and {cause}"));
-        Tail { found: found.ok(), doubt }
+        let found = found.ok();
+        let reached = found.as_ref().filter(|_| doubt.is_none()).map(|(log, _)| self.marks.borrow().of(log));
+        Tail { found, doubt, reached: reached.unwrap_or_default() }
     }
 
     fn find(
@@ -58,6 +65,7 @@ impl Journals {
         let mut by_name = self.by_name.borrow_mut();
         if self.root.replace(root.to_owned()) != root {
             by_name.clear();
+            *self.marks.borrow_mut() = Marks::read(disk, root);
         }
         let name = is_needed.then(|| disk.read_small(&dir.join("hwm"), 64)).transpose();
         let name = name.map_err(|error| error.to_string())?.unwrap_or_default();

@@ -4,6 +4,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Output,
+    time::Duration,
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -79,4 +80,26 @@ async fn dump_and_verify_fail_without_the_whole_journal_of_a_partition_that_was_
     assert_both_fail("missing");
     fs::create_dir(data.path().join("journal")).unwrap();
     assert_both_fail("empty");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_reports_the_messages_of_a_segment_that_was_cut_after_a_kill() {
+    let data = tempfile::tempdir().unwrap();
+    let mut broker = Broker::start(data.path()).await;
+    broker.create_topic("orders").await;
+    assert_eq!(broker.client("orders").produce("?partition=0", &large("direct")).await.status, 202);
+    let marked = async {
+        while !fs::read_to_string(data.path().join("reached")).is_ok_and(|marks| marks.contains(",0]},1]")) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), marked).await.unwrap();
+    broker.kill();
+    let partition = data.path().join("topics/orders/p00000");
+    fs::write(partition.join("00000000000000000000.log"), b"").unwrap();
+
+    let verified = narad(&["--json", "log", "verify"], &partition);
+
+    assert_eq!(verified.status.code(), Some(1), "{verified:?}");
+    assert_eq!(objects(&verified)[0]["missing"], 1);
 }
