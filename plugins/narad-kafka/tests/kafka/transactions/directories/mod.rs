@@ -9,7 +9,7 @@ mod past;
 
 use std::{any::Any, env, thread};
 
-use narad_core::internal::testkit::{is_sampled, seed};
+use narad_core::internal::testkit::{all_seeds, seed};
 use parking_lot::Mutex;
 
 use self::{
@@ -19,6 +19,8 @@ use self::{
 
 /// How many brokers run at a time.
 const WORKERS: usize = 4;
+/// Without `NARAD_ALL_SEEDS`, one of so many harms runs.
+const SAMPLE: u64 = 8;
 
 #[test]
 fn after_any_harm_to_a_crashed_directory_all_is_right_or_the_broker_says_what_is_wrong() {
@@ -28,7 +30,7 @@ fn after_any_harm_to_a_crashed_directory_all_is_right_or_the_broker_says_what_is
     let filter = env::var("NARAD_HARM").ok();
     let is_chosen = |(number, harm): &(u64, Harm)| match &filter {
         Some(text) => harm.to_string().contains(text),
-        None => is_sampled(number + seed % 4),
+        None => all_seeds() || number % SAMPLE == seed / 2 % SAMPLE,
     };
     let chosen = Vec::from_iter((0..).zip(harms(&past, seed)).filter(is_chosen).map(|(_, harm)| harm));
 
