@@ -246,8 +246,9 @@ impl Run {
     /// Returns true if the coordinator's table says that `transaction` is committed. Only Kafka could tell otherwise.
     async fn is_committed(&self, transaction: &Transaction) -> bool {
         let session = self.machine.session();
-        // Unlike a read, an empty change waits for the write that is under way.
-        let table = session.update_own_table(&transaction.coordinator, TableChange::default()).await.unwrap();
+        // Unlike a read, a change waits for the write that is under way. An empty one would count as a read.
+        let nothing = TableChange::default().set("no such key", None).clone();
+        let table = session.update_own_table(&transaction.coordinator, nothing).await.unwrap();
         let head: Value = serde_json::from_str(&table["head"]).unwrap();
         head["cause"].as_str() == Some("Commit") && head["number"].as_u64() == Some(transaction.number + 1)
     }
