@@ -126,7 +126,7 @@ struct Inspection<'a, 'v> {
     context: ReadContext<'a>,
     /// What lies below this offset was trimmed, and is not reported.
     start: Offset,
-    /// The end of the last sealed segment that was reported.
+    /// The offsets below this one have been reported.
     done: Offset,
     visit: &'a mut Visit<'v>,
 }
@@ -148,9 +148,10 @@ pub fn inspect(
     let mut missed = None;
     loop {
         match inspection.rest_of(dir) {
-            // A trim, retention or a compaction has removed the file since it was listed.
+            // A trim, retention or a compaction has removed the file since it was listed. It may shrink after that.
             Err(Error::Io { path, source, .. })
-                if source.kind() == ErrorKind::NotFound && missed.as_ref() != Some(&path) =>
+                if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
+                    && missed.as_ref() != Some(&path) =>
             {
                 missed = Some(path);
             }
@@ -188,15 +189,16 @@ impl Inspection<'_, '_> {
         active: Option<ActiveSurvey>,
         next: Offset,
     ) -> Result<(), Stop> {
+        let done = self.done;
         let ends = sealed.iter().skip(1).map(|next| next.base);
         let last_end = active.as_ref().map_or(next, |active| active.segment.base);
         for (segment, end) in sealed.iter().zip(ends.chain([last_end])) {
-            if end <= self.done {
+            if end <= done {
                 continue;
             }
             let file = open_file(self.context.disk, &segment.path, OpenMode::Read)?;
             self.segment(segment, file.into(), segment.len, segment.bounds(Some(end)), end)?;
-            self.done = end;
+            self.done = self.done.max(end);
         }
         let Some(active) = active else { return Ok(()) };
         // A damaged segment is read to its end, as in the survey: its end helps to find where a damaged frame ends.
@@ -224,7 +226,12 @@ impl Inspection<'_, '_> {
         let mut walk = Walk::new(Arc::clone(&file), len, place, bounds).decoding(self.context);
         loop {
             let expected = walk.place().expected;
-            match walk.step().map_err(io)? {
+            let step = walk.step().map_err(io)?;
+            if !matches!(step, Step::Frame { .. }) {
+                // A removed file shrinks, which looks like damage.
+                self.context.disk.metadata(path).map_err(io)?;
+            }
+            match step {
                 Step::Frame { pos, header } => {
                     self.gap(expected..header.base)?;
                     self.frame(path, &*file, pos, header)?;
@@ -277,7 +284,10 @@ impl Inspection<'_, '_> {
 
     fn report(&mut self, mut what: Inspected<'_>) -> Result<(), Stop> {
         let is_trimmed = match &mut what {
-            Inspected::Record { record, .. } => record.offset < self.start,
+            Inspected::Record { record, .. } => {
+                self.done = self.done.max(record.offset.saturating_add(1));
+                record.offset < self.start
+            }
             Inspected::Unreadable { offsets, .. }
             | Inspected::Removed { offsets }
             | Inspected::Gap { offsets } => {

@@ -4,6 +4,7 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use narad_compaction::ByKey;
 use narad_core::{
+    disk::{Disk, OpenMode},
     format::Batch,
     internal::inspect::{Inspected, inspect},
     log::Log,
@@ -57,4 +58,35 @@ fn an_inspection_beside_a_compaction_reports_each_kept_record_once() {
     let offsets = inspected_beside(b"abbbc", |store, spec, _| _ = store.compact(spec, p(0)).unwrap());
 
     assert_eq!(offsets, [0, 3, 4]);
+}
+
+#[test]
+fn an_inspection_goes_on_if_the_segment_that_it_reads_is_removed_and_shrinks() {
+    let bench = Bench::new(1);
+    let store = bench.open();
+    let mut spec = topic("orders", 1);
+    spec.segment_bytes = 3 << 20;
+    let log = store.log(&spec, p(0)).unwrap();
+    for _ in 0..5 {
+        log.commit(Batch::of(b"key", &vec![7; 1 << 20])).unwrap();
+    }
+    let first = "/data/topics/orders/p00000/00000000000000000000.log";
+    let file = bench.disk.open(first.as_ref(), OpenMode::ReadWrite).unwrap();
+
+    let mut offsets = Vec::new();
+    inspect(&bench.disk, "/data/topics/orders/p00000".as_ref(), log.identity(), &codecs(), &mut |found| {
+        match found {
+            Inspected::Record { record, .. } => offsets.push(record.offset.get()),
+            Inspected::Segment { .. } | Inspected::Frame { .. } => return ControlFlow::Continue(()),
+            other => panic!("{other:?}"),
+        }
+        if offsets.len() == 1 {
+            _ = log.trim(at(4)).unwrap();
+            file.set_len(0).unwrap();
+        }
+        ControlFlow::Continue(())
+    })
+    .unwrap();
+
+    assert_eq!(offsets, [0, 4]);
 }
