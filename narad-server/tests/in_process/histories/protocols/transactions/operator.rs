@@ -89,7 +89,7 @@ impl Run {
         // Encrypted segments can neither be copied nor be adopted alone.
         let in_clear = if self.encrypts { COMPACTED } else { name };
         let is_single = self.machine.shape == Shape::Single;
-        // With a bucket, the disk is only a cache.
+        // With a bucket, the disk is only a cache: it loses nothing, and makes room by itself.
         let owns_files = !self.machine.has_bucket();
         match act {
             Act::BackUp => self.back_up().await,
@@ -116,7 +116,7 @@ impl Run {
             Act::MoveSegments if is_single && owns_files => Box::pin(self.move_topic(in_clear, true)).await,
             Act::Lose if owns_files => Box::pin(self.lose_partition(name)).await,
             Act::LoseJournal if owns_files => Box::pin(self.lose_journal()).await,
-            Act::FillDisk if self.machine.shape != Shape::Nodes => Box::pin(self.fill_disk(name)).await,
+            Act::FillDisk if owns_files => Box::pin(self.fill_disk(name)).await,
             Act::TimeOut => self.time_out().await,
             Act::Restart => {
                 self.stop(false).await;
