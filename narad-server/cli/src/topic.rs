@@ -258,7 +258,7 @@ pub(super) async fn run(
         }
         TopicCommand::Adopt(_) => list_directories(client, out).await?,
         TopicCommand::AcceptLoss { topic } => {
-            show(&client.accept_loss(&topic).await?, "nothing is missing any more in", out)?;
+            show(&client.accept_loss(&topic).await?, "accepted any loss in", out)?;
         }
         TopicCommand::EndTransaction(args) => transaction::run(args, client, out).await?,
         TopicCommand::Rm { topic, force: _ } => {

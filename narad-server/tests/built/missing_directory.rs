@@ -41,7 +41,7 @@ async fn sh_03_a_topic_that_lost_its_directory_waits_for_it_or_for_an_accepted_l
     let again = accept_loss(&broker, &["--json"]);
 
     assert!(accepted.status.success() && again.status.success(), "{accepted:?} {again:?}");
-    assert!(String::from_utf8_lossy(&accepted.stdout).starts_with("nothing is missing any more in t: "));
+    assert!(String::from_utf8_lossy(&accepted.stdout).starts_with("accepted any loss in t: "));
     assert!(String::from_utf8_lossy(&again.stdout).starts_with('{'));
     let client = broker.client("t");
     assert_eq!(client.produce("?partition=0", "new").await.status, 202);
