@@ -155,7 +155,9 @@ impl Findings {
             None if self.unknown_codec > 0 => "ok, unknown codec".to_owned(),
             None if self.torn_tail_bytes > 0 => "ok, torn tail".to_owned(),
             None if self.damaged_bytes > 0 => format!("ok, {} unused", human_bytes(self.damaged_bytes)),
-            None if self.removed > 0 => format!("ok, {} removed by compaction or an accepted loss", self.removed),
+            None if self.removed > 0 => {
+                format!("ok, {} removed by compaction or an accepted loss", self.removed)
+            }
             None => "ok".to_owned(),
         }
     }

@@ -80,7 +80,9 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
             "journal",
             match facts.journal_failed {
                 Some(true) => "FAILED: nothing can be produced",
-                Some(false) if facts.degraded.iter().any(|entry| entry.starts_with("journal: ")) => "see below",
+                Some(false) if facts.degraded.iter().any(|entry| entry.starts_with("journal: ")) => {
+                    "see below"
+                }
                 Some(false) => "ok",
                 None => "unknown",
             }
