@@ -96,7 +96,7 @@ pub(crate) mod internal {
     pub use super::{
         give_up::OFFSET_STEP,
         group_commit::{Offsets, Stored},
-        journal::{FoundJournal, JournalEntry, find_journal, journal_entries},
+        journal::{JournalEntry, journal_entries},
         notify::Subscription,
         parts::Commit,
         peek::{PartitionStats, peek, peek_segments},

@@ -189,13 +189,12 @@ impl Found {
 const ABSENT: &str = "its folder is empty, or was replaced";
 
 /// The journal of a log that was not closed.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct FoundJournal {
+#[derive(Debug)]
+pub(super) struct FoundJournal {
     /// The folder that has its entries, if there is one.
-    pub dir: Option<PathBuf>,
+    pub(super) dir: Option<PathBuf>,
     /// Why that may lack some, as the rest of a sentence about the journal.
-    pub lack: Option<String>,
+    pub(super) lack: Option<String>,
 }
 
 /// Looks for the journal of the log in `log_dir`, as an open of the journal in `journal_dir` would. Returns `None` if the
@@ -203,7 +202,7 @@ pub struct FoundJournal {
 ///
 /// # Errors
 /// `Io`.
-pub fn find_journal(disk: &dyn Disk, journal_dir: &Path, log_dir: &Path) -> Result<Option<FoundJournal>> {
+pub(super) fn find_journal(disk: &dyn Disk, journal_dir: &Path, log_dir: &Path) -> Result<Option<FoundJournal>> {
     let Some(named) = named_journal(disk, log_dir) else { return Ok(None) };
     let found = Found::read(disk, &Places::new(journal_dir, None), None)?;
     let folder = found.folder_of(named);

@@ -48,7 +48,6 @@ mod tail;
 pub(crate) use self::stamp::JournalId;
 pub use self::{
     entry::{JournalEntry, journal_entries},
-    folders::{FoundJournal, find_journal},
     handle::{Journal, JournalOptions},
     offline::JournalTails,
 };

@@ -160,7 +160,7 @@ impl Committer {
     }
 
     /// Makes sure that the journal says nothing else about a topic than its open files do.
-    pub(in crate::store) fn update_journal(&self, store: &Inner, id: Incarnation) -> Result<()> {
+    pub(super) fn update_journal(&self, store: &Inner, id: Incarnation) -> Result<()> {
         if !self.journaled.lock().may_name(id) {
             return Ok(());
         }
