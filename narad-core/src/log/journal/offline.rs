@@ -121,8 +121,16 @@ impl JournalTails {
     ) -> ControlFlow<()> {
         let entries = self.entries.get(log).map(Vec::as_slice).unwrap_or_default();
         // An entry without records says that those below it are removed.
-        let floor = entries.iter().filter(|entry| entry.count == 0).map(|entry| entry.first).max();
-        let mut next = summary.next_offset.max(summary.oldest_offset).max(floor.unwrap_or_default());
+        let floors = entries.iter().filter(|entry| entry.count == 0);
+        let floor = floors.map(|entry| entry.first).max().unwrap_or_default();
+        let mut next = summary.next_offset.max(summary.oldest_offset);
+        // Files that end below the floor are older than a removal. A replay reports the offsets between as lost.
+        if floor > next && entries.iter().any(|entry| entry.count > 0) {
+            visit(Inspected::Gap { offsets: next..floor })?;
+            summary.next_offset = floor;
+            summary.high_watermark = floor;
+        }
+        next = next.max(floor);
         for entry in entries {
             if entry.end() <= next {
                 continue;
