@@ -165,7 +165,7 @@ impl WatermarkFile {
         }
         let _step = crate::trace::step("fsync").entered();
         if let Some(journal) = self.journal {
-            // The process that has left a mark may not have synced it.
+            // The process that has written the id may not have synced it.
             self.state = State::Doubtful;
             self.put(disk, &encode_journal(journal))?;
             self.state = State::Released;

@@ -152,8 +152,8 @@ pub(super) fn is_deleted_leftover(entry: &OsStr) -> bool {
 pub const RESTORING: &str = "~restoring-";
 
 /// Returns true if a path below the data directory is specific to this machine. These are the lock, the first user's
-/// generated password, a running broker's marks, narad-bucket's local state and set-aside files, topics being restored, and `lost+found`. The
-/// data directories below `shards` belong to other stores.
+/// generated password, the file `reached`, narad-bucket's local state and set-aside files, topics being restored, and
+/// `lost+found`. The data directories below `shards` belong to other stores.
 pub(super) fn is_of_the_machine(path: &Path) -> bool {
     ["LOCK", "admin-password", "BUCKET", "BUCKET-FOLDERS", "set-aside", "shards", "reached", "reached.tmp"]
         .iter()

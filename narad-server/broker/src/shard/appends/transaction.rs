@@ -79,7 +79,7 @@ pub struct OpenTransaction {
 }
 
 impl OpenTransaction {
-    /// Returns the one offset at which its marker must lie, if that marker is known to have been stored.
+    /// Returns the unreadable offset behind it, if there is exactly one. That is its marker, if one was stored.
     pub(crate) fn lost_marker(&self) -> Option<Range<Offset>> {
         self.unread.clone().filter(|unread| unread.start.saturating_add(1) == unread.end)
     }

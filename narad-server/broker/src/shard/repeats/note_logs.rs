@@ -105,7 +105,7 @@ pub(in crate::shard) fn accept_loss(store: &Store) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns true for the directory of notes.
+/// Returns true for the name of either directory of notes.
 pub(in crate::shard) fn is_directory(name: &str) -> bool {
     name == NOTES || name == LOCAL_NOTES
 }
