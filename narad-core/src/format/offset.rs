@@ -55,6 +55,12 @@ impl Offset {
         self.checked_add(count).unwrap_or(Self::MAX)
     }
 
+    /// Returns the offset before this one. `None` for [`Offset::ZERO`].
+    #[doc(hidden)]
+    pub fn previous(self) -> Option<Self> {
+        self.0.checked_sub(1).map(Self)
+    }
+
     /// Returns the number of records from `earlier` up to this offset, or 0 if `earlier` is not earlier.
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)

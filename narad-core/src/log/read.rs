@@ -102,7 +102,7 @@ impl Inner {
     /// Returns a window for reading `records` records at `from`. If the record before them is cached, the reader
     /// probably goes on, so small frames are decoded ahead.
     pub(super) fn window(&self, from: Offset, records: usize, chunk: usize) -> ReadWindow {
-        let before = from.get().checked_sub(1).and_then(Offset::new).filter(|_| records < READ_AHEAD);
+        let before = from.previous().filter(|_| records < READ_AHEAD);
         let goes_on = before.is_some_and(|before| self.runtime.cache().contains(self.cache_id.get(), before));
         match if goes_on { READ_AHEAD } else { records } {
             ..=1 => ReadWindow::new(chunk),

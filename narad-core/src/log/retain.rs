@@ -142,7 +142,7 @@ impl Inner {
         wanted: Option<u64>,
     ) -> RetentionDecision {
         let decision = self.decide(infos, frontier, wanted);
-        let below = |end: Offset| self.decide(infos, end.get().checked_sub(1).and_then(Offset::new), wanted);
+        let below = |end: Offset| self.decide(infos, end.previous(), wanted);
         if !self.has_screen() || below(self.sight().end).expire <= decision.expire {
             return decision;
         }

@@ -226,7 +226,7 @@ impl Inner {
         let shown = with_wanted(segments, wanted, now_ms);
         // Only an open log knows if its readers have anything left to read.
         let may_hide = followers.as_ref().is_some_and(|followers| followers.may_hide(topic, incarnation));
-        let at_most = if may_hide { end.get().checked_sub(1).and_then(Offset::new) } else { frontier };
+        let at_most = if may_hide { end.previous() } else { frontier };
         let view =
             RetentionView::new(now_ms, &shown, end).with_frontier(at_most).with_partitions(spec.partitions);
         let expire = self.runtime.metrics().timed_retention(spec.retention.clone()).decide(&view).expire;
@@ -261,7 +261,7 @@ impl Inner {
         match followers.followed(topic.name(), incarnation, partition) {
             Followed::ByNobody => consumers,
             Followed::Below(next) => {
-                let last = next.get().checked_sub(1).and_then(Offset::new)?;
+                let last = next.previous()?;
                 match consumers {
                     Some(consumers) => Some(last.min(consumers)),
                     None => (self.has_consumers(topic, incarnation) == Some(false)).then_some(last),

@@ -165,8 +165,7 @@ impl Inner {
             Some(Offset::ZERO)
         } else if has_found_some {
             // Recovery reads only the newest segment that has frames.
-            let last = end.get().checked_sub(1).and_then(Offset::new);
-            last.and_then(|last| self.view.read().find(last)).map(|(segment, _)| segment.base())
+            end.previous().and_then(|last| self.view.read().find(last)).map(|(segment, _)| segment.base())
         } else {
             None
         };

@@ -202,7 +202,11 @@ pub(super) struct FoundJournal {
 ///
 /// # Errors
 /// `Io`.
-pub(super) fn find_journal(disk: &dyn Disk, journal_dir: &Path, log_dir: &Path) -> Result<Option<FoundJournal>> {
+pub(super) fn find_journal(
+    disk: &dyn Disk,
+    journal_dir: &Path,
+    log_dir: &Path,
+) -> Result<Option<FoundJournal>> {
     let Some(named) = named_journal(disk, log_dir) else { return Ok(None) };
     let found = Found::read(disk, &Places::new(journal_dir, None), None)?;
     let folder = found.folder_of(named);

@@ -9,7 +9,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use super::{TICK, TopicPositions, TrackedPosition, ahead::AheadFile, details_files::DetailsFiles};
 use crate::{
     Error, Result,
-    format::{Batch, Offset},
+    format::Batch,
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{Log, LogOptions},
     segment::Plain,
@@ -71,7 +71,7 @@ impl Journaled {
             return Ok(());
         }
         let log = self.log(store)?;
-        let Some(last) = log.high_watermark().get().checked_sub(1).and_then(Offset::new) else {
+        let Some(last) = log.high_watermark().previous() else {
             return Ok(());
         };
         let record = match log.read(last) {

@@ -95,7 +95,7 @@ pub(super) struct Fitted {
 /// Moves the position past everything before the log's `start`. The loss of those records was accepted: they count
 /// neither as lost to retention nor as settled.
 pub(super) fn skip_to(position: &mut ConsumerPosition, start: Offset) {
-    let last = start.get().checked_sub(1).and_then(Offset::new);
+    let last = start.previous();
     if position.frontier < last {
         position.frontier = last;
         position.acked = above(&position.acked, last);
@@ -104,8 +104,8 @@ pub(super) fn skip_to(position: &mut ConsumerPosition, start: Offset) {
 
 /// Clamps a position to its log: everything below `start` counts as settled, and nothing at or above `end` does.
 pub(super) fn fit(position: &mut ConsumerPosition, start: Offset, end: Offset) -> Fitted {
-    let last_before = |bound: Offset| bound.get().checked_sub(1).and_then(Offset::new);
-    let (lowest, highest) = (last_before(start), last_before(end));
+    let lowest = start.previous();
+    let highest = end.previous();
     let acked = position.acked.len();
     position.acked.retain(|&offset| offset < end);
     let mut fitted = Fitted { beyond: position.acked.len() < acked, lost: 0 };

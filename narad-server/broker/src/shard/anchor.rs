@@ -21,7 +21,7 @@ struct Looks {
 impl Anchor {
     /// Returns the anchor at `end`, which is at most the high watermark.
     pub(super) fn at(log: &Log, end: Offset) -> Result<Self, Error> {
-        let Some(offset) = end.get().checked_sub(1).and_then(Offset::new) else { return Ok(Self::default()) };
+        let Some(offset) = end.previous() else { return Ok(Self::default()) };
         let last = match log.unscreened().read(offset) {
             Ok(record) => Some(Looks {
                 committed_at_ms: record.committed_at_ms,

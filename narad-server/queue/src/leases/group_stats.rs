@@ -63,5 +63,5 @@ impl Queues {
 /// Returns the position of a named group in a log that begins at `start`. The messages before that were given up while
 /// their files were missing, so retention did not lose them.
 pub(super) fn settled_below(start: Offset) -> ConsumerPosition {
-    ConsumerPosition { frontier: start.get().checked_sub(1).and_then(Offset::new), acked: Vec::new() }
+    ConsumerPosition { frontier: start.previous(), acked: Vec::new() }
 }

@@ -109,7 +109,7 @@ impl PartitionQueue {
 
     /// Returns the highest offset up to which everything is settled.
     pub(super) fn frontier(&self) -> Option<Offset> {
-        self.first_unsettled().get().checked_sub(1).and_then(Offset::new)
+        self.first_unsettled().previous()
     }
 
     pub(super) fn first_unsettled(&self) -> Offset {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use narad_core::{
     Error,
-    format::Offset,
     internal::TopicDirectory,
     plugin::{RetentionPolicy, RetentionView},
 };
@@ -81,7 +80,7 @@ impl Shard {
                 let segments = log.segments();
                 let end = log.high_watermark();
                 let view = RetentionView::new(now_ms, &segments, end)
-                    .with_frontier(end.get().checked_sub(1).and_then(Offset::new))
+                    .with_frontier(end.previous())
                     .with_partitions(spec.partitions);
                 if segments.iter().take(policy.decide(&view).expire).any(|one| one.end > one.start) {
                     return Ok(true);

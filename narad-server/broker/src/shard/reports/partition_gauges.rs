@@ -254,8 +254,7 @@ impl Look<'_> {
         };
         let (lag, oldest_age) = behind(frontier);
         let lowest = self.census.unread_from(&entry.topic, partition);
-        let of_offset_groups =
-            lowest.map(|next| behind(Some(next.get().checked_sub(1).and_then(Offset::new))));
+        let of_offset_groups = lowest.map(|next| behind(Some(next.previous())));
         let uses_default_group = (groups.is_empty() && lowest.is_none())
             || queue.is_some()
             || expects_default_group(&entry.topic)
