@@ -225,10 +225,13 @@ async fn a_broker_killed_during_a_backup_leaves_an_incomplete_one_and_nothing_el
     assert!(said(&restore, 1).contains("incomplete"));
     let names = |dir: &Path| -> Vec<PathBuf> {
         let mut names: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+        // It is written twice a second, so it may not be there yet.
+        names.retain(|name| name.file_stem().is_none_or(|stem| stem != "reached"));
         names.sort();
         names
     };
-    assert_eq!(names(&data), ["LOCK", "ingress", "journal", "meta", "topics"].map(|name| data.join(name)));
+    let own = ["LOCK", "ingress", "journal", "journal.marks", "meta", "topics"];
+    assert_eq!(names(&data), own.map(|name| data.join(name)));
     let broker = Broker::start(&data).await;
     said(&narad(&broker, &["backup", text(&dir.path().join("again"))]).await, 0);
 }
