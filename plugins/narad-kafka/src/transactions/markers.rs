@@ -6,7 +6,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
-use narad_broker::{BrokerError, Outcome, Transaction, security::Caller};
+use narad_broker::{BrokerError, Outcome, TableRefusal, Transaction, security::Caller};
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -52,9 +52,13 @@ pub(super) async fn settle(shared: &Arc<Shared>, name: &str, state: &State, pati
         let to = state.last().participants();
         let is_from_file = state.last().began_ms().is_some_and(|began_ms| began_ms < shared.started_ms);
         let sender = Arc::clone(shared);
+        let state = state.clone();
         shared.spawn(async move {
             let is_wrong =
                 is_from_file && outcome == Outcome::Abort && is_committed(&sender, &transaction, &to).await;
+            if is_wrong {
+                store_commit(&sender, &transaction.coordinator, &state).await;
+            }
             send_all(sender, transaction, if is_wrong { Outcome::Commit } else { outcome }, to).await;
             done.send_replace(Some(Instant::now()));
         });
@@ -80,6 +84,21 @@ async fn is_committed(shared: &Shared, transaction: &Transaction, to: &Participa
         }
     }
     false
+}
+
+/// Corrects the table of the id `name`, because repairs and restores take the outcome from there.
+async fn store_commit(shared: &Shared, name: &str, state: &State) {
+    let session = &shared.broker.session(Caller::anybody());
+    until_durable(name, move || {
+        Box::pin(async move {
+            match session.update_own_table(name, state.commit_last()).await {
+                // An earlier try or another node has changed the head.
+                Ok(_) | Err(BrokerError::Table(TableRefusal::Changed(_))) => Ok(()),
+                Err(error) => Err(error),
+            }
+        })
+    })
+    .await;
 }
 
 async fn send_all(shared: Arc<Shared>, transaction: Transaction, outcome: Outcome, to: Participants) {

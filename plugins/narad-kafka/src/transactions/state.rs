@@ -72,6 +72,13 @@ pub(super) struct State {
 }
 
 impl Head {
+    /// Returns its value in the table.
+    fn value(&self) -> String {
+        // Numbers always encode.
+        let json = serde_json::to_string(self).unwrap_or_default();
+        format!("{json:HEAD_BYTES$}")
+    }
+
     /// Returns the outcome of the last transaction.
     fn outcome(&self) -> Outcome {
         if self.cause == Cause::Commit { Outcome::Commit } else { Outcome::Abort }
@@ -230,6 +237,20 @@ impl State {
         self.last().began_ms().map(|_| self.change())
     }
 
+    /// Turns the abort of the last transaction into a commit. Store it before the [owed](Self::owed) markers are sent.
+    pub(super) fn commit_last(&self) -> TableChange {
+        let mut change = TableChange::default();
+        change.only_if(HEAD, self.table.get(HEAD).cloned());
+        change.set(HEAD, Some(Head { cause: Cause::Commit, ..self.head }.value()));
+        if self.table.contains_key(Outcomes::KEY)
+            && let Some(mut outcomes) = Outcomes::of(&self.table)
+        {
+            outcomes.commit_last();
+            change.set(Outcomes::KEY, Some(outcomes.value()));
+        }
+        change
+    }
+
     /// Removes the id, unless it is open or was used after `used_ms`.
     pub(super) fn forget(&self, used_ms: i64) -> Option<TableChange> {
         let mut change = self.change();
@@ -249,10 +270,8 @@ impl State {
     /// Ends the current transaction as `head` says.
     fn decide(&self, head: Head, now: Now) -> TableChange {
         let head = Head { number: head.number + 1, used_ms: now.unix_ms, restores: now.restores, ..head };
-        // Numbers always encode.
-        let json = serde_json::to_string(&head).unwrap_or_default();
         let mut change = self.change();
-        change.set(HEAD, Some(format!("{json:HEAD_BYTES$}")));
+        change.set(HEAD, Some(head.value()));
         if self.table.contains_key(Outcomes::KEY)
             && let Some(mut outcomes) = Outcomes::of(&self.table)
         {

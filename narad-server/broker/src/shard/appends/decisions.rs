@@ -117,6 +117,15 @@ impl Outcomes {
         }
     }
 
+    /// Turns the last outcome into a commit.
+    pub fn commit_last(&mut self) {
+        self.runs = match self.runs.as_slice() {
+            [0, 1, commits, older @ ..] => [&[commits.saturating_add(1)][..], older].concat(),
+            [0, aborts, older @ ..] => [&[1, aborts.saturating_sub(1)][..], older].concat(),
+            _ => return,
+        };
+    }
+
     fn get(&self, producer: u64, number: u64) -> Option<Outcome> {
         if producer != if number < self.since { self.previous } else { self.producer } {
             return None;

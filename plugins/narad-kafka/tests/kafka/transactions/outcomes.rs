@@ -205,6 +205,23 @@ async fn tx_09_tables_from_before_a_commit_do_not_abort_the_rest_of_it() {
 }
 
 #[tokio::test]
+async fn tx_09_tables_from_before_a_commit_learn_it_for_later_repairs() {
+    let bed = start().await;
+    let mut producer = Producer::start(&mut bed.client().await, "p", Version::Two).await;
+    producer.run(&mut bed.client().await, &[write(0, "a"), write(1, "b")]).await;
+    let (bed, partition) = save(bed, FIRST).await;
+    let (bed, tables) = save(bed, TABLES).await;
+    producer.run(&mut bed.client().await, &[Commit]).await;
+    bed.clock.advance(HOUR);
+    let bed = restart_with(bed, |disk| tables.put_back(disk)).await;
+    until_finished(&bed).await;
+
+    let bed = restart_with(bed, |disk| partition.put_back(disk)).await;
+
+    assert_eq!(until_stable(&bed, 0).await, ["a"]);
+}
+
+#[tokio::test]
 async fn tx_27_an_unknown_outcome_waits_for_an_operator() {
     for (outcome, expected) in [(Outcome::Commit, vec!["a"]), (Outcome::Abort, vec![])] {
         let later = [Commit, write(1, "b"), Commit];
