@@ -179,7 +179,12 @@ impl Topics {
         Box::pin(async move {
             let is_own = case.open.iter().any(|open| !open.is_adopted);
             let asked = timeout(TIMEOUT, outcomes::knowledge(&self.shards, &case.transaction, is_own)).await;
-            match asked.ok()?.ok()? {
+            let Ok(Ok(knowledge)) = asked else {
+                // A coordinator that does not answer raises no doubt, and removes none.
+                let is_doubted = self.unended.lock().doubts.contains_key(&case.transaction.key());
+                return is_doubted.then_some((case, Knowledge::Unreadable));
+            };
+            match knowledge {
                 Knowledge::Open | Knowledge::Ending(_) => None,
                 Knowledge::Finished(outcome) => {
                     self.end(&case, outcome, true).await;
