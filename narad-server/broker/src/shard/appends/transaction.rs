@@ -72,7 +72,7 @@ pub struct OpenTransaction {
     /// When that record was committed, in Unix milliseconds.
     pub began_at_ms: i64,
     pub(crate) topic_id: Incarnation,
-    /// True if the topic was adopted, so the transaction may have other participants at another broker.
+    /// True if it can be older than the adoption of its topic, so it may have other participants at another broker.
     pub(crate) is_adopted: bool,
     /// Spans the offsets behind its last batch that could not be read.
     pub(crate) unread: Option<Range<Offset>>,

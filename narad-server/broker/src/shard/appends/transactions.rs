@@ -69,6 +69,14 @@ impl Hosted {
         self.topic.is_adopted.then_some(self.topic.adoption)
     }
 
+    /// Returns true if a transaction that began at this time can have come with the topic's directory.
+    fn may_be_adopted(&self, began_at_ms: i64) -> bool {
+        /// How far the clock of the broker that wrote the directory may have been ahead.
+        const SKEW_MS: i64 = 24 * 3600 * 1000;
+        // An adoption creates the topic's record.
+        self.topic.is_adopted && began_at_ms.saturating_sub(self.topic.created_at_ms) < SKEW_MS
+    }
+
     /// Returns the transaction that a producer is known to be in, if that takes no wait.
     pub(crate) fn open_transaction(&self, partition: PartitionId, producer: u64) -> Option<Transaction> {
         self.partition(partition)?.sequences.try_lock()?.running(producer).cloned()
@@ -89,7 +97,7 @@ impl Hosted {
             first: open.first(),
             began_at_ms: open.began_at_ms,
             topic_id: self.topic.id,
-            is_adopted: self.topic.is_adopted,
+            is_adopted: self.may_be_adopted(open.began_at_ms),
             unread: open.unread.clone(),
         };
         let mut all: Vec<_> =

@@ -105,6 +105,15 @@ async fn decide(bed: &Bed, outcome: Outcome) -> Result<Vec<String>, BrokerError>
     bed.session.decide_transaction("t", PartitionId(0), 0.into(), outcome).await
 }
 
+/// Deletes a topic, and restores it from `/backup`.
+async fn restore(bed: &Bed, topic: &str) {
+    bed.session.delete_topic(&bed.session.topic(topic).await.unwrap()).await.unwrap();
+    let new = NewRestore { from: "/backup".to_owned(), topic: topic.to_owned(), new_name: None };
+    let id = bed.session.begin_restore(new).await.unwrap().id;
+    let outcome = async || bed.session.restore_report(id.clone()).await.unwrap().outcome;
+    soon(bed, async || outcome().await.map(Result::unwrap).is_some()).await;
+}
+
 /// Sends what `kafka-transactions.sh abort --topic t --partition 0 --start-offset 0` does.
 async fn abort_as_the_tool(client: &mut Client) -> Error {
     let topic = TopicRequest::default().with_name(name("t")).with_partition_indexes(vec![0]);
@@ -286,6 +295,26 @@ async fn tx_08_with_damaged_tables_a_transaction_without_any_marker_is_aborted()
 }
 
 #[tokio::test]
+async fn tx_08_a_restored_topic_aborts_a_later_transaction_without_tables_too() {
+    let bed = start().await;
+    let client = &mut bed.client().await;
+    Producer::start(client, "old", Version::Two).await.run(client, &[write(0, "old"), Commit]).await;
+    bed.session.begin_backup("/backup").await.unwrap();
+    until(async || matches!(bed.session.backups().unwrap()[0].state, BackupState::Done { .. })).await;
+    restore(&bed, "t").await;
+    bed.clock.advance(25 * HOUR);
+    let bed = bed.restart().await;
+    let client = &mut bed.client().await;
+    Producer::start(client, "p", Version::Two).await.run(client, &[write(0, "new")]).await;
+    let bed = restart_with(bed, damage_tables).await;
+    soon(&bed, async || undecided(&bed).await == ["t/0"]).await;
+
+    bed.clock.advance(HOUR);
+
+    assert_eq!(until_stable(&bed, 0).await, ["old"]);
+}
+
+#[tokio::test]
 async fn tx_27_the_abort_of_the_tool_ends_a_transaction_everywhere_with_damaged_tables() {
     let bed = open_without_tables().await;
     let client = &mut bed.client().await;
@@ -364,11 +393,7 @@ async fn tx_42_a_restored_topic_gets_the_outcomes_of_its_backup() {
     until(async || matches!(bed.session.backups().unwrap()[0].state, BackupState::Done { .. })).await;
 
     for topic in ["t", "in"] {
-        bed.session.delete_topic(&bed.session.topic(topic).await.unwrap()).await.unwrap();
-        let new = NewRestore { from: "/backup".to_owned(), topic: topic.to_owned(), new_name: None };
-        let id = bed.session.begin_restore(new).await.unwrap().id;
-        let outcome = async || bed.session.restore_report(id.clone()).await.unwrap().outcome;
-        soon(&bed, async || outcome().await.map(Result::unwrap).is_some()).await;
+        restore(&bed, topic).await;
     }
 
     let bed = bed.crash().await;
