@@ -100,6 +100,28 @@ async fn a_full_disk_is_emptied_although_only_the_journal_has_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_limit_keeps_the_newest_segment_once_the_disk_has_room_again() {
+    let narad = start_on(Simulated::start().await.stop().await).await;
+    let topic = narad.create("t", json!({"codec": "none"})).await;
+    narad.create("late", json!({"codec": "none", "retention": {"name": "size", "max": 10_000}})).await;
+    narad.drain("t", "").await;
+    for _ in 0..20 {
+        send(&narad, "t").await.unwrap();
+    }
+    narad.disk.set_capacity(Some(narad.disk.used_bytes()));
+    use_up_the_rest(&narad).await;
+    narad.disk.set_capacity(None);
+    narad.clock.advance(Duration::from_secs(1));
+
+    narad.while_time_passes(until(async || send(&narad, "late").await.is_ok())).await;
+    // The older segment of `t` goes, which shows that a sweep has run.
+    apply(&narad, &topic, Remedy::Limit).await;
+    narad.while_time_passes(until(async || narad.partitions("t").await[0].lag() == 0)).await;
+
+    assert_eq!(narad.drain("late", "").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_loss_of_damaged_messages_can_be_accepted_on_a_full_disk() {
     let narad = Simulated::start().await;
     let topic = narad.create("t", json!({"codec": "none"})).await;

@@ -45,6 +45,21 @@ impl Needs {
     }
 }
 
+/// Returns the time since the disk has refused a write, while retention takes it for full.
+fn since_full(catalog: &Catalog) -> Option<Duration> {
+    let since = catalog.runtime.since_disk_was_full(catalog.store.meta_dir().parent()?)?;
+    (since < FULL_FOR).then_some(since)
+}
+
+/// Returns the start of the newest segment, if it has grown since the disk was full. The disk has had room for it.
+fn hold_newest(catalog: &Catalog, entry: &Hosted, expired: &Expired<'_>) -> Option<Offset> {
+    let since = since_full(catalog).filter(|_| entry.state.wish.lock().is_none())?;
+    let full_at_ms = catalog.runtime.clock().unix_ms().saturating_sub(millis(since));
+    let end = expired.log?.high_watermark();
+    let newest = expired.segments.iter().find(|one| one.end >= end)?;
+    (newest.last_write_ms > full_at_ms).then_some(newest.start)
+}
+
 /// Tells the store if the topic expects a default group that has not consumed from this shard yet. Returns true if the
 /// store has decided without knowing that.
 fn catch_up_with_default_group(catalog: &Catalog, entry: &Hosted, partition: PartitionId) -> bool {
@@ -113,7 +128,8 @@ impl Followers for Needs {
         let ids: Vec<u64> = groups.iter().map(|group| group.queue().id).collect();
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
-        let held = [for_children, self.children.hold(expired), not_due, returned].into_iter().flatten().min();
+        let newest = hold_newest(&catalog, &entry, expired);
+        let held = [for_children, self.children.hold(expired), not_due, returned, newest].into_iter().flatten().min();
         catalog.hold_hidden(&entry, expired, held, &self.tokio).into_iter().chain(held).min()
     }
 
@@ -135,8 +151,7 @@ impl Followers for Needs {
         let entry = catalog.cached(topic, incarnation)?;
         let Some(refused) = *entry.state.wish.lock() else {
             // A full disk keeps a log from growing too. So a limit may delete its newest segment.
-            let since_full = catalog.runtime.since_disk_was_full(catalog.store.meta_dir().parent()?)?;
-            return (since_full < FULL_FOR).then_some(0);
+            return since_full(&catalog).map(|_| 0);
         };
         Some(refused.bytes.div_ceil(entry.topic.settings.partitions.max(1).into()))
     }
