@@ -305,10 +305,10 @@ impl Shard {
             // A bucket repairs damaged files, and each summary would wait for it.
             let catalog = (!self.has_bucket()).then(|| Arc::clone(&self.catalog));
             let store = self.store.clone();
+            let unchecked = reached::unchecked(self);
             let reached = Arc::clone(&self.reached);
-            let has_started = self.startup.took().is_some();
             let close_store = move || {
-                reached.close(has_started);
+                reached.close(unchecked.as_ref());
                 catalog.iter().for_each(|catalog| sum_up_transactions(catalog));
                 store.close()
             };

@@ -51,6 +51,30 @@ async fn a_log_that_is_cut_after_a_crash_keeps_its_offsets_and_ends_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_clean_stop_keeps_the_mark_of_a_missing_partition() {
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("lost")).await;
+    let mut journal = narad.disk.paths();
+    journal.retain(|path| path.starts_with("/data/journal") && path.extension() == Some("log".as_ref()));
+    narad.clock.advance(CHECKPOINT);
+    narad
+        .while_time_passes(until(async || journal.iter().all(|path| narad.disk.contents(path).is_none())))
+        .await;
+    wait_for_marks(&narad).await;
+    let (disk, clock) = narad.cut_power();
+    disk.remove_file(Path::new(SEGMENT)).unwrap();
+    let narad = Simulated::start_on(disk, clock).await;
+    assert!(narad.degraded().await.contains("t/0"));
+
+    let narad = narad.restart().await;
+
+    assert!(narad.degraded().await.contains("t/0"));
+    let (disk, _) = narad.stop().await;
+    assert!(disk.contents(MARKS).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hole_before_the_messages_in_the_journal_is_named_without_a_reader() {
     let narad = Simulated::start().await;
     narad.create("t", json!({})).await;

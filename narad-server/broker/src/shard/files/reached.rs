@@ -1,12 +1,13 @@
 //! The file `reached`, which says how far the logs, the metadata and the tables of a running shard have come.
 //!
 //! After a crash, a file that is cut or older looks like one that was never longer. These marks tell the two apart. A
-//! mark must never be ahead of what survives a power loss. A clean stop removes the file, and a bucket needs none.
+//! mark must never be ahead of what survives a power loss. A clean stop keeps only the marks of partitions that could
+//! not be opened. A bucket needs none.
 //!
 //! Each line has a checksum and the marks that have changed. A damaged line only takes its marks away.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -143,12 +144,17 @@ impl ReachedFile {
         removed.map_err(|error| Error::io("remove", &self.path, error))
     }
 
-    /// Stops the writes. Removes the file if the start `has_checked` all logs. Blocks.
-    pub(in crate::shard) fn close(&self, has_checked: bool) {
+    /// Stops the writes. Keeps only the marks of the [`unchecked`] logs, or all if those are not known. Blocks.
+    pub(in crate::shard) fn close(&self, unchecked: Option<&HashSet<(Incarnation, PartitionId)>>) {
         let writer = self.writer.lock().take();
-        if has_checked && writer.is_some_and(|writer| !writer.marks.is_empty()) {
-            // A file that stays is still true.
+        let Some(unchecked) = unchecked else { return };
+        let Some(Writer { mut marks, .. }) = writer.filter(|writer| !writer.marks.is_empty()) else { return };
+        marks.retain(|of, _| matches!(*of, Of::Log(id, partition) if unchecked.contains(&(id, partition))));
+        // A file that stays is still true.
+        if marks.is_empty() {
             _ = self.runtime.disk().remove_file(&self.path);
+        } else {
+            _ = self.replace(&Vec::from_iter(marks));
         }
     }
 
@@ -216,6 +222,26 @@ fn forget_deleted(marks: &mut HashMap<Of, u64>, shard: &Shard) {
     if shard.startup.took().is_some() {
         marks.retain(|of, _| !matches!(of, Of::Log(id, _) if shard.catalog.name_of(*id).is_none()));
     }
+}
+
+/// Returns the logs that are missing or could not be opened. `None` until the start has tried all.
+pub(in crate::shard) fn unchecked(shard: &Shard) -> Option<HashSet<(Incarnation, PartitionId)>> {
+    let failures = shard.startup.failures().ok()?;
+    let mut failed: HashSet<(Arc<str>, PartitionId)> = shard.store.missing().into_iter().collect();
+    failed.extend(failures.into_iter().map(|failure| (failure.topic, failure.partition)));
+    let mut all = HashSet::new();
+    for hosted in shard.catalog.entries() {
+        let spec = hosted.spec().ok();
+        for partition in hosted.partitions_here() {
+            if spec.is_none_or(|spec| failed.contains(&(Arc::clone(&spec.name), partition))) {
+                all.insert((hosted.topic.id, partition));
+            }
+        }
+    }
+    for (id, partition, _) in shard.store.high_watermarks() {
+        all.remove(&(id, partition));
+    }
+    Some(all)
 }
 
 /// Keeps the marks less than a second behind, until the shard is dropped.
