@@ -10,7 +10,7 @@ use crate::{
     BrokerError,
     routing::{
         HAND_OVER,
-        calls::offset_groups::{markers::EndPending, upkeep::used_tables_here},
+        calls::offset_groups::markers::EndPending,
     },
     shard::{Fence, Outcome, Position, Transaction},
 };
@@ -76,25 +76,6 @@ impl Session {
             let Transaction { producer, number, .. } = *transaction;
             let call = EndPending { name: name.to_owned(), producer, number, outcome };
             self.parts.shards.call(shard, call, HAND_OVER).await
-        })
-    }
-
-    /// Returns the groups of this member that have had a pending position since before `unix_ms`, each with the
-    /// transaction. Only for admins.
-    ///
-    /// # Errors
-    /// `Forbidden`; as [`Coordinator::table`].
-    pub fn pending_here(
-        &self,
-        unix_ms: i64,
-    ) -> BoxFuture<'_, Result<Vec<(String, Transaction)>, BrokerError>> {
-        Box::pin(async move {
-            self.check_admin()?;
-            let mut found = Vec::new();
-            for tables in used_tables_here(&self.parts.shards).await {
-                found.extend(tables.pending_before(unix_ms).await?);
-            }
-            Ok(found)
         })
     }
 }
