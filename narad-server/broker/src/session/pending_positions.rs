@@ -8,10 +8,7 @@ use narad_core::identity::PartitionId;
 use super::{Coordinator, Session};
 use crate::{
     BrokerError,
-    routing::{
-        HAND_OVER,
-        calls::offset_groups::markers::EndPending,
-    },
+    routing::{HAND_OVER, calls::offset_groups::markers::EndPending},
     shard::{Fence, Outcome, Position, Transaction},
 };
 

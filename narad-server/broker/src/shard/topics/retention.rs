@@ -129,7 +129,10 @@ impl Followers for Needs {
         let returned =
             entry.spec().ok().and_then(|spec| catalog.readers.queues.hold_returned(spec, expired, &ids));
         let newest = hold_newest(&catalog, &entry, expired);
-        let held = [for_children, self.children.hold(expired), not_due, returned, newest].into_iter().flatten().min();
+        let held = [for_children, self.children.hold(expired), not_due, returned, newest]
+            .into_iter()
+            .flatten()
+            .min();
         catalog.hold_hidden(&entry, expired, held, &self.tokio).into_iter().chain(held).min()
     }
 
