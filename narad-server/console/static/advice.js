@@ -14,6 +14,8 @@ const ADVICE = [
   [/^shard \d+: /, "The partitions of this shard wait for an owner, normally for a few seconds. If it lasts, repair what the text names."],
   [/^metadata: /, "Topics and users cannot be changed now. Check the disk of the data directory."],
   [/are missing: bring their disk/, "Mount the disk, or move the directory back. The messages are then served again, without a restart."],
+  [/: damage has made offsets /, "Put the segment back from a backup, or run `narad topic accept-loss`. Until then, Kafka's consumers wait there."],
+  [/: the outcome of the transaction .* is unknown/, "Find out whether it was committed, and run `narad topic end-transaction`. Until then, consumers wait there."],
   [/is not served/, "Start a broker that has this plugin, or repair the settings of the plugin. Other topics are not affected."],
   [/has reached max_bytes/, "Raise the limit in the settings of the topic or of its owner, or shorten the retention."],
   [/and not acked/, "Give the topic a dead-letter topic in its settings. The message then moves there, and the others go on."],
@@ -35,7 +37,7 @@ export async function health() {
 function problemOf(text) {
   const advice = ADVICE.find(([pattern]) => pattern.test(text))?.[1] ?? "The broker's log says more."
   const topic = (/^([\w.-]+)(\/\d+)?: /.exec(text) ?? /^topic ([\w.-]+) is not served/.exec(text))?.[1]
-  return { text, advice, topic: ["bucket", "etcd", "metadata"].includes(topic) ? undefined : topic }
+  return { text, advice, topic: ["bucket", "etcd", "journal", "metadata"].includes(topic) ? undefined : topic }
 }
 
 /** Returns the problems of another node of a cluster, apart from the `known` ones. */
