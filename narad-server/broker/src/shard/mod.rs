@@ -62,6 +62,7 @@ pub use self::{
     },
     seek::{Seek, SeekTo},
     tails::{Compressed, PartitionRun, RECORD_OVERHEAD_BYTES},
+    topics::reused_offsets::losses,
     writes::Place,
 };
 pub(crate) use self::{

@@ -145,6 +145,23 @@ impl<'a> Id<'a> {
         }
     }
 
+    /// Returns true if a topic of the open transaction of `sender` has lost messages since it joined. They may be its own.
+    pub(super) async fn has_lost_records(&self, sender: Producer) -> Result<bool, ResponseError> {
+        let state = self.state().await?;
+        if state.check(sender).is_err() {
+            return Ok(false);
+        }
+        let participants = state.current().participants();
+        for (name, _) in participants.topics.values() {
+            match self.session.topic(name).await {
+                Ok(topic) if participants.has_lost(&topic) => return Ok(true),
+                Ok(_) | Err(BrokerError::NoTopic(_)) => {}
+                Err(error) => return Err(error_of(error)),
+            }
+        }
+        Ok(false)
+    }
+
     /// Sends the markers that `state` owes, and waits a while for them.
     pub(super) async fn settle(&self, state: &State) -> Result<(), ResponseError> {
         let are_durable = settle(self.shared, &self.name, state, self.patience).await;

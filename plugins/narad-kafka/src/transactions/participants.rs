@@ -4,13 +4,14 @@
 //! | --- | --- |
 //! | `NUMBER ` | when the transaction began, in Unix milliseconds |
 //! | `NUMBER t TOPIC_ID 0,1,2` | the name of the topic |
+//! | `NUMBER l TOPIC_ID` | the topic's [`losses`] when it joined, unless that is 0 |
 //! | `NUMBER g GROUP` | nothing |
 //!
 //! A key is only ever replaced by one that says more. So several nodes can add at once, and share a sync.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use narad_broker::{Incarnation, PartitionId, Table, TableChange, Topic};
+use narad_broker::{Incarnation, PartitionId, Table, TableChange, Topic, internal::losses};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Participants {
@@ -18,6 +19,8 @@ pub(crate) struct Participants {
     pub(super) topics: BTreeMap<Incarnation, (String, BTreeSet<PartitionId>)>,
     /// The ids of the groups.
     pub(super) groups: BTreeSet<String>,
+    /// The [`losses`] of the topics that had any when they joined.
+    losses: BTreeMap<Incarnation, u64>,
 }
 
 /// The keys of one transaction.
@@ -38,6 +41,13 @@ impl Participants {
             .or_insert_with(|| (topic.name.to_string(), BTreeSet::new()))
             .1
             .insert(partition);
+        self.losses.extend(Some((topic.id, losses(topic))).filter(|(_, losses)| *losses > 0));
+    }
+
+    /// Returns true if `topic` has lost messages since it joined.
+    pub(super) fn has_lost(&self, topic: &Topic) -> bool {
+        self.topics.contains_key(&topic.id)
+            && losses(topic) > self.losses.get(&topic.id).copied().unwrap_or(0)
     }
 
     pub(super) fn contains(&self, other: &Self) -> bool {
@@ -82,6 +92,9 @@ impl<'a> Keys<'a> {
             let (_, partitions) = all.topics.entry(id).or_insert_with(|| (name.clone(), BTreeSet::new()));
             partitions.extend(parts.filter_map(|partition| partition.parse().ok().map(PartitionId)));
         }
+        let losses =
+            |(key, value): (&String, &String)| key.rsplit(' ').next()?.parse().ok().zip(value.parse().ok());
+        all.losses = self.starting("l ").filter_map(losses).collect();
         all.groups
             .extend(self.starting("g ").filter_map(|(key, _)| Some(key.split_once(" g ")?.1.to_owned())));
         all
@@ -100,6 +113,9 @@ impl<'a> Keys<'a> {
             let all = BTreeSet::from_iter(known.chain(partitions));
             let all = Vec::from_iter(all.into_iter().map(PartitionId::to_string)).join(",");
             change.set(self.key(&(start + &all)), Some(name.clone()));
+        }
+        for (id, losses) in new.losses.iter().filter(|(id, _)| !known.topics.contains_key(id)) {
+            change.set(self.key(&format!("l {id}")), Some(losses.to_string()));
         }
         for group in &new.groups {
             change.set(self.key(&format!("g {group}")), Some(String::new()));

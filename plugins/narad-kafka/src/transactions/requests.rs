@@ -173,6 +173,17 @@ async fn end(context: &Context, request: &EndTxnRequest) -> Result<Producer, Res
         if is_current { Ok(step) } else { Err(ResponseError::NetworkException) }
     };
     let id = Id::here(context, &request.transactional_id).await?;
+    if request.committed && id.has_lost_records(sender).await? {
+        tracing::warn!(
+            name = id.name,
+            "a transaction cannot commit, because one of its topics has lost messages"
+        );
+        return Err(if raises_epoch {
+            ResponseError::TransactionAbortable
+        } else {
+            ResponseError::InvalidTxnState
+        });
+    }
     let state = id.take(step).await?;
     // The outcome holds, however long the markers take.
     _ = id.settle(&state).await;

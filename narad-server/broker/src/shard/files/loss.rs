@@ -184,6 +184,9 @@ impl Shard {
         self.before_journal_loss(hosted).await?;
         let (store, lost) = (self.store.clone(), Arc::clone(spec));
         let given_up = blocking(move || store.accept_loss(&lost)).await??;
+        if !given_up.is_empty() {
+            self.catalog.count_given_up(&hosted.topic).await?;
+        }
         // Do this even if no files are missing: an earlier attempt may have failed here.
         self.catalog.remember(vec![learned(hosted, false)]).await?;
         if !hosted.topic.is_beside_bucket() {

@@ -25,10 +25,21 @@ const PAUSES_MS: [u64; 3] = [10, 100, 500];
 const STARTING: Duration = Duration::from_secs(30);
 /// The key of [`lost_ends`] in a topic's table.
 const LOST_ENDS: &str = "narad.lost-ends";
+/// The key that counts how often missing partitions were given up.
+const GIVEN_UP: &str = "narad.given-up";
+
+/// Returns a number that rises whenever the topic goes on without messages that it has lost.
+pub fn losses(topic: &Topic) -> u64 {
+    lost_ends(topic).wrapping_add(count(topic, GIVEN_UP))
+}
+
+fn count(topic: &Topic, key: &str) -> u64 {
+    topic.table.get(key).and_then(|count| count.parse().ok()).unwrap_or(0)
+}
 
 /// Returns how many starts have found a log of the topic without its newest messages. Each ends its idempotency keys.
 pub(in crate::shard) fn lost_ends(topic: &Topic) -> u64 {
-    topic.table.get(LOST_ENDS).and_then(|count| count.parse().ok()).unwrap_or(0)
+    count(topic, LOST_ENDS)
 }
 
 impl Catalog {
@@ -44,8 +55,17 @@ impl Catalog {
 
     /// Raises [`lost_ends`].
     pub(in crate::shard) async fn end_keys(&self, topic: &Topic) -> Result<(), BrokerError> {
+        self.raise(topic, LOST_ENDS).await
+    }
+
+    /// Raises [`losses`], but leaves the idempotency keys of other partitions.
+    pub(in crate::shard) async fn count_given_up(&self, topic: &Topic) -> Result<(), BrokerError> {
+        self.raise(topic, GIVEN_UP).await
+    }
+
+    async fn raise(&self, topic: &Topic, key: &str) -> Result<(), BrokerError> {
         let mut table = TableChange::default();
-        table.set(LOST_ENDS, Some(lost_ends(topic).wrapping_add(1).to_string()));
+        table.set(key, Some(count(topic, key).wrapping_add(1).to_string()));
         let changed = self.meta.update_table(&topic.name, topic.id, table, TopicChange::default()).await?;
         let changed = changed.map_err(|refusal| BrokerError::invalid("table", refusal.to_string()))?;
         let version = changed.version;

@@ -403,3 +403,21 @@ async fn tx_42_a_restored_topic_gets_the_outcomes_of_its_backup() {
     assert_eq!(client.committed_values(1).await, ["b", "d"]);
     assert_eq!(client.stable_offset("p").await, Ok(2));
 }
+
+#[tokio::test]
+async fn tx_28_a_transaction_cannot_commit_after_a_loss_in_one_of_its_topics() {
+    for (version, refusal) in [(Version::One, InvalidTxnState), (Version::Two, TransactionAbortable)] {
+        let bed = start().await;
+        let mut producer = Producer::start(&mut bed.client().await, "p", version).await;
+        producer.run(&mut bed.client().await, &[write(0, "lost"), write(1, "half")]).await;
+        let bed = restart_with(bed, |disk| disk.rename(FIRST.as_ref(), "/gone".as_ref()).unwrap()).await;
+        bed.session.accept_loss(&bed.session.topic("t").await.unwrap()).await.unwrap();
+        let client = &mut bed.client().await;
+
+        assert_eq!(producer.take(client, &Commit).await, Some(refusal));
+
+        let mut producer = Producer::start(client, "p", version).await;
+        producer.run(client, &[write(1, "next"), Commit]).await;
+        assert_eq!(until_stable(&bed, 1).await, ["next"]);
+    }
+}
