@@ -34,7 +34,7 @@ pub(super) struct Round {
 struct Flushes {
     /// Each log with the offset that its segments must reach.
     waiting: Vec<(Arc<Inner>, Offset)>,
-    /// The same, with the time at which each flush began.
+    /// Each log that is being flushed, with the offset to reach and the time at which its flush began.
     running: Vec<(Arc<Inner>, Offset, Duration)>,
     /// The workers that have not ended. It never gets to 0 once the checkpoint has stopped waiting for them.
     workers: usize,

@@ -139,7 +139,7 @@ impl Turn<'_> {
         self.turns.returned.notify_all();
     }
 
-    /// Ends the steps. Returns false if the pass has lost its turn. Otherwise it keeps that until it is dropped.
+    /// Ends the steps. Returns false if the pass has lost its turn. Otherwise the turn lasts until it is dropped.
     pub(super) fn finish(&self) -> bool {
         let mut state = self.turns.state.lock();
         // Only a panic leaves a step there.

@@ -1,4 +1,4 @@
-//! Reads the file `reached`, in which a broker notes how far its partitions have come. It outlasts only a crash.
+//! Reads the file `reached`, in which a broker notes how far its partitions have come.
 
 use std::{collections::HashMap, path::Path};
 
