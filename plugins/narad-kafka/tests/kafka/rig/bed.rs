@@ -239,7 +239,9 @@ async fn open_as(
     options.disk = Arc::new(disk.process());
     options.clock = Arc::new(clock.clone());
     settings.storage.data_dir = "/data".into();
-    let broker = opening.open(Runtime::new(options), registry(), settings).await?;
+    let mut registry = registry();
+    narad_codec_aead::register(&mut registry).unwrap();
+    let broker = opening.open(Runtime::new(options), registry, settings).await?;
     until(async || matches!(broker.readiness().await, Readiness::Ready { .. })).await;
     Ok(broker)
 }

@@ -1,7 +1,7 @@
 //! A data directory in memory, and what can happen to one of its files or folders.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::{Path, PathBuf},
 };
@@ -65,6 +65,13 @@ impl Directory {
         }
     }
 
+    /// Returns a file at or below `path` that has `text` in clear.
+    pub(super) fn file_with(&self, path: &str, text: &str) -> Option<&Path> {
+        let has_text = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).contains(text);
+        let mut entries = self.0.iter().filter(|(other, _)| other.starts_with(path));
+        entries.find(|(_, bytes)| bytes.as_ref().is_some_and(has_text)).map(|(path, _)| path.as_path())
+    }
+
     /// Returns `path` and all that is below it.
     fn at(&self, path: &Path) -> Self {
         let entries = self.0.iter().filter(|(other, _)| other.starts_with(path));
@@ -78,9 +85,9 @@ impl Directory {
 }
 
 impl Harm {
-    /// Returns the crashed directory with this harm.
+    /// Returns the broker's last directory with this harm.
     pub(super) fn done_to(&self, past: &Past) -> Directory {
-        let mut bytes = past.crashed.0[&self.path].clone();
+        let mut bytes = past.left.0.get(&self.path).cloned().flatten();
         let only = |bytes| Directory([(self.path.clone(), bytes)].into());
         let left = match self.kind {
             Kind::Remove => Directory::default(),
@@ -92,14 +99,14 @@ impl Harm {
             }
             Kind::Older(copy) => past.copies[copy].at(&self.path),
         };
-        let mut directory = past.crashed.clone();
+        let mut directory = past.left.clone();
         directory.replace(&self.path, left);
         directory
     }
 
     /// Returns `directory` with the right files back.
     pub(super) fn undone_in(&self, mut directory: Directory, past: &Past) -> Directory {
-        directory.replace(&self.path, past.crashed.at(&self.path));
+        directory.replace(&self.path, past.left.at(&self.path));
         directory
     }
 }
@@ -110,14 +117,17 @@ impl fmt::Display for Harm {
     }
 }
 
-/// Returns the harms to each file and folder. The seed chooses the bytes.
+/// Returns the harms to each file and folder, including those that only an older copy has. The seed chooses the bytes.
 pub(super) fn harms(past: &Past, seed: u64) -> Vec<Harm> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut harms = Vec::new();
-    for (path, bytes) in &past.crashed.0 {
-        let mut kinds = vec![Kind::Remove, Kind::Empty];
+    let directories = past.copies.iter().chain([&past.left]);
+    for path in BTreeSet::from_iter(directories.flat_map(|directory| directory.0.keys())) {
+        let entry = past.left.0.get(path);
+        let mut kinds = if entry.is_some() { vec![Kind::Remove, Kind::Empty] } else { Vec::new() };
+        let bytes = entry.and_then(Option::as_ref);
         // Zeros are mostly preallocated space and free pages, which say nothing.
-        let used = bytes.iter().flatten().enumerate().filter(|(_, byte)| **byte != 0);
+        let used = bytes.into_iter().flatten().enumerate().filter(|(_, byte)| **byte != 0);
         let used = Vec::from_iter(used.map(|(at, _)| at));
         if let Some(&last) = used.last() {
             let [cut, first, second] = [(); 3].map(|()| used[random.random_range(0..used.len())]);
@@ -126,7 +136,7 @@ pub(super) fn harms(past: &Past, seed: u64) -> Vec<Harm> {
                 [first, second, last].map(|byte| Kind::Flip { byte, bit: random.random_range(0..8) }),
             );
         }
-        let mut seen = vec![Directory::default(), past.crashed.at(path)];
+        let mut seen = vec![Directory::default(), past.left.at(path)];
         for (copy, older) in past.copies.iter().map(|older| older.at(path)).enumerate() {
             if !seen.contains(&older) {
                 seen.push(older);

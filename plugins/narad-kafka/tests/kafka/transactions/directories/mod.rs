@@ -1,11 +1,12 @@
-//! The fuzzer of whole data directories. It harms each file and folder that a crashed broker has left, one at a time.
+//! The fuzzer of whole data directories. It harms each file and folder that a broker has left, one at a time.
 //!
-//! `past.rs` makes the directory, `harm.rs` lists the harms, and `oracle.rs` judges the next broker.
+//! `past.rs` and `segments.rs` make the directory, `harm.rs` lists the harms, and `oracle.rs` judges the next broker.
 //! `NARAD_HARM=text` runs all harms whose description has that text.
 
 mod harm;
 mod oracle;
 mod past;
+mod segments;
 
 use std::{any::Any, env, thread};
 
@@ -14,19 +15,28 @@ use parking_lot::Mutex;
 
 use self::{
     harm::{Harm, harms},
-    past::Past,
+    past::{Ending, Past},
 };
 
 /// How many brokers run at a time.
 const WORKERS: usize = 4;
-/// Without `NARAD_ALL_SEEDS`, one of so many harms runs.
-const SAMPLE: u64 = 8;
+/// Without `NARAD_ALL_SEEDS`, one of so many harms runs. It is a prime, so that each kind of harm gets its turn.
+const SAMPLE: u64 = 37;
 
 #[test]
 fn after_any_harm_to_a_crashed_directory_all_is_right_or_the_broker_says_what_is_wrong() {
+    try_harms(Ending::Crash);
+}
+
+#[test]
+fn after_any_harm_to_a_stopped_directory_all_is_right_or_the_broker_says_what_is_wrong() {
+    try_harms(Ending::Stop);
+}
+
+fn try_harms(ending: Ending) {
     let seed = seed();
-    let past = block_on(Past::live(seed));
-    block_on(oracle::judge_whole(&past, &past.crashed));
+    let past = block_on(Past::live(seed, ending));
+    block_on(oracle::judge_whole(&past, &past.left));
     let filter = env::var("NARAD_HARM").ok();
     let is_chosen = |(number, harm): &(u64, Harm)| match &filter {
         Some(text) => harm.to_string().contains(text),
@@ -36,7 +46,8 @@ fn after_any_harm_to_a_crashed_directory_all_is_right_or_the_broker_says_what_is
 
     let failures = failures(&past, &chosen);
 
-    assert!(!chosen.is_empty());
+    println!("{} harms were tried", chosen.len());
+    assert!(!chosen.is_empty() || filter.is_some());
     assert!(
         failures.is_empty(),
         "{} of {} harms fail with NARAD_SEED={seed}:\n{}",

@@ -5,7 +5,9 @@
 //! 3. Readers and groups get each accepted record, and groups keep their offsets. Otherwise they get an error, or
 //!    readiness names the place. A group or a child may get a record twice.
 //! 4. A transaction has one outcome in all its partitions and in its group. It ends, or readiness names the place.
-//! 5. After an accepted loss, each partition takes messages, and the rules above hold.
+//! 5. No reader gets a deleted record. A compacted one may return only where readiness has named a loss, and the record
+//!    that replaced it is lost. No file has a record of the encrypted topic in clear.
+//! 6. After an accepted loss, each partition takes messages, and the rules above hold.
 //!    The next start serves what this one has served.
 
 use std::{
@@ -20,7 +22,11 @@ use narad_core::testkit::{ManualClock, SimDisk};
 
 use super::{
     harm::{Directory, Harm},
-    past::{GROUPS, PENDING_OFFSET, PLACES, Past, Place, append, consumer, kill, read, start, value},
+    past::{
+        Ending, GROUPS, PENDING_OFFSET, PLACES, Past, Place, Records, append, consumer, kill, read, start,
+        value,
+    },
+    segments::{COMPACTED, SECRET},
 };
 use crate::{
     rig::Bed,
@@ -36,8 +42,8 @@ struct Trial<'a> {
     past: &'a Past,
     bed: Bed,
     /// The records of the past, and those that this trial has added.
-    records: BTreeMap<Place, BTreeMap<Offset, String>>,
-    /// For each transaction that was open at the crash and whose outcome is known: true if it is committed.
+    records: Records,
+    /// For each transaction that was open at the end and whose outcome is known: true if it is committed.
     outcomes: BTreeMap<String, bool>,
     /// All that readiness has named.
     degraded: BTreeSet<String>,
@@ -62,13 +68,13 @@ pub(super) async fn judge(past: &Past, harm: &Harm) {
 pub(super) async fn judge_whole(past: &Past, directory: &Directory) {
     let (disk, clock) = machine(past, directory);
     let mut trial = Trial::new(past, start(disk, clock).await.expect("the right files are refused"));
-    trial.outcomes.insert("unanswered".to_owned(), true);
+    trial.outcomes.insert("last".to_owned(), true);
     let complaints = Box::pin(trial.run()).await;
     assert!(complaints.is_empty(), "with the right files: {complaints:?}");
 }
 
 fn machine(past: &Past, directory: &Directory) -> (SimDisk, ManualClock) {
-    let clock = ManualClock::at(past.crashed_at_ms);
+    let clock = ManualClock::at(past.ended_at_ms);
     let disk = SimDisk::with_clock(past.seed, Arc::new(clock.clone()));
     directory.plant(&disk);
     (disk, clock)
@@ -76,11 +82,13 @@ fn machine(past: &Past, directory: &Directory) -> (SimDisk, ManualClock) {
 
 impl<'a> Trial<'a> {
     fn new(past: &'a Past, bed: Bed) -> Self {
+        let mut outcomes = BTreeMap::from([("abandoned".to_owned(), false)]);
+        outcomes.extend((past.ending == Ending::Stop).then(|| ("last".to_owned(), true)));
         Self {
             past,
             bed,
             records: past.records.clone(),
-            outcomes: [("abandoned".to_owned(), false)].into(),
+            outcomes,
             degraded: BTreeSet::new(),
             errors: BTreeSet::new(),
             served: BTreeSet::new(),
@@ -90,6 +98,7 @@ impl<'a> Trial<'a> {
     /// Returns all that the broker has said to be wrong.
     async fn run(mut self) -> Vec<String> {
         self.listen().await;
+        self.check_deleted().await;
         self.produce("new").await;
         self.resume().await;
         self.outlast_transactions().await;
@@ -104,6 +113,7 @@ impl<'a> Trial<'a> {
         self.bed = Box::pin(self.bed.kill()).await;
         self.produce("after a restart").await;
         self.check_records().await;
+        self.check_encryption();
         kill(self.bed).await;
         self.degraded.into_iter().chain(self.errors).collect()
     }
@@ -156,7 +166,7 @@ impl<'a> Trial<'a> {
         refusals
     }
 
-    /// Commits the transaction whose producer has outlived the crash.
+    /// Commits the transaction whose producer has outlived the broker.
     async fn resume(&mut self) {
         match self.past.survivor.clone().take(&mut self.bed.client().await, &Step::Commit).await {
             None => drop(self.outcomes.insert("resumed".to_owned(), true)),
@@ -181,15 +191,13 @@ impl<'a> Trial<'a> {
     }
 
     fn last(&self, place: Place) -> Offset {
-        *self.records[&place].keys().next_back().unwrap()
+        self.records[&place].keys().next_back().copied().unwrap_or(self.past.ends[&place])
     }
 
     /// Notes that a reader sees a record with this value, or that it is hidden.
     fn note_outcome(&mut self, value: &str, is_shown: bool, place: impl Debug) {
         let is_committed = match value {
-            "resumed" | "abandoned" | "unanswered" => {
-                *self.outcomes.entry(value.to_owned()).or_insert(is_shown)
-            }
+            "resumed" | "abandoned" | "last" => *self.outcomes.entry(value.to_owned()).or_insert(is_shown),
             _ => !value.starts_with("aborted"),
         };
         assert!(is_shown == is_committed, "{place:?}: {value:?} is shown: {is_shown}; {:?}", self.degraded);
@@ -206,6 +214,39 @@ impl<'a> Trial<'a> {
                     assert!(!was_served, "{place:?} no longer serves {offset}; {:?}", self.degraded);
                 }
             }
+        }
+        self.check_deleted().await;
+    }
+
+    /// Looks for each deleted record at its offset, and from the oldest offset on, where it could have a new one.
+    async fn check_deleted(&mut self) {
+        let past = self.past;
+        for (&place, deleted) in past.deleted.iter().filter(|(_, deleted)| !deleted.is_empty()) {
+            let bounds = self.bed.session.bounds_here(place.0, PartitionId(place.1)).await;
+            let mut found = BTreeSet::new();
+            for from in deleted.keys().copied().chain(bounds.map(|bounds| bounds.start)) {
+                match read(&self.bed, place, from, true).await {
+                    Ok(run) => found.extend(run.records.iter().map(value)),
+                    Err(error) => {
+                        self.listen().await;
+                        self.note(place, &error);
+                    }
+                }
+            }
+            for old in deleted.values().filter(|old| found.contains(*old)) {
+                self.listen().await;
+                // The value of a tombstone is empty.
+                let newer = if old.starts_with('a') { "a=2" } else { "" };
+                let may_return = place == COMPACTED && self.is_named(place) && !found.contains(newer);
+                assert!(may_return, "{place:?} shows the deleted {old:?}; {:?}", self.degraded);
+            }
+        }
+    }
+
+    fn check_encryption(&self) {
+        let directory = Directory::of(&self.bed.disk);
+        for path in ["/data/topics/encrypted", "/data/journal", "/data/journal.marks"] {
+            assert_eq!(directory.file_with(path, SECRET), None, "a record is in clear");
         }
     }
 
@@ -246,7 +287,7 @@ impl<'a> Trial<'a> {
                 Err(error) => drop(self.errors.insert(format!("{group}: {error}"))),
             }
         }
-        for name in ["resumed", "abandoned", "unanswered"] {
+        for name in ["resumed", "abandoned", "last"] {
             let wait = Wait::new();
             while client.stable_offset(name).await.is_err() && self.listen().await.is_empty() {
                 wait.go_on(|| format!("the offset of {name} stays pending")).await;

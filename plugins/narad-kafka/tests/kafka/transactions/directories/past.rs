@@ -1,4 +1,4 @@
-//! The life of a broker up to its crash, and all that it has promised its clients.
+//! The life of a broker up to its crash or its stop, and all that it has promised its clients.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -11,71 +11,121 @@ use narad_core::{
     internal::testkit::{CallKind, Fault, Gate},
     testkit::{ManualClock, SimDisk, Survival},
 };
+use tempfile::NamedTempFile;
 
-use super::harm::Directory;
+use super::{
+    harm::Directory,
+    segments::{COMPACTED, ENCRYPTED, EXPIRED, PAUSE, PURGED, SEALED, Segments, TRIMMED, key_of, rolling},
+};
 use crate::{
     groups::requests::commit,
-    rig::{Bed, until},
-    transactions::producer::{Producer, Step, Version, with_topics, write},
+    rig::{Bed, PATIENCE, until},
+    transactions::producer::{Producer, Step, Version, write},
 };
 
 /// A topic and one of its partitions.
 pub(super) type Place = (&'static str, u32);
+/// The value of each record.
+pub(super) type Records = BTreeMap<Place, BTreeMap<Offset, String>>;
 
 /// Transactions write to `t`. `copy` is a child of `in`. `late` is newer than all copies of the directory.
 /// The journal has nothing of `quiet`, and the last run does not write to its first partition.
-pub(super) const PLACES: [Place; 8] =
-    [("t", 0), ("t", 1), ("t", 2), ("in", 0), ("copy", 0), ("late", 0), ("quiet", 0), ("quiet", 1)];
+pub(super) const PLACES: [Place; 14] = [
+    ("t", 0),
+    ("t", 1),
+    ("t", 2),
+    ("in", 0),
+    ("copy", 0),
+    ("late", 0),
+    ("quiet", 0),
+    ("quiet", 1),
+    SEALED,
+    TRIMMED,
+    PURGED,
+    EXPIRED,
+    COMPACTED,
+    ENCRYPTED,
+];
 /// The groups that lease the messages of `t`. The empty name is the default group.
 pub(super) const GROUPS: [&str; 2] = ["", "named"];
 /// The offset that each transaction that is not ended commits for the group of its name.
 pub(super) const PENDING_OFFSET: i64 = 1;
 
-const TICK: Duration = Duration::from_millis(50);
+pub(super) const TICK: Duration = Duration::from_millis(50);
+
+/// How the broker's last run ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// In the commit of the transaction `last`. An odd seed makes it a power loss.
+    Crash,
+    /// In order, after that commit.
+    Stop,
+}
 
 /// Each record of a transaction has the name of that transaction as its value.
 pub(super) struct Past {
     pub(super) seed: u64,
-    pub(super) crashed: Directory,
-    pub(super) crashed_at_ms: i64,
+    pub(super) ending: Ending,
+    /// The directory that the broker has left.
+    pub(super) left: Directory,
+    pub(super) ended_at_ms: i64,
     /// The directory at earlier times, oldest first.
     pub(super) copies: Vec<Directory>,
-    /// All records that were accepted, including open and aborted ones.
-    pub(super) records: BTreeMap<Place, BTreeMap<Offset, String>>,
+    /// All records that were accepted and not deleted, including open and aborted ones.
+    pub(super) records: Records,
+    pub(super) deleted: Records,
     /// The high watermarks.
     pub(super) ends: BTreeMap<Place, Offset>,
     /// The group and the place of each ack.
     pub(super) acked: Vec<(&'static str, Place, Offset)>,
     /// The offsets that groups of Kafka have committed in the topic `in`.
     pub(super) offsets: BTreeMap<&'static str, i64>,
-    /// The producer of the open transaction `resumed`, which outlives the crash.
+    /// The producer of the open transaction `resumed`, which outlives the broker.
     pub(super) survivor: Producer,
+    _keys: NamedTempFile,
 }
 
 impl Past {
-    /// Runs a broker through a stop, a checkpoint and a crash. An odd seed makes that a power loss.
-    pub(super) async fn live(seed: u64) -> Self {
+    /// Runs a broker through two stops and a checkpoint, up to `ending`.
+    pub(super) async fn live(seed: u64, ending: Ending) -> Self {
         let clock = ManualClock::new();
         let disk = SimDisk::with_clock(seed, Arc::new(clock.clone()));
-        let bed = with_topics(start(disk.clone(), clock.clone()).await.unwrap()).await;
+        let bed = start(disk.clone(), clock.clone()).await.unwrap();
+        bed.create_topic_with("t", rolling(3)).await;
+        bed.create_topic("in", 1).await;
         bed.create_topic("copy", 1).await;
         bed.create_topic("quiet", 2).await;
         let parent = bed.session.topic("in").await.unwrap();
         bed.session.attach(&parent, &bed.session.topic("copy").await.unwrap(), 0).await.unwrap();
         bed.session.consumer("t").unwrap().create_group("named", GroupStart::Earliest).await.unwrap();
+        let mut segments = Segments::create_topics(&bed).await;
         let mut copies = Vec::new();
 
+        segments.write(&bed, 0).await;
+        let bed = Box::pin(bed.restart_after(|| clock.advance(PAUSE))).await;
+
+        segments.write(&bed, 1).await;
+        segments.delete_first(&bed).await;
         let mut acked = work(&bed, 1).await;
         for partition in 0..2 {
             append(&bed, ("quiet", partition), "plain 1").await.unwrap();
         }
-        let bed = bed.restart_after(|| copies.push(Directory::of(&disk))).await;
+        let pause = || {
+            copies.push(Directory::of(&disk));
+            clock.advance(PAUSE);
+        };
+        let bed = Box::pin(bed.restart_after(pause)).await;
+
+        segments.expire(&bed).await;
+        segments.write(&bed, 2).await;
         acked.extend(work(&bed, 2).await);
         append(&bed, ("quiet", 1), "plain 2").await.unwrap();
         checkpoint(&bed).await;
         acked.extend(work(&bed, 3).await);
         copies.push(Directory::of(&disk));
+        Box::pin(segments.delete_again(&bed)).await;
         bed.create_topic("late", 1).await;
+        append(&bed, ENCRYPTED, "in the journal").await.unwrap();
         append(&bed, ("late", 0), "plain").await.unwrap();
         // A large commit passes the journal by.
         append(&bed, ("t", 2), &"large".repeat(14_000)).await.unwrap();
@@ -83,27 +133,37 @@ impl Past {
 
         let survivor = begin(&bed, "resumed").await;
         begin(&bed, "abandoned").await;
-        let last = begin(&bed, "unanswered").await;
+        let mut last = begin(&bed, "last").await;
         let mut records = BTreeMap::new();
         let mut ends = BTreeMap::new();
         for place in PLACES {
-            let run = read(&bed, place, Offset::ZERO, true).await.unwrap();
+            let oldest = bed.session.bounds_here(place.0, PartitionId(place.1)).await.unwrap().start;
+            let run = read(&bed, place, oldest, true).await.unwrap();
             records.insert(place, run.records.iter().map(|record| (record.offset, value(record))).collect());
             ends.insert(place, run.high_watermark);
         }
-        idle(&bed).await;
-        crash_in_commit(bed, &last, seed % 2 == 1).await;
+        if ending == Ending::Crash {
+            idle(&bed).await;
+            crash_in_commit(bed, &last, seed % 2 == 1).await;
+        } else {
+            last.run(&mut bed.client().await, &[Step::Commit]).await;
+            bed.kafka.stop().await;
+            bed.broker.close(PATIENCE).await.unwrap();
+        }
 
         Self {
             seed,
-            crashed: Directory::of(&disk),
-            crashed_at_ms: clock.unix_ms(),
+            ending,
+            left: Directory::of(&disk),
+            ended_at_ms: clock.unix_ms(),
             copies,
+            deleted: segments.deleted(&records),
             records,
             ends,
             acked,
             offsets: [("worker", 4), ("reader", 4)].into(),
             survivor,
+            _keys: segments.keys,
         }
     }
 }
@@ -206,7 +266,8 @@ pub(super) fn consumer<'a>(bed: &'a Bed, group: &'a str) -> Consumer<'a> {
 }
 
 pub(super) async fn append(bed: &Bed, place: Place, value: &str) -> Result<Offset, BrokerError> {
-    let message = Message { payload: value.to_owned().into(), ..Message::default() };
+    let key = key_of(place, value).to_owned().into();
+    let message = Message { key, payload: value.to_owned().into(), ..Message::default() };
     Ok(bed.session.producer(place.0)?.append(PartitionId(place.1), vec![message]).await?.start)
 }
 
