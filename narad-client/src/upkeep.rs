@@ -1,5 +1,7 @@
 //! Moves a group, purges a topic, and moves dead letters back.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::{
@@ -124,7 +126,7 @@ impl Client {
     }
 
     /// Moves the messages that the dead-letter topic `topic` has now, and returns their number. If an answer was lost,
-    /// the number is too low.
+    /// the number is too low. It logs a warning with the cause if messages cannot move.
     ///
     /// # Errors
     /// `NotFound` if there is no such topic. After an error, some messages may have moved. A repeat moves the rest.
@@ -142,14 +144,19 @@ impl Client {
         let mut request =
             model::Redrive { to, group, reason, max: MAX_BATCH as u64, before, from: Vec::new() };
         let mut moved = 0;
+        let mut stayed = BTreeSet::new();
         loop {
             let (step, _) = self.retry().run(|| self.api.redrive(topic, &request)).await;
-            let (more, next) = step.map_err(Error::of_write)?;
-            if more == 0 {
+            let step = step.map_err(Error::of_write)?;
+            stayed.extend(step.stayed);
+            if step.moved == 0 {
+                for cause in stayed {
+                    tracing::warn!(topic, "messages stay: {cause}");
+                }
                 return Ok(moved);
             }
-            moved += more;
-            request.from = next;
+            moved += step.moved;
+            request.from = step.next;
         }
     }
 }

@@ -11,7 +11,7 @@ use url::Url;
 use super::{
     ClientError, Secret, TlsFiles,
     http::{self, Connections, Connector, Request, Response, Success},
-    model::{Children, Directories, Group, Groups, Redrive, Schemas, Topic, TopicPage},
+    model::{Children, Directories, Group, Groups, Moved, Redrive, Schemas, Topic, TopicPage},
 };
 
 /// The server's address if none is given.
@@ -176,17 +176,10 @@ impl Client {
         self.parse(answer).map(|_: Group| is_new)
     }
 
-    /// Moves dead letters back to the topics they came from, or to the topic `to`. Returns how many were moved, and the
-    /// `from` of the next request.
-    pub async fn redrive(&self, topic: &str, request: &Redrive<'_>) -> Result<(u64, Vec<u64>)> {
-        #[derive(Deserialize)]
-        struct Moved {
-            moved: u64,
-            #[serde(default)]
-            next: Vec<u64>,
-        }
+    /// Moves dead letters back to the topics they came from, or to the topic `to`.
+    pub async fn redrive(&self, topic: &str, request: &Redrive<'_>) -> Result<Moved> {
         let request = self.request(Method::POST, &["topics", topic, "redrive"])?.json(request);
-        self.json(request).await.map(|Moved { moved, next }| (moved, next))
+        self.json(request).await
     }
 
     /// Makes a topic the child of another, and returns the parent.

@@ -316,6 +316,19 @@ pub struct AccessKey {
     pub expires_at_ms: Option<i64>,
 }
 
+/// What one request of a redrive has done.
+#[derive(Debug, Deserialize)]
+pub struct Moved {
+    /// How many messages it has moved.
+    pub moved: u64,
+    /// The `from` of the next request.
+    #[serde(default)]
+    pub next: Vec<u64>,
+    /// Why messages have stayed.
+    #[serde(default)]
+    pub stayed: Vec<String>,
+}
+
 /// Which dead letters a redrive moves, and where to.
 #[derive(Debug, Clone, Serialize)]
 pub struct Redrive<'a> {

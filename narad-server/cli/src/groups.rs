@@ -1,5 +1,7 @@
 //! `narad topic groups` and `narad topic redrive`: lists consumer groups, and moves dead letters back.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 
 use narad_core::internal::count::counted;
@@ -100,12 +102,16 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     };
     let progress = progress(Some(waiting), "{bar:30} {pos}/{len} messages  {per_sec}");
     let mut moved = 0;
+    let mut stayed = BTreeSet::new();
     loop {
         match client.redrive(&args.topic, &request).await {
-            Ok((0, _)) => break,
-            Ok((more, next)) => {
-                moved += more;
-                request.from = next;
+            Ok(step) => {
+                stayed.extend(step.stayed);
+                if step.moved == 0 {
+                    break;
+                }
+                moved += step.moved;
+                request.from = step.next;
             }
             Err(error) => {
                 progress.finish_and_clear();
@@ -119,14 +125,17 @@ async fn redrive(args: &RedriveArgs, client: &Client, out: &mut Output) -> Resul
     }
     progress.finish_and_clear();
     if out.is_json() {
-        return Ok(out.object(&json!({ "topic": args.topic, "moved": moved }))?);
+        return Ok(out.object(&json!({ "topic": args.topic, "moved": moved, "stayed": stayed }))?);
     }
-    if moved == 0 && waiting > 0 && is_selective {
-        out.remark("no message that can move has this group and reason");
-    } else if moved == 0 && waiting > 0 {
-        out.remark(
-            "what is there stays: a consumer has it, a schema refuses it, its topic or group is gone, or it never died; --to moves the last two",
-        );
+    for cause in &stayed {
+        out.remark(cause);
+    }
+    if moved == 0 && waiting > 0 && stayed.is_empty() {
+        out.remark(if is_selective {
+            "no message that can move has this group and reason"
+        } else {
+            "what is there stays: a consumer has it, or its time has not come"
+        });
     }
     Ok(out.line(format_args!("moved {}", counted(moved, "message")))?)
 }

@@ -90,6 +90,12 @@ pub(super) fn show(topic: &Topic, done: &str, out: &mut Output) -> Result<(), Cl
     ))?)
 }
 
+/// Names the topics that send their dead letters to `topic`.
+fn dead_letter_senders(topic: &Topic) -> Option<String> {
+    let names = topic.rest.get("dead_letters_from")?.as_array()?;
+    Some(names.iter().map(plugin_text).collect::<Vec<_>>().join(", "))
+}
+
 /// Says where dead letters go, and which ones.
 fn dead_letters(topic: &Topic) -> Option<String> {
     let to = field(topic, "dead_letter")?;
@@ -116,6 +122,7 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
         ("durability", field(topic, "durability")),
         ("dead letters", field(topic, "dead_letter")),
         ("max deliveries", field(topic, "max_deliveries")),
+        ("dead letters from", dead_letter_senders(topic)),
         ("limits", quotas::text(&topic.rest)),
         ("order", field(topic, "ordered").map(|_| "one message of a key at a time".to_owned())),
         (

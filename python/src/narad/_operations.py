@@ -7,7 +7,7 @@ from typing import Any
 from . import _topics, _trace
 from ._binary import write_batch
 from ._errors import Unavailable
-from ._http import Http, json_body, topic_path
+from ._http import Http, json_body, log, topic_path
 from ._message import Message
 from ._new_message import write_message
 from ._wire import read_object, unix_ms
@@ -50,7 +50,14 @@ async def redrive(http: Http, topic: str, to: str | None, group: str | None, rea
         raise Unavailable(f"{topic}/{away[0]} is unavailable")
     request = {"before": [stats["high_watermark"] for stats in partitions], "to": to, "group": group, "reason": reason}
     total = 0
-    while (step := read_object(await http.request("POST", topic_path(topic, "redrive"), None, json_body(request)), "moved"))["moved"]:
+    stayed: set[str] = set()
+    while True:
+        step = read_object(await http.request("POST", topic_path(topic, "redrive"), None, json_body(request)), "moved")
+        stayed.update(step.get("stayed", []))
+        if not step["moved"]:
+            break
         total += step["moved"]
         request["from"] = step.get("next")
+    for cause in sorted(stayed):
+        log.warning("messages stay in %s: %s", topic, cause)
     return total

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     slice,
     sync::Arc,
 };
@@ -38,6 +39,8 @@ use crate::{
 
 /// How many messages are read and moved at a time.
 const BATCH: usize = 100;
+/// The most entries of [`Redriven::stayed`].
+const MAX_CAUSES: usize = 10;
 
 /// Where a dead letter goes.
 struct Target {
@@ -69,6 +72,24 @@ struct Running<'a> {
     missing: BTreeSet<String>,
     /// Why the first message that a schema or the check refused has stayed.
     refusal: Option<BrokerError>,
+    /// See [`Redriven::stayed`]. The key is the destination, or empty for messages without one.
+    stayed: BTreeMap<String, String>,
+}
+
+impl Running<'_> {
+    /// Notes why a message does not go to the topic `to`, unless there is a cause for that topic already.
+    fn note_stay(&mut self, to: &str, cause: impl Display) {
+        if self.stayed.len() < MAX_CAUSES && !self.stayed.contains_key(to) {
+            let text = if to.is_empty() { cause.to_string() } else { format!("not moved to {to}: {cause}") };
+            self.stayed.insert(to.to_owned(), text);
+        }
+    }
+
+    /// Notes that the topic `to` has refused a message.
+    fn refuse(&mut self, to: &TopicEntry, refusal: BrokerError) {
+        self.note_stay(&to.topic.name, &refusal);
+        self.refusal.get_or_insert(refusal);
+    }
 }
 
 impl Messages {
@@ -77,8 +98,7 @@ impl Messages {
     ///
     /// # Errors
     /// `NoTopic` for either topic; the errors of a produce to the target, and `RedriveToCompacted`, if no message was
-    /// moved. Messages that the
-    /// schema of their origin refuses stay without an error.
+    /// moved. Messages that cannot go back to their origin stay without an error, and the answer has the cause.
     pub(crate) fn redrive<'a>(
         &'a self,
         caller: &'a Caller,
@@ -119,6 +139,7 @@ impl Messages {
                 next,
                 missing: BTreeSet::new(),
                 refusal: None,
+                stayed: BTreeMap::new(),
             };
             let hosted = &entry.hosted;
             let before = request.before.as_deref();
@@ -132,7 +153,8 @@ impl Messages {
             };
             let ends = for_partitions(hosted.partitions(), end_of).await?.into_iter().flatten().collect();
             let outcome = self.redrive_up_to(&mut redrive, ends).await;
-            let done = Redriven { moved: redrive.moved, next: redrive.next };
+            let stayed = redrive.stayed.into_values().collect();
+            let done = Redriven { moved: redrive.moved, next: redrive.next, stayed };
             // Report a failure only if nothing was moved. The caller repeats the call anyway.
             if done.moved > 0 {
                 return Ok(done);
@@ -240,26 +262,29 @@ impl Messages {
         if let Err(refusal) =
             check_not_compacted(&topic).and_then(|()| check_redrive(redrive.from, &topic, &record))
         {
+            redrive.note_stay(&topic.topic.name, &refusal);
             redrive.refusal = Some(refusal);
             return None;
         }
         let partition = match self.partition_for(&topic, &record.key, partition).await {
             Ok(partition) => partition,
             Err(refusal) => {
-                redrive.refusal.get_or_insert(refusal.without_index());
+                redrive.refuse(&topic, refusal.without_index());
                 return None;
             }
         };
         let group = group.as_deref().map(|group| -> Header<'_> { (GROUP, Some(group.as_bytes())) });
         // This fails if the topic is not served now.
-        let mut staged = restage(&topic, partition, record, first.iter().chain(group)).ok()?;
+        let mut staged = restage(&topic, partition, record, first.iter().chain(group))
+            .inspect_err(|error| redrive.note_stay(&topic.topic.name, error))
+            .ok()?;
         // Only the origin is known to take a null payload. The schema of another topic sees an empty one.
         let checked = Staged { null_payload: staged.null_payload && redrive.to.is_none(), ..staged.clone() };
         // Check each message alone, so that a refused one holds up no others. `admit` reports other failures.
         if let Ok(Some((_, refusal))) =
             self.topics.schemas.refusal(&topic, &[checked], redrive.payer.identity()).await
         {
-            redrive.refusal.get_or_insert(refusal);
+            redrive.refuse(&topic, refusal);
             return None;
         }
         let fits = if fits_envelope(&staged).is_ok() { fits_envelope } else { fits_record };
@@ -267,7 +292,7 @@ impl Messages {
         if redrive.to.is_some()
             && let Err(refusal) = self.run_check(&topic, slice::from_mut(&mut staged), redrive.caller, fits)
         {
-            redrive.refusal.get_or_insert(refusal.without_index());
+            redrive.refuse(&topic, refusal.without_index());
             return None;
         }
         Some((topic, staged))
@@ -322,16 +347,37 @@ impl Messages {
     /// group is gone, or the caller may not produce there.
     async fn origin(&self, redrive: &mut Running<'_>, headers: &Headers) -> Option<Target> {
         let text = |name| headers.get(name).and_then(|value| std::str::from_utf8(value).ok());
-        let name = text(DEAD_TOPIC).filter(|name| !redrive.missing.contains(*name))?;
-        let group = text(DEAD_GROUP).unwrap_or_default();
-        let Ok(topic) = self.topics.get(name).await else {
-            redrive.missing.insert(name.to_owned());
+        let Some(name) = text(DEAD_TOPIC) else {
+            redrive.note_stay("", "messages that are no dead letters move only to a topic that you name");
             return None;
         };
-        let has_group = group.is_empty() || self.shards.home.group(&topic.hosted, group).is_some();
-        let is_possible = has_group && redrive.caller.may(Action::Produce, name);
+        if redrive.missing.contains(name) {
+            return None;
+        }
+        // The grant comes first, so that a caller without it learns nothing about the topic.
+        let caller = redrive.caller;
+        if !caller.may(Action::Produce, name) {
+            redrive.note_stay(name, caller.lacks(Action::Produce, name));
+            return None;
+        }
+        let topic = match self.topics.get(name).await {
+            Ok(topic) => topic,
+            Err(error) => {
+                let is_gone = matches!(error, BrokerError::NoTopic(_));
+                let cause =
+                    if is_gone { "the topic does not exist" } else { "the topic cannot be looked up" };
+                redrive.note_stay(name, cause);
+                redrive.missing.insert(name.to_owned());
+                return None;
+            }
+        };
+        let group = text(DEAD_GROUP).unwrap_or_default();
+        if !group.is_empty() && self.shards.home.group(&topic.hosted, group).is_none() {
+            redrive.note_stay(name, format!("its group {group} does not exist"));
+            return None;
+        }
         let partition = text(DEAD_PARTITION).and_then(|number| number.parse().ok()).map(PartitionId);
-        is_possible.then(|| Target { topic, group: Some(group.to_owned()), partition })
+        Some(Target { topic, group: Some(group.to_owned()), partition })
     }
 }
 

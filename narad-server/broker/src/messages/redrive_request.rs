@@ -35,6 +35,9 @@ pub struct Redriven {
     /// Where the next step can begin in each partition, so that it need not read again what was not chosen. Empty if the
     /// request chooses all messages.
     pub next: Vec<Offset>,
+    /// Why chosen messages have stayed, as text for people: one cause for each destination, and at most 10. A later step
+    /// need not repeat them. Messages that are leased or not due have no entry.
+    pub stayed: Vec<String>,
 }
 
 impl Redrive {

@@ -46,6 +46,24 @@ impl Session {
         })
     }
 
+    /// Returns the sorted names of the topics that send their dead letters to `topic`, as far as the caller may see them. The
+    /// owner of `topic` gets one masked name for all others, because its delete affects them.
+    pub fn dead_letter_sender_names<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let all = self.parts.topics.dead_letter_senders(&topic.name).await.unwrap_or_default();
+            let mut names = Vec::new();
+            for name in &*all {
+                if self.visible(name).await.is_ok() {
+                    names.push(name.to_string());
+                }
+            }
+            if names.len() < all.len() && self.caller.owns(topic) {
+                names.push(MASK.to_owned());
+            }
+            names
+        })
+    }
+
     /// Removes the parent and the children that the caller may not see, and masks the name of such a dead-letter topic. An
     /// owner keeps them, since it can end the links. Call it before you show a record of [`topic`](Self::topic) to a client.
     pub async fn hide_links(&self, topic: &mut Topic) {

@@ -44,6 +44,9 @@ pub(crate) struct Moved {
     /// With `group` or `reason`: the `from` for the next request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     next: Vec<u64>,
+    /// Why chosen messages have stayed, as text for people: one cause for each destination, and at most 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stayed: Vec<String>,
 }
 
 pub(crate) async fn redrive(
@@ -64,5 +67,6 @@ pub(crate) async fn redrive(
     let request =
         Redrive { to: body.to, before, from, group: body.group, reason: body.reason, ..Redrive::up_to(max) };
     let done = consumer.redrive_step(request).await?;
-    Ok(Json(Moved { moved: done.moved, next: done.next.into_iter().map(Offset::get).collect() }))
+    let next = done.next.into_iter().map(Offset::get).collect();
+    Ok(Json(Moved { moved: done.moved, next, stayed: done.stayed }))
 }

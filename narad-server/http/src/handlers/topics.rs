@@ -303,6 +303,9 @@ pub(crate) struct DescribedTopic<'a> {
     /// other group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     default_group_used: bool,
+    /// The topics that send their dead letters here. For the owner, a masked name stands for those that it may not see.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dead_letters_from: Vec<String>,
 }
 
 pub(crate) async fn describe(
@@ -340,6 +343,7 @@ pub(crate) async fn describe(
         schema: schema.as_deref().map(schemas::raw).transpose()?,
         partition_stats,
         default_group_used: partitions.iter().any(|report| report.has_default_group),
+        dead_letters_from: session.dead_letter_sender_names(&topic).await,
     };
     Ok(Json(described).into_response())
 }

@@ -138,3 +138,20 @@ async fn the_command_redrives_by_group_and_reason() {
     assert_eq!((&*of_other, &*chosen), ("moved 0 messages\n", "moved 1 message\n"));
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_names_the_senders_of_dead_letters_and_why_a_letter_stays() {
+    let broker = Narad::start().await;
+    narad(&broker, "topic add dead").await;
+    narad(&broker, "topic add t --dead-letter dead").await;
+    narad(&broker, "pub t x").await;
+    broker.reject_next("t", "").await;
+
+    let info = narad(&broker, "topic info dead").await.text();
+    narad(&broker, "topic rm t").await;
+    let told = narad(&broker, "topic redrive dead").await;
+
+    assert!(info.contains("dead letters from   t\n"), "{info}");
+    assert!(told.stderr.contains("not moved to t: the topic does not exist"), "{}", told.stderr);
+    broker.stop().await;
+}

@@ -135,8 +135,11 @@ async fn ms_34_ms_35_dead_letters_go_back_to_the_group_in_which_they_died() {
         })
         .await;
 
-    assert_eq!(narad.post("/v1/topics/dead/redrive", "").await.is(200).json(), json!({"moved": 1}));
-    assert_eq!(narad.post("/v1/topics/dead/redrive", "{}").await.is(200).json(), json!({"moved": 0}));
+    let stayed = ["messages that are no dead letters move only to a topic that you name"];
+    for (body, moved) in [("", 1), ("{}", 0)] {
+        let answer = narad.post("/v1/topics/dead/redrive", body).await.is(200).json();
+        assert_eq!(answer, json!({"moved": moved, "stayed": stayed}));
+    }
     let back = narad.take_next("t", "group=g").await;
     assert_eq!((&back["payload"], &headers(&back)), (&json!("x"), &json!({"narad-group": "g"})));
     assert_eq!(back["deliveries"], 1);

@@ -2,7 +2,10 @@
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use test_support::http_support::{Answer, Narad};
+use test_support::{
+    http_support::{Answer, Narad},
+    secured::Secured,
+};
 
 #[easy_ext::ext]
 impl Narad {
@@ -50,8 +53,11 @@ async fn ms_35_a_dead_letter_stays_if_its_topic_has_got_a_schema_that_refuses_it
         .await
         .is(200);
 
-    assert_eq!(narad.redrive("dead", json!({})).await.is(200).json()["moved"], 0);
+    let answer = narad.redrive("dead", json!({})).await.is(200).json();
 
+    assert_eq!(answer["moved"], 0);
+    let cause = answer["stayed"][0].as_str().unwrap();
+    assert!(cause.starts_with("not moved to t: ") && cause.contains("schema"), "{cause}");
     assert_eq!(narad.take_next("dead", "").await["payload"], "no JSON");
     narad.stop().await;
 }
@@ -179,5 +185,56 @@ async fn an_empty_reason_counts_as_none() {
     narad.settle("t", &narad.take_next("t", "").await, "reject=true&reason=").await.is(204);
 
     assert_eq!(narad.redrive("dead", json!({"reason": "rejected"})).await.is(200).json()["moved"], 1);
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_35_a_redrive_names_a_topic_or_group_that_is_gone_once() {
+    let narad = Narad::start().await;
+    narad.create_single("dead", json!({})).await;
+    for (topic, query) in [("gone", ""), ("grouped", "group=g"), ("kept", "")] {
+        narad.create_single(topic, json!({"dead_letter": "dead"})).await;
+        if !query.is_empty() {
+            narad.send(Method::PUT, &format!("/v1/topics/{topic}/groups/g"), "{}").await.is(201);
+        }
+        for _ in 0..2 {
+            narad.put(topic, "", "x").await.is(202);
+            narad.reject_next(topic, query).await;
+        }
+    }
+    narad.reaches("dead", 6).await;
+    for path in ["/v1/topics/gone", "/v1/topics/grouped/groups/g"] {
+        narad.send(Method::DELETE, path, "").await.is(204);
+    }
+
+    let answer = narad.redrive("dead", json!({})).await.is(200).json();
+
+    let stayed =
+        ["not moved to gone: the topic does not exist", "not moved to grouped: its group g does not exist"];
+    assert_eq!(answer, json!({"moved": 2, "stayed": stayed}));
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ms_35_a_redrive_names_a_missing_grant_and_not_whether_the_topic_exists() {
+    let narad = Secured::start().await;
+    narad.root(Method::POST, "/v1/topics", &json!({"name": "dead"})).await.is(201);
+    narad.root(Method::POST, "/v1/topics", &json!({"name": "t", "dead_letter": "dead"})).await.is(201);
+    narad.root(Method::POST, "/v1/topics/t/produce", &json!("x")).await.is(202);
+    let taken = narad.root(Method::GET, "/v1/topics/t/consume?wait=10s", &Value::Null).await.is(200).json();
+    let handle = taken["receipt_handle"].as_str().unwrap();
+    let reject = format!("/v1/topics/t/ack?reject=true&receipt_handle={handle}");
+    narad.root(Method::POST, &reject, &Value::Null).await.is(204);
+    narad.user("ann", "a password", json!([{"action": "consume", "patterns": ["dead"]}])).await;
+    let redrive = async || {
+        narad.ask("ann", "a password", Method::POST, "/v1/topics/dead/redrive", &Value::Null).await.is(200)
+    };
+
+    let before = redrive().await.json();
+    narad.root(Method::DELETE, "/v1/topics/t", &Value::Null).await.is(204);
+    let after = redrive().await.json();
+
+    assert_eq!(before, json!({"moved": 0, "stayed": ["not moved to t: user ann has no grant to produce t"]}));
+    assert_eq!(after, before);
     narad.stop().await;
 }
