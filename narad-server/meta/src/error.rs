@@ -34,8 +34,8 @@ pub enum MetaError {
         /// The requested name.
         name: String,
     },
-    /// The user's password was changed by another request in the meantime.
-    #[error("the password of user {name} was changed meanwhile")]
+    /// Another request changed the user's password or grants meanwhile.
+    #[error("user {name} was changed meanwhile")]
     UserChanged {
         /// The user.
         name: String,

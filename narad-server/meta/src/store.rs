@@ -219,7 +219,7 @@ pub trait MetaStore: Debug + Send + Sync + 'static {
     /// Applies `change` to a user and returns the whole user.
     ///
     /// # Errors
-    /// `NoUser` if there is no such user. `UserChanged` if the password is not the one that `change` expects.
+    /// `NoUser` if there is no such user. `UserChanged` if `change` expects another password or other grants.
     async fn update_user(&self, name: &str, change: UserChange) -> Result<User, MetaError> {
         typed(self.make_change(Change::UpdateUser(name.to_owned(), change)).await?)
     }

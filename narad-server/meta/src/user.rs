@@ -119,6 +119,8 @@ pub struct UserChange {
     pub removes_scram: bool,
     /// Refuses the change unless this is still the current password.
     pub if_password: Option<PasswordHash>,
+    /// Refuses the change unless these are still the current grants.
+    pub if_grants: Option<Vec<Grant>>,
     /// A token to add or to remove.
     pub token: Option<TokenChange>,
     /// The time of the change in Unix milliseconds.

@@ -45,7 +45,10 @@ pub(super) fn update(transaction: &Writing<'_>, name: &str, change: &UserChange)
     let is_as_expected = |expected: &PasswordHash| {
         user.password == *expected || change.password.as_ref() == Some(&user.password)
     };
-    if !change.if_password.as_ref().is_none_or(is_as_expected) {
+    let has_grants = |grants: &Option<Vec<_>>| grants.as_ref() == Some(&user.grants);
+    let grants_fit =
+        change.if_grants.is_none() || has_grants(&change.if_grants) || has_grants(&change.grants);
+    if !(grants_fit && change.if_password.as_ref().is_none_or(is_as_expected)) {
         return Err(Failure::Refused(MetaError::UserChanged { name: name.to_owned() }));
     }
     let had_keys = user.scram.is_some();

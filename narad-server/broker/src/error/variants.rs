@@ -78,8 +78,8 @@ pub enum BrokerError {
         /// How many tokens a user can have.
         count: usize,
     },
-    /// Another request changed the user's password meanwhile.
-    #[error("the password of user {0} was changed meanwhile")]
+    /// Another request changed the user's password or grants meanwhile.
+    #[error("user {0} was changed meanwhile")]
     UserChanged(String),
     /// The caller may not do that.
     #[error("{0}")]

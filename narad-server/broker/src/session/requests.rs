@@ -67,6 +67,8 @@ pub(super) enum Request {
     SetGrants {
         user: String,
         grants: Vec<Grant>,
+        /// The grants that the user must still have.
+        base: Option<Vec<Grant>>,
     },
     SetPassword {
         user: String,
@@ -198,13 +200,13 @@ impl Session {
                     forbid_if(users.get(&user).await?.root, "root has no limits")?;
                     users.edit(user, UserChange { limits, ..UserChange::default() }).await?.into()
                 }
-                Request::SetGrants { user, grants } => {
+                Request::SetGrants { user, grants, base } => {
                     self.check_admin()?;
                     forbid_if(caller.is(&user), "you cannot change your own grants")?;
                     self.check_may_give(&grants)?;
                     let user = users.get(&user).await?;
                     forbid_if(user.root, "root needs no grants")?;
-                    users.set_grants(user, grants).await?.into()
+                    users.set_grants(user, grants, base).await?.into()
                 }
                 Request::SetPassword { user, password } => {
                     self.password_owner(&user, password.is_confirmed).await?;

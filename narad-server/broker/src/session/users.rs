@@ -62,8 +62,22 @@ impl Session {
     /// `Forbidden` unless the caller is an admin. Also for the caller's own grants, for those of root, and for `admin`
     /// unless the caller is root.
     pub async fn set_grants(&self, name: &str, grants: Vec<Grant>) -> Result<User, BrokerError> {
+        self.replace_grants(name, None, grants).await
+    }
+
+    /// Like [`set_grants`](Self::set_grants). With `base`, the user must still have those grants, so that an edit of an
+    /// earlier state undoes no other change.
+    ///
+    /// # Errors
+    /// As [`set_grants`](Self::set_grants); `UserChanged`.
+    pub async fn replace_grants(
+        &self,
+        name: &str,
+        base: Option<Vec<Grant>>,
+        grants: Vec<Grant>,
+    ) -> Result<User, BrokerError> {
         let change = Change::new("user.set_grants", name).with("grants", &grants);
-        self.change(change, Request::SetGrants { user: name.to_owned(), grants }).await
+        self.change(change, Request::SetGrants { user: name.to_owned(), grants, base }).await
     }
 
     /// Sets a new password for a user. It applies from the user's next request. A non-admin caller can change only its

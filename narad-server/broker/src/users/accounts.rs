@@ -150,10 +150,11 @@ impl Users {
         self: &Arc<Self>,
         user: User,
         grants: Vec<Grant>,
+        if_grants: Option<Vec<Grant>>,
     ) -> Result<User, BrokerError> {
         let is_promoted = has_admin(&grants) && !has_admin(&user.grants);
         let removes_scram = is_promoted && user.scram.as_ref().is_some_and(|keys| !is_sealed(keys));
-        let change = UserChange { grants: Some(grants), removes_scram, ..UserChange::default() };
+        let change = UserChange { grants: Some(grants), if_grants, removes_scram, ..UserChange::default() };
         self.edit(user.name.to_string(), change).await
     }
 

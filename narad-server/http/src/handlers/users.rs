@@ -124,6 +124,8 @@ pub(crate) async fn delete(
 #[serde(deny_unknown_fields)]
 pub(crate) struct GrantsBody {
     grants: Vec<Grant>,
+    /// The grants that you have read and edited. The request is refused if the user has others by now.
+    base_grants: Option<Vec<Grant>>,
 }
 
 pub(crate) async fn set_grants(
@@ -132,7 +134,7 @@ pub(crate) async fn set_grants(
     body: Bytes,
 ) -> Result<Response, ApiError> {
     let body: GrantsBody = json_body(&body)?;
-    let user = session.set_grants(&name, body.grants).await?;
+    let user = session.replace_grants(&name, body.base_grants, body.grants).await?;
     Ok(Json(UserObject::new(&user)).into_response())
 }
 

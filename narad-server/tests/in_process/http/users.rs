@@ -351,3 +351,44 @@ async fn with_security_off_anybody_manages_users_and_a_lost_root_password_is_rep
     narad.ask("admin", "found again", Method::GET, "/v1/topics/t", &Value::Null).await.is(200);
     narad.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edit_of_earlier_grants_brings_no_revoked_grant_back() {
+    let narad = Secured::start().await;
+    let produce = json!({"action": "produce", "patterns": ["a"]});
+    let consume = json!({"action": "consume", "patterns": ["b"]});
+    narad.user("ann", PASSWORD, json!([produce])).await;
+    let put = async |body: Value| narad.root(Method::PUT, "/v1/users/ann/grants", &body).await;
+    put(json!({"grants": []})).await.is(200);
+
+    let late = put(json!({"base_grants": [produce], "grants": [produce, consume]})).await;
+    let user = narad.root(Method::GET, "/v1/users/ann", &Value::Null).await.is(200).json();
+
+    assert_eq!(late.error(409), "user ann was changed meanwhile");
+    assert_eq!(user.get("grants"), None);
+    for attempt in ["first", "repeated"] {
+        let changed = put(json!({"base_grants": [], "grants": [consume]})).await.is(200).json();
+        assert_eq!(changed["grants"], json!([consume]), "{attempt}");
+    }
+    narad.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_names_those_that_send_it_dead_letters_as_far_as_the_caller_may_see_them() {
+    let narad = Secured::start().await;
+    narad.user("owner", PASSWORD, json!([{"action": "create", "patterns": ["dead", "mails"]}])).await;
+    narad.user("reader", PASSWORD, json!([{"action": "consume", "patterns": ["dead", "mails"]}])).await;
+    narad.ask("owner", PASSWORD, Method::POST, "/v1/topics", &json!({"name": "dead"})).await.is(201);
+    for name in ["secret-1", "mails", "secret-2"] {
+        narad.root(Method::POST, "/v1/topics", &json!({"name": name, "dead_letter": "dead"})).await.is(201);
+    }
+    let senders = async |user: &str, password: &str| {
+        let answer = narad.ask(user, password, Method::GET, "/v1/topics/dead", &Value::Null).await;
+        answer.is(200).json()["dead_letters_from"].clone()
+    };
+
+    assert_eq!(senders("admin", ROOT_PASSWORD).await, json!(["mails", "secret-1", "secret-2"]));
+    assert_eq!(senders("owner", PASSWORD).await, json!(["mails", "********"]));
+    assert_eq!(senders("reader", PASSWORD).await, json!(["mails"]));
+    narad.stop().await;
+}
