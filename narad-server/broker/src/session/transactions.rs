@@ -1,5 +1,7 @@
 //! The calls with which a front end coordinates transactions. Their batches go through an [`Appender`](super::Appender).
 
+use std::collections::{BTreeSet, HashSet};
+
 use futures_util::future::BoxFuture;
 use narad_core::{
     format::Offset,
@@ -107,6 +109,30 @@ impl Session {
             let entry = self.parts.topics.get(topic).await?;
             let traces = outcomes::traces_in(&self.parts.shards, &entry.topic, &[transaction.producer]).await;
             Ok(traces.outcome_of(transaction))
+        })
+    }
+
+    /// Returns the open transactions in the topics that the caller may see, by topic, partition and offset. It asks all
+    /// nodes, and leaves out a partition that does not answer soon.
+    pub fn open_transactions(&self) -> BoxFuture<'_, Vec<OpenTransaction>> {
+        Box::pin(async move {
+            let mut ids = HashSet::new();
+            let mut shards = BTreeSet::new();
+            for entry in self.parts.topics.all() {
+                let topic = &entry.topic;
+                if (topic.transactions_since_ms().is_some() || topic.is_adopted) && self.caller.may_see(topic)
+                {
+                    ids.insert(topic.id);
+                    shards.extend(topic.shards());
+                }
+            }
+            let shards = Vec::from_iter(shards);
+            let mut all = transactions::open_in(&self.parts.shards, &shards).await;
+            all.retain(|open| ids.contains(&open.topic_id));
+            all.sort_by(|one, other| {
+                (&one.topic, one.partition, one.first).cmp(&(&other.topic, other.partition, other.first))
+            });
+            all
         })
     }
 

@@ -1,15 +1,51 @@
-//! `/v1/topics/{topic}/end-transaction`: an operator decides a transaction whose outcome is unknown.
+//! `/v1/transactions` lists the open transactions. With `/v1/topics/{topic}/end-transaction`, an operator decides one whose
+//! outcome is unknown.
 
-use axum::{Extension, Json, http::StatusCode};
+use axum::{Extension, Json, extract::State, http::StatusCode};
 use bytes::Bytes;
-use narad_broker::{Outcome, PartitionId, Session};
+use narad_broker::{OpenTransaction, Outcome, PartitionId, Session};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ApiError,
+    ApiError, App,
     requests::params::{GivenOffset, NamePath, Ordinal, json_body, offset_of},
 };
+
+/// The open transactions in the topics that the caller may see.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct OpenTransactions {
+    transactions: Vec<TransactionInPartition>,
+}
+
+/// A transaction that has messages in a partition, and has not ended there.
+#[derive(Serialize, JsonSchema)]
+struct TransactionInPartition {
+    topic: String,
+    partition: u32,
+    /// The offset of its first message in that partition.
+    offset: u64,
+    /// The id of its producer, in decimal digits.
+    producer: String,
+    /// How long ago that message was stored.
+    age_ms: u64,
+}
+
+pub(crate) async fn list(
+    State(app): State<App>,
+    Extension(session): Extension<Session>,
+) -> Json<OpenTransactions> {
+    let all = session.open_transactions().await;
+    let now_ms = app.broker().unix_ms();
+    let shown = |open: OpenTransaction| TransactionInPartition {
+        topic: open.topic,
+        partition: open.partition.0,
+        offset: open.first.get(),
+        producer: open.transaction.producer.to_string(),
+        age_ms: u64::try_from(now_ms.saturating_sub(open.began_at_ms)).unwrap_or(0),
+    };
+    Json(OpenTransactions { transactions: all.into_iter().map(shown).collect() })
+}
 
 /// The transaction to end, as `/readyz` names it.
 #[derive(Deserialize, JsonSchema)]

@@ -12,7 +12,7 @@ use crate::{
     METRICS, OPENAPI,
     handlers::{
         access_keys, activity, backups, cluster, directories, health, local_partitions, restores, tokens,
-        topics, users,
+        topics, transactions, users,
     },
 };
 
@@ -41,7 +41,8 @@ pub(super) fn operations() -> Vec<Operation> {
         put("/v1/users/{user}/grants", users::set_grants)
             .named("setGrants", "Replace the grants of a user")
             .takes::<users::GrantsBody>()
-            .returns::<users::UserObject<'_>>(200, "The user"),
+            .returns::<users::UserObject<'_>>(200, "The user")
+            .errors(&[409]),
         patch("/v1/users/{user}/limits", users::set_limits)
             .named("setLimits", "Change the limits of a user")
             .takes::<GivenUserLimits>()
@@ -113,6 +114,12 @@ pub(super) fn operations() -> Vec<Operation> {
                 "Return only samples after this time, in Unix milliseconds",
             )])
             .returns::<activity::Activity<'_>>(200, "The topics, by name"),
+        get("/v1/transactions", transactions::list)
+            .named("listTransactions", "List the open transactions, at which readers wait")
+            .returns::<transactions::OpenTransactions>(
+                200,
+                "The transactions, by topic, partition and offset",
+            ),
         get("/v1/cluster/members", cluster::members)
             .named("listMembers", "List the living nodes, and dead ones with local partitions")
             .query([Parameter::new("detail", Kind::Flag, "Also ask each node how it is")])

@@ -4,9 +4,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use narad_client::Replay;
 use narad_server::{
-    broker::{NewRecord, Outcome, PartitionId, RecordBatch, Sequence, Transaction},
+    broker::{NewRecord, NewUser, Outcome, PartitionId, RecordBatch, Sequence, Transaction},
     security::Caller,
 };
+use serde_json::json;
 use test_support::http_support::Narad;
 use tokio::time::{sleep, timeout};
 
@@ -92,6 +93,34 @@ async fn tx_18_the_info_names_the_transaction_that_holds_the_readers() {
         broker.get("/v1/topics/t").await.json()["partition_stats"][0]["open_transaction"]["stable_offset"],
         4
     );
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_18_an_open_transaction_is_listed_for_those_who_may_see_its_topic_until_it_ends() {
+    let broker = start().await;
+    let root = broker.server.broker().session(Caller::anybody());
+    let user = NewUser {
+        name: "stranger".to_owned(),
+        password: "a password".into(),
+        grants: Vec::new(),
+        limits: Default::default(),
+    };
+    let stranger = Caller::user(root.create_user(user).await.unwrap().into());
+
+    let mut listed = broker.get("/v1/transactions").await.is(200).json();
+    let of_stranger = broker.server.broker().session(stranger).open_transactions().await;
+    end(&broker, OPEN, Outcome::Commit).await;
+    let after = broker.get("/v1/transactions").await.is(200).json();
+
+    let age_ms = listed["transactions"][0].as_object_mut().unwrap().remove("age_ms").unwrap();
+    assert!(age_ms.as_u64().unwrap() < 3_600_000, "{age_ms}");
+    assert_eq!(
+        listed,
+        json!({"transactions": [{"topic": "t", "partition": 0, "offset": 4, "producer": "3"}]})
+    );
+    assert!(of_stranger.is_empty(), "{of_stranger:?}");
+    assert_eq!(after, json!({"transactions": []}));
     broker.stop().await;
 }
 

@@ -1,6 +1,6 @@
-//! Takes the marker of a transaction to its partition, and asks shard 0 how often the data were restored.
+//! Takes the marker of a transaction to its partition, lists the open ones, and asks shard 0 how often the data were restored.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use narad_core::identity::PartitionId;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,9 @@ use crate::{
     },
     shard::{Ending, Hosted, OpenTransaction, OtherShards, Transaction},
 };
+
+/// How long a list waits for a shard that is away. An operator asks for it when something is wrong.
+const LIST_WAIT: Duration = Duration::from_secs(1);
 
 /// See [`crate::Session::end_transaction`].
 pub(crate) async fn end(
@@ -49,6 +52,11 @@ pub(crate) async fn open_here(shards: &Shards) -> Result<Vec<OpenTransaction>, B
         open.extend(shard.open_transactions().await?);
     }
     Ok(open)
+}
+
+/// Returns the open transactions in those shards of `wanted` that answer.
+pub(crate) async fn open_in(shards: &Arc<Shards>, wanted: &[u32]) -> Vec<OpenTransaction> {
+    shards.call_each(wanted, ListOpen {}, LIST_WAIT).await.into_iter().flatten().flatten().collect()
 }
 
 /// See [`crate::Session::restores`]. A restore starts all processes anew, so each asks once.
@@ -94,4 +102,16 @@ impl Call for CountRestores {
     }
 }
 
-answered!(ForPartition<EndTransaction>, CountRestores);
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ListOpen {}
+
+impl Call for ListOpen {
+    const NAME: &'static str = "list_transactions";
+    type Answer = Vec<OpenTransaction>;
+
+    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
+        Ok(at.shard().open_transactions_soon().await.unwrap_or_default())
+    }
+}
+
+answered!(ForPartition<EndTransaction>, CountRestores, ListOpen);
