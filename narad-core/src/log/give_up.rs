@@ -46,7 +46,8 @@ impl Inner {
     /// Durably moves the end of a log that is being opened. Its tail must be empty.
     pub(super) fn give_up(&self, writer: &mut Writer) -> Result<()> {
         let from = self.high_watermark();
-        let next = (from.get() + FRAME_OFFSETS).checked_next_multiple_of(OFFSET_STEP);
+        let next =
+            (from.max(self.options.reached()).get() + FRAME_OFFSETS).checked_next_multiple_of(OFFSET_STEP);
         let next = next.and_then(Offset::new).ok_or_else(past_the_end)?;
         if self.view.read().active().is_none_or(|active| active.base() != from) {
             self.roll(writer, from)?;

@@ -128,6 +128,8 @@ struct Inspection<'a, 'v> {
     start: Offset,
     /// The offsets below this one have been reported.
     done: Offset,
+    /// See [`inspect_marked`].
+    mark: Option<Offset>,
     visit: &'a mut Visit<'v>,
 }
 
@@ -143,8 +145,23 @@ pub fn inspect(
     codecs: &CodecSet,
     visit: &mut Visit<'_>,
 ) -> Result<Summary> {
+    inspect_marked(disk, dir, name, codecs, None, visit)
+}
+
+/// Like [`inspect`], for a log with the [`mark` of its start](super::Reached::start_of). Missing oldest segments are a gap.
+///
+/// # Errors
+/// As `inspect`.
+pub fn inspect_marked(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &LogIdentity,
+    codecs: &CodecSet,
+    mark: Option<Offset>,
+    visit: &mut Visit<'_>,
+) -> Result<Summary> {
     let context = ReadContext { disk, codecs, log: name };
-    let mut inspection = Inspection { context, start: Offset::ZERO, done: Offset::ZERO, visit };
+    let mut inspection = Inspection { context, start: Offset::ZERO, done: Offset::ZERO, mark, visit };
     let mut missed = None;
     loop {
         match inspection.rest_of(dir) {
@@ -165,10 +182,12 @@ impl Inspection<'_, '_> {
     fn rest_of(&mut self, dir: &Path) -> Result<Summary> {
         let Survey { sealed, active, oldest, next, stated, committed, start, is_start_damaged, .. } =
             survey(self.context, dir, OpenMode::Read, None)?;
+        let start = start.max(self.mark.unwrap_or_default());
+        let first = if self.mark.is_some() { start } else { oldest };
         let summary = Summary {
-            oldest_offset: oldest,
-            next_offset: next,
-            high_watermark: stated.unwrap_or(next),
+            oldest_offset: first,
+            next_offset: next.max(start),
+            high_watermark: stated.unwrap_or(next).max(start),
             committed,
             segments: sealed.len() + usize::from(active.is_some()),
             torn_tail_bytes: active.as_ref().map_or(0, |active| active.torn_bytes()),
@@ -177,7 +196,7 @@ impl Inspection<'_, '_> {
             is_start_damaged,
         };
         self.start = start.max(self.done);
-        match self.segments(&sealed, active, next) {
+        match self.gap(first..oldest).and_then(|()| self.segments(&sealed, active, next)) {
             Err(Some(error)) => Err(error),
             Ok(()) | Err(None) => Ok(summary),
         }

@@ -17,7 +17,7 @@ use super::{
     notify::{announcements, is_silent},
     observe::{findings, open_span, report_open},
     recover::{Survey, commit_time_floor, ensure_dir, survey},
-    tail, unsynced,
+    start, tail, unsynced,
     view::View,
     watermark::{WatermarkFile, named_journal},
     writer::{Failure, Writer},
@@ -80,6 +80,9 @@ impl Inner {
         {
             return Err(excludes_compaction());
         }
+        if start::settle(disk, dir, &survey, &options)? {
+            survey = look()?;
+        }
         let needs_sync = survey.needs_sync();
         if unsynced::settle(disk, dir, &survey)? {
             survey = look()?;
@@ -123,7 +126,9 @@ impl Inner {
         // The entries of a journal follow all frames, so no record stays hidden.
         let boundary =
             if member.is_some() || options.is_journal { survey.next } else { survey.high_watermark() };
-        let lost_at_open = survey.committed.since(survey.next);
+        // No new record gets an offset below the mark.
+        let lost_at_open =
+            if survey.committed > options.reached() { survey.committed.since(survey.next) } else { 0 };
         let floor = commit_time_floor(survey.newest_ms, runtime.clock().unix_ms(), dir);
         let mut writer = Writer::new(WatermarkFile::new(disk, dir, named), floor, options.prepare_segments);
         // A power loss must not take back what is visible now, or after the next commit.
@@ -193,6 +198,7 @@ impl Inner {
             Some(inheritance) => log.inherit(inheritance)?,
             None => log.replay()?,
         }
+        log.note_lost_start();
         log.check_damage(has_found_damage);
         report_open(recovered, &log.metrics, &span);
         Ok(log)
@@ -303,6 +309,7 @@ impl Inner {
             view.segments.clear();
         }
         drop(writer);
+        self.raise_marks();
         self.wait_for_unlink();
         self.dir_lock.lock().take();
         self.settle_debts();

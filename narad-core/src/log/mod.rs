@@ -48,6 +48,7 @@ mod options;
 mod parts;
 mod peek;
 mod preallocate;
+mod reached;
 mod read;
 mod records;
 mod recover;
@@ -57,6 +58,7 @@ mod results;
 mod retain;
 mod roll;
 mod screen;
+mod start;
 mod stored_codecs;
 mod stored_frames;
 mod tail;
@@ -100,6 +102,7 @@ pub(crate) mod internal {
         notify::Subscription,
         parts::Commit,
         peek::{PartitionStats, peek, peek_segments},
+        reached::{MarkOf, Reached},
         results::Appended,
         retain::Swept,
         screen::{MARKER_HEADER, is_marker},

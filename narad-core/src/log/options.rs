@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::Journal;
+use super::{Journal, Reached};
 use crate::{
     format::Offset,
     identity::LogIdentity,
@@ -55,8 +55,9 @@ pub struct LogOptions {
     pub journal: Option<Journal>,
     /// Where the log begins after an accepted loss. Earlier entries of its journal get new offsets.
     pub(crate) begins_at: Offset,
-    /// A high watermark that the log has had. With a journal, a shorter log goes on there, and reports the offsets between as lost.
-    pub(crate) reached: Offset,
+    /// Where the log has begun and ended. It shows no record below that start, and reports the others that it lacks as lost.
+    /// With a journal, a shorter log goes on at that end.
+    pub(crate) marks: Option<Arc<Reached>>,
     /// True to keep a list of the records that cannot be read, in the file `damage`.
     pub(crate) tracks_damage: bool,
     /// The identity that its codecs see, if that is not its own: see [`TopicSpec::origin`](crate::store::TopicSpec::origin).
@@ -92,7 +93,7 @@ impl LogOptions {
             prepare_segments: true,
             journal: None,
             begins_at: Offset::ZERO,
-            reached: Offset::ZERO,
+            marks: None,
             tracks_damage: false,
             origin: None,
             accepts_loss: false,
@@ -106,6 +107,11 @@ impl LogOptions {
     /// Returns the identity to which codecs bind the log's frames.
     pub(crate) fn for_codecs(&self) -> &LogIdentity {
         self.origin.as_ref().unwrap_or(&self.identity)
+    }
+
+    /// Returns the high watermark that the log is known to have had, or zero.
+    pub(super) fn reached(&self) -> Offset {
+        self.marks.as_ref().map_or(Offset::ZERO, |marks| marks.end_of(&self.identity))
     }
 
     /// Times and counts the calls into the log's policies. Calls into codecs are timed by the log's `Codecs`.

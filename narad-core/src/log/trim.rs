@@ -1,16 +1,13 @@
 //! Trims a log: drops the records below an offset. The file `start` has that offset.
 
-use std::{future::Future, path::Path, sync::Arc};
+use std::{future::Future, sync::Arc};
 
-use super::{
-    Inner, Log, Swept,
-    files::START,
-    replace::{read_state, write_state},
-};
+pub(super) use super::start::read_start;
+use super::{Inner, Log, Swept, start::write_start};
 use crate::{
-    disk::{Disk, with_reserve},
+    disk::with_reserve,
     error::{Error, Result},
-    format::{Offset, decode_watermark},
+    format::Offset,
 };
 
 impl Log {
@@ -73,7 +70,7 @@ impl Inner {
         if start > self.view.read().start {
             // A floor beyond the segments would count as a loss, if a crash came before the write.
             self.note_removal(start.min(self.stored_end()));
-            write_state(&**self.runtime.disk(), &self.dir.join(START), &start.to_i64().to_be_bytes())?;
+            write_start(&**self.runtime.disk(), &self.dir, start)?;
             self.change_segments(|view| view.start = start);
         }
         Ok(())
@@ -95,10 +92,4 @@ impl Inner {
             Swept::default()
         })
     }
-}
-
-/// Returns the offset in the file `start`, or `None` if that is missing or damaged.
-pub(super) fn read_start(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>> {
-    let content = read_state(disk, &dir.join(START), 64)?;
-    Ok(content.and_then(|content| decode_watermark(&content)).filter(|start| *start < Offset::MAX))
 }

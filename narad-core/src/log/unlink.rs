@@ -19,6 +19,10 @@ impl Inner {
     pub(super) fn unlink_detached(&self) -> Result<()> {
         let _unlinking = self.unlinking.lock();
         let mut paths = std::mem::take(&mut *self.unlink_queue.lock()).into_iter();
+        if !paths.as_slice().is_empty() {
+            self.check_open_for_reads()?;
+            self.record_start();
+        }
         while let Some(path) = paths.next() {
             self.check_open_for_reads()?;
             if let Err(error) = self.unlink(&path) {

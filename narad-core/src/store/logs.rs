@@ -22,8 +22,7 @@ use super::{
 use crate::{
     Error, Result,
     disk::{DescriptorHolder, check_unlocked, with_reserve},
-    format::Offset,
-    identity::{Incarnation, PartitionId},
+    identity::PartitionId,
     log::{self, Log, PartitionStats},
 };
 
@@ -107,11 +106,11 @@ impl Store {
         found
     }
 
-    /// Returns the high watermark of each open log, for [`StoreOptions::reached`](super::StoreOptions::reached). Reads only memory.
+    /// Raises the [marks](super::StoreOptions::reached) of the open logs. Touches no file.
     #[doc(hidden)]
-    pub fn high_watermarks(&self) -> Vec<(Incarnation, PartitionId, Offset)> {
+    pub fn raise_marks(&self) {
         let open = self.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
-        open.map(|open| (open.incarnation, open.partition, open.log.high_watermark())).collect()
+        open.for_each(|open| open.log.raise_marks());
     }
 
     /// Returns the logs with unreadable records whose loss nobody has accepted, by topic and partition. The store keeps
@@ -209,7 +208,7 @@ impl Inner {
         check_unlocked(&**self.runtime.disk(), dir)?;
         let mut options = spec.log_options(partition);
         options.tracks_damage = true;
-        options.reached = self.options.reached_by(spec.incarnation, partition);
+        options.marks = self.options.reached.clone().filter(|marks| marks.ignored != Some(spec.incarnation));
         if let Some(topic) = self.topics.get(&spec.name) {
             options.begins_at = topic.directory.remembered(spec.incarnation, partition).start;
         }

@@ -1,12 +1,12 @@
 //! The settings of a store and its topics, and the statistics that it returns.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use crate::{
     Error, Result,
     format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
-    log::{JournalOptions, LogOptions},
+    log::{JournalOptions, LogOptions, MarkOf, Reached},
     plugin::{Codec, CodecSet, CompactionPolicy, RetentionPolicy, SyncPolicy, WakeNotifier},
 };
 
@@ -39,10 +39,9 @@ pub struct StoreOptions {
     /// Gives all logs one [journal](crate::log::Journal), so that their commits share fsyncs. `None` by default. A directory
     /// that has had one keeps it, and earlier releases refuse it.
     pub journal: Option<JournalOptions>,
-    /// A high watermark that each of these logs has had. With a journal, a log that opens shorter goes on there, and
-    /// reports the offsets between as damaged.
+    /// Where each log has begun and ended. An open compares the log's files with that, and a close raises the marks.
     #[doc(hidden)]
-    pub reached: HashMap<(Incarnation, PartitionId), Offset>,
+    pub reached: Option<Arc<Reached>>,
 }
 
 impl StoreOptions {
@@ -52,7 +51,8 @@ impl StoreOptions {
     }
 
     pub(super) fn reached_by(&self, id: Incarnation, partition: PartitionId) -> Offset {
-        self.reached.get(&(id, partition)).copied().unwrap_or_default()
+        let mark = self.reached.as_ref().and_then(|marks| marks.get(MarkOf::Log(id, partition)));
+        mark.and_then(Offset::new).unwrap_or_default()
     }
 }
 
@@ -68,7 +68,7 @@ impl Default for StoreOptions {
             held_position_files: 256,
             has_metadata: false,
             journal: None,
-            reached: HashMap::new(),
+            reached: None,
         }
     }
 }

@@ -35,7 +35,7 @@ impl Inner {
 
     /// Goes on at the high watermark that the log is known to have had, if it is shorter.
     pub(super) fn skip_to_reached(&self) -> Result<()> {
-        let lost = self.high_watermark()..self.options.reached;
+        let lost = self.high_watermark()..self.options.reached();
         if !lost.is_empty() {
             self.skip_lost(lost.end)?;
             self.skipped_at_open.store(lost.end.since(lost.start), Ordering::Relaxed);

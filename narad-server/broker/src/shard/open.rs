@@ -305,10 +305,10 @@ impl Shard {
             // A bucket repairs damaged files, and each summary would wait for it.
             let catalog = (!self.has_bucket()).then(|| Arc::clone(&self.catalog));
             let store = self.store.clone();
-            let unchecked = reached::unchecked(self);
+            self.reached.before_close(self);
             let reached = Arc::clone(&self.reached);
             let close_store = move || {
-                reached.close(unchecked.as_ref());
+                reached.close(&store);
                 catalog.iter().for_each(|catalog| sum_up_transactions(catalog));
                 store.close()
             };
@@ -399,7 +399,7 @@ fn open_files(
     let was_served = metadata.is_none() && runtime.disk().metadata(&dir.join("journal")).is_ok();
     let reached = Arc::new(ReachedFile::read(runtime, dir)?);
     let mut options = with_journal(runtime, common.options.clone(), sync);
-    options.reached = reached.ends();
+    options.reached = reached.for_store();
     let store = Store::open_without_positions(runtime, dir, options)?;
     let start = || -> Result<Files, BrokerError> {
         if metadata.is_none() {

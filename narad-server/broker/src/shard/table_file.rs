@@ -136,7 +136,7 @@ impl TableFile {
     }
 }
 
-pub(super) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split_inclusive(|&byte| byte == b'\n')
 }
 
@@ -182,7 +182,7 @@ fn parse_1(text: &[u8]) -> Option<Contents> {
 }
 
 /// The checksum also covers `version`, so that a damaged first line differs from that of a later version.
-pub(super) fn checksum(version: &[&[u8]], json: &[u8]) -> String {
+fn checksum(version: &[&[u8]], json: &[u8]) -> String {
     format!("{:032x} ", digest(version.iter().copied().chain([json])))
 }
 
@@ -191,7 +191,7 @@ fn encode(number: u64, edits: &[Edit]) -> io::Result<Vec<u8>> {
     Ok([b"\n", checksum(&[FIRST_LINE], &json).as_bytes(), &json, b"\n"].concat().repeat(2))
 }
 
-pub(super) fn decode<T: DeserializeOwned>(version: &[&[u8]], line: &[u8]) -> Option<T> {
+fn decode<T: DeserializeOwned>(version: &[&[u8]], line: &[u8]) -> Option<T> {
     let (stated, json) = line.strip_suffix(b"\n")?.split_at_checked(33)?;
     (stated == checksum(version, json).as_bytes()).then(|| serde_json::from_slice(json).ok())?
 }

@@ -5,7 +5,6 @@
 mod command;
 mod dump;
 mod entries;
-mod marks;
 mod reader;
 mod tails;
 mod target;

@@ -13,7 +13,7 @@ use narad_core::{
     identity::{LogIdentity, PartitionId},
     internal::{
         DiskExt, PluginPlace, Visit,
-        inspect::{Inspected, Summary, inspect},
+        inspect::{Inspected, Summary, inspect_marked},
     },
     plugin::{CodecSet, PluginContext, Registry},
 };
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
         let identity = identity_of(&*self.disk, dir);
         let codecs = self.codecs(dir, &identity)?;
         let tail = self.journals.tail_of(&*self.disk, dir);
-        let mut summary = inspect(&*self.disk, dir, &identity, &codecs, visit)?;
+        let mut summary = inspect_marked(&*self.disk, dir, &identity, &codecs, tail.start, visit)?;
         if let Some((log, journal)) = &tail.found {
             _ = journal.inspect(log, (&identity, &codecs), &mut summary, visit);
         }

@@ -11,10 +11,10 @@ use narad_core::{
     disk::Disk,
     format::Offset,
     identity::{Incarnation, LogIdentity, PartitionId},
-    internal::{DiskExt, inspect::JournalTails},
+    internal::{DiskExt, Reached, inspect::JournalTails},
 };
 
-use super::{marks::Marks, target::JOURNALS};
+use super::target::JOURNALS;
 
 /// A journal, or why it cannot be read.
 type Read = Result<Rc<JournalTails>, String>;
@@ -24,7 +24,7 @@ type Read = Result<Rc<JournalTails>, String>;
 pub(super) struct Journals {
     root: RefCell<PathBuf>,
     /// Read before the journals, so that a running broker cannot move them beyond what those have.
-    marks: RefCell<Marks>,
+    marks: RefCell<Reached>,
     /// The key is the file `hwm` of the partitions that name the journal. It is empty for all that name none.
     by_name: RefCell<HashMap<Vec<u8>, Read>>,
 }
@@ -37,6 +37,8 @@ pub(super) struct Tail {
     pub(super) doubt: Option<String>,
     /// The high watermark that the partition is known to have had. Zero if there is a `doubt`.
     pub(super) reached: Offset,
+    /// The offset below which the partition is known to have deleted its messages.
+    pub(super) start: Option<Offset>,
 }
 
 impl Journals {
@@ -50,8 +52,10 @@ impl Journals {
         };
         let doubt = cause.filter(|_| is_needed).map(|cause| format!("it was not closed, and {cause}"));
         let found = found.ok();
-        let reached = found.as_ref().filter(|_| doubt.is_none()).map(|(log, _)| self.marks.borrow().of(log));
-        Tail { found, doubt, reached: reached.unwrap_or_default() }
+        let marks = self.marks.borrow();
+        let reached = found.as_ref().filter(|_| doubt.is_none()).map(|(log, _)| marks.end_of(log));
+        let start = found.as_ref().and_then(|(log, _)| marks.start_of(log));
+        Tail { found, doubt, reached: reached.unwrap_or_default(), start }
     }
 
     fn find(
@@ -65,7 +69,7 @@ impl Journals {
         let mut by_name = self.by_name.borrow_mut();
         if self.root.replace(root.to_owned()) != root {
             by_name.clear();
-            *self.marks.borrow_mut() = Marks::read(disk, root);
+            *self.marks.borrow_mut() = Reached::read(disk, root).unwrap_or_default();
         }
         let name = is_needed.then(|| disk.read_small(&dir.join("hwm"), 64)).transpose();
         let name = name.map_err(|error| error.to_string())?.unwrap_or_default();
