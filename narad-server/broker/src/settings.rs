@@ -33,7 +33,7 @@ pub struct BrokerSettings {
     pub max_consumes_in_flight: u32,
     /// A topic that gets a message for each change of topics and users. Changes are logged in any case.
     pub audit_topic: Option<String>,
-    /// How many messages may wait in a partition for their time or their key; `None` means 10,000,000.
+    /// How many messages may wait in a partition for their time; `None` means 10,000,000.
     pub max_waiting_messages: Option<u64>,
     /// Over how many shards a single broker spreads new topics; 0 counts as 1. A cluster has its own number.
     pub shards: u32,

@@ -9,10 +9,7 @@ use futures_util::{
     future::{BoxFuture, join_all, select_all},
     stream,
 };
-use narad_core::{
-    format::{Offset, Record},
-    identity::PartitionId,
-};
+use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::{headers::GROUP, spans, spans::Operation};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -25,7 +22,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    shard::{Bounds, Compressed, Created, CreatedAt, News, PartitionRun, Passes, Shard},
+    shard::{Bounds, Compressed, Created, CreatedAt, News, PartitionRun, Passes},
     topics::TopicEntry,
 };
 
@@ -93,7 +90,7 @@ struct Followed<'a> {
     rest: ReadFrom<'a>,
     /// Its topic and what was found so far, or why the partition is not read.
     found: Result<(Arc<TopicEntry>, PartitionRun), BrokerError>,
-    /// When the next record is due, by the monotonic clock, if it was not yet when it was read.
+    /// When to read the next record again, by the monotonic clock, if it was not due.
     due_at: Option<Duration>,
 }
 
@@ -232,7 +229,7 @@ impl Messages {
                 .shard
                 .read_now(&here.hosted, one.rest.partition, run.next, room.records, room.bytes, passes)
                 .await?;
-            let pause = keep_due(&here.shard, &mut more);
+            let pause = here.shard.keep_due(&here.hosted, one.rest.partition, &mut more);
             Ok::<_, BrokerError>((more, pause))
         };
         let mut more = match read.await {
@@ -289,16 +286,6 @@ impl Messages {
         self.shards.partition_here(&entry.hosted, partition).await?;
         self.shards.confirm_end_here(&entry.hosted, partition, begun).await.and(found)
     }
-}
-
-/// Ends `run` before its first record that is not due, and returns how long that one still has to wait.
-fn keep_due(shard: &Shard, run: &mut PartitionRun) -> Option<Duration> {
-    let waits =
-        |(index, record): (usize, &Record)| Some((index, record.offset, shard.not_due_for(&record.headers)?));
-    let (index, offset, pause) = run.records.iter().enumerate().find_map(waits)?;
-    run.records.truncate(index);
-    run.next = offset;
-    Some(pause)
 }
 
 impl Followed<'_> {

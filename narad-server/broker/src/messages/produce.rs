@@ -5,7 +5,7 @@ use std::{ops::Range, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use narad_core::{format::Offset, identity::PartitionId, internal::trace::Scope};
-use narad_queue::{headers::DELIVER_AT, spans};
+use narad_queue::spans;
 use smallvec::SmallVec;
 
 use super::{
@@ -18,7 +18,6 @@ use crate::{
     BrokerError,
     routing::calls::{
         self,
-        offset_groups::census::has_offset_group,
         writes::{Origin, Stored},
     },
     shard::{Attempt, FirstRun, IdempotencyKey, Place, Staged},
@@ -213,13 +212,6 @@ impl Messages {
         {
             self.topics.check_takes_tombstones(entry).await.map_err(|refusal| refusal.at(index))?;
         }
-        let is_delayed = |one: &Staged| !one.headers.is_empty() && one.headers.get(DELIVER_AT).is_some();
-        if let Some(index) = staged.iter().position(is_delayed)
-            // If a coordinator does not answer, the message is taken. Its group then waits, and loses nothing.
-            && has_offset_group(&self.shards, &entry.topic).await == Some(true)
-        {
-            return Err(holds_up_offset_group(entry).at(index));
-        }
         self.count_against_quotas(entry, staged, payer).await
     }
 
@@ -231,16 +223,6 @@ impl Messages {
     ) -> Result<(), BrokerError> {
         self.write_to_shards(entry, copies, None, Origin::Topic, Lead::Request).await.map(drop)
     }
-}
-
-/// Returns the refusal of a delayed message. A group that has only an offset could not go on behind it.
-fn holds_up_offset_group(entry: &TopicEntry) -> BrokerError {
-    let reason = format!(
-        "topic {} has a group that reads by offset, such as one of Kafka, and a delayed message would hold it up: \
-         send it without a delay, delete that group, or use a share group",
-        entry.topic.name
-    );
-    BrokerError::invalid("deliver_at", reason)
 }
 
 /// Passes messages to `call`, a call of the shard. Traces it, and counts the messages as refused, or as produced if

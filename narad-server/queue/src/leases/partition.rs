@@ -38,6 +38,8 @@ const MAX_ACKED_SAVED: usize = 2048;
 const MOST_IN_FULL: usize = 1000;
 /// If more messages than this are set aside and cannot be parked, the partition gives out no new ones.
 const MAX_ASIDE: usize = 10_000_000;
+/// If more messages than this are parked, the partition gives out no new ones. A broker accepts half as many delayed ones.
+const MOST_PARKED: usize = 20_000_000;
 
 /// The lease expired, was settled, or never existed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +94,8 @@ pub(super) struct PartitionQueue {
     turns: Turns,
     /// See [`MOST_IN_FULL`].
     most_in_full: usize,
+    /// See [`MOST_PARKED`].
+    most_parked: usize,
     /// True if there is a dead-letter topic.
     has_dead_letter: bool,
     /// How many times a message is delivered before it goes to the dead-letter topic; 0 for no limit.
@@ -104,7 +108,7 @@ pub(super) struct PartitionQueue {
 
 impl PartitionQueue {
     fn from_start(base: Offset) -> Self {
-        Self { base, next: base, most_in_full: MOST_IN_FULL, ..Self::default() }
+        Self { base, next: base, most_in_full: MOST_IN_FULL, most_parked: MOST_PARKED, ..Self::default() }
     }
 
     /// Returns the highest offset up to which everything is settled.
@@ -175,9 +179,9 @@ impl PartitionQueue {
         is_blocked.then_some((first, message.deliveries))
     }
 
-    /// Returns true if the queue gives out no new messages, because too many wait that were delivered before.
+    /// Returns true if the queue gives out no new messages, because too many wait. That bounds its memory.
     pub(super) fn is_crowded(&self) -> bool {
-        self.unsettled.aside() > MAX_ASIDE
+        self.unsettled.aside() > MAX_ASIDE || self.parked.len() > self.most_parked
     }
 
     /// Returns when the next lease ends.

@@ -283,14 +283,8 @@ impl Queues {
         })
     }
 
-    /// Returns how many messages of a partition wait for their time or their key in at least one group. Leaves out the
-    /// first thousand of each group, and those that no group has read yet.
-    pub fn parked(&self, topic: Incarnation, partition: PartitionId) -> usize {
-        self.shared.known_details(topic, partition).map_or(0, |details| details.facts.len())
-    }
-
-    /// Returns the partitions, with their topics, that give out nothing new to a group because more than ten million
-    /// delivered messages wait for a retry or for the dead-letter topic.
+    /// Returns the partitions, with their topics, that give out nothing new to a group because too many messages wait:
+    /// ten million for a retry or the dead-letter topic, or twenty million for their time or their key.
     pub fn crowded(&self) -> BTreeSet<(Arc<str>, PartitionId)> {
         self.find_in_cells(|topic, partition, cell| {
             cell.queue.as_ref()?.is_crowded().then(|| (Arc::clone(&topic.spec.name), partition))

@@ -13,7 +13,7 @@ use kafka_protocol::{
     },
 };
 use narad_broker::{
-    Broker, NewTopic,
+    Broker, DeliverTime, Message, NewTopic,
     internal::Opening,
     security::{Access, Caller},
     settings::BrokerSettings,
@@ -260,4 +260,34 @@ async fn rc_10_the_owner_names_damage_and_another_node_takes_the_acceptance() {
 
     assert_eq!(client.get("t", 1).await.offsets, [2]);
     assert!(!is_named().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ka_11_another_node_shows_the_delayed_message_that_holds_a_reader_up() {
+    let cluster = Surroundings::new();
+    let a = cluster.join("a").await;
+    // A local partition stays at its node.
+    let settings = serde_json::json!({"partitions": 1, "durability": "local"});
+    let new = NewTopic {
+        name: "t".to_owned(),
+        settings: serde_json::from_value(settings).unwrap(),
+        ..NewTopic::default()
+    };
+    let at_a = a.broker.session(Caller::anybody());
+    until(async || at_a.create_topic(new.clone()).await.is_ok()).await;
+    for deliver in [Some(DeliverTime::After(std::time::Duration::from_secs(3600))), None] {
+        let message = Message { payload: "x".into(), deliver, ..Message::default() };
+        until(async || at_a.producer("t").unwrap().produce(message.clone()).await.is_ok()).await;
+    }
+    let b = cluster.join("b").await;
+    let at_b = b.broker.session(Caller::anybody());
+    let mut client = Client::connect(a.kafka.addr).await;
+
+    until(async || {
+        client.fetch_all(fetch_request(&[("t", 0, 0)])).await;
+        let statuses = at_b.node_statuses().await.unwrap_or_default();
+        let names_it = |entry: &String| entry.starts_with("t/0: message 0 is delayed until ");
+        statuses.get("a").is_some_and(|status| status.degraded.iter().any(names_it))
+    })
+    .await;
 }

@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
-use narad_broker::{Consume, DeliverTime, Delivery, Message, PartitionId, Redrive};
+use narad_broker::{Consume, DeliverTime, Delivery, Message, PartitionId, Redrive, Settle};
 use serde_json::json;
 
 use crate::{
+    damage::degraded,
     groups::requests::commit,
-    rig::{Batch, Bed, PATIENCE, Rec, fetch_request, fetched},
+    rig::{Batch, Bed, PATIENCE, Rec, fetch_request, fetched, until},
 };
 
 const A_MOMENT: Duration = Duration::from_millis(20);
+const MINUTE: Duration = Duration::from_secs(60);
 
 async fn send(bed: &Bed, payload: &'static str, deliver: Option<DeliverTime>) {
     let message = Message { payload: payload.into(), deliver, ..Message::default() };
@@ -31,18 +33,13 @@ async fn reject_one(bed: &Bed) {
 
 #[tokio::test]
 async fn a_fetch_ends_before_a_message_that_is_not_due_also_after_a_restart() {
-    let bed = Bed::start().await;
-    bed.create_topic("t", 1).await;
-    let hour = Duration::from_secs(3600);
-    send(&bed, "now", None).await;
-    send(&bed, "later", Some(DeliverTime::After(hour))).await;
-    send(&bed, "behind", None).await;
+    let bed = start_with_a_delayed_message().await;
 
     let before = bed.client().await.get("t", 0).await;
     let bed = bed.restart().await;
     let mut client = bed.client().await;
     let at_it = client.get("t", 1).await;
-    bed.clock.advance(hour);
+    bed.clock.advance(60 * MINUTE);
 
     assert_eq!((before.values(), before.next_offset), (vec!["now"], Some(1)));
     assert_eq!(at_it.next_offset, None);
@@ -66,24 +63,94 @@ async fn a_waiting_fetch_wakes_when_its_message_is_due() {
 }
 
 #[tokio::test]
-async fn a_topic_takes_no_delay_while_it_has_a_consumer_group() {
+async fn ka_11_a_consumer_group_makes_no_delayed_send_fail() {
     let bed = Bed::start().await;
     bed.create_topic("t", 1).await;
     let mut client = bed.client().await;
     let producer = bed.session.producer("t").unwrap();
-    let deliver = Some(DeliverTime::After(Duration::from_secs(60)));
+    let deliver = Some(DeliverTime::After(MINUTE));
     let delayed = Message { payload: "later".into(), deliver, ..Message::default() };
     assert_eq!(client.commit(commit("g", &[("t", 0, 0)])).await, [None]);
 
-    let produced = producer.produce(delayed.clone()).await;
-    let published = producer.publish(vec![delayed.clone().into()]).await.map(drop);
+    producer.produce(delayed.clone()).await.unwrap();
+    producer.publish(vec![delayed.into()]).await.unwrap();
 
-    for refusal in [produced, published].map(|outcome| outcome.unwrap_err().to_string()) {
-        assert!(refusal.contains("would hold it up"), "{refusal}");
+    assert_eq!(client.get("t", 0).await.next_offset, None);
+    assert_eq!(degraded(&bed.broker).await, [""; 0], "no message that is due waits");
+    bed.clock.advance(MINUTE);
+    assert_eq!(client.get("t", 0).await.values(), ["later", "later"]);
+}
+
+/// Starts a broker whose topic has "now", then "later" with a delay of an hour, then "behind".
+async fn start_with_a_delayed_message() -> Bed {
+    let bed = Bed::start().await;
+    bed.create_topic("t", 1).await;
+    send(&bed, "now", None).await;
+    send(&bed, "later", Some(DeliverTime::After(60 * MINUTE))).await;
+    send(&bed, "behind", None).await;
+    bed
+}
+
+const HELD_UP: &str = "t/0: message 1 is delayed until 2026-01-01T01:00:00Z, and holds up the readers by offset, such \
+                       as Kafka's consumers: let them wait, or read with a share group";
+
+#[tokio::test]
+async fn ka_11_readiness_names_the_message_that_holds_a_reader_up_until_it_is_due() {
+    let bed = start_with_a_delayed_message().await;
+    bed.client().await.get("t", 0).await;
+    assert_eq!(degraded(&bed.broker).await, [""; 0]);
+
+    bed.client().await.get("t", 1).await;
+    assert_eq!(degraded(&bed.broker).await, [HELD_UP]);
+    let bed = bed.restart().await;
+    bed.clock.advance(Duration::from_secs(3598));
+    bed.client().await.get("t", 1).await;
+    assert_eq!(degraded(&bed.broker).await, [HELD_UP]);
+
+    bed.clock.advance(Duration::from_secs(2));
+    assert_eq!(degraded(&bed.broker).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn ka_11_readiness_names_the_message_also_to_a_reader_that_has_room_for_nothing_behind_it() {
+    let bed = start_with_a_delayed_message().await;
+
+    bed.client().await.fetch_all(fetch_request(&[("t", 0, 1)]).with_max_bytes(1)).await;
+
+    assert_eq!(degraded(&bed.broker).await, [HELD_UP]);
+}
+
+#[tokio::test]
+async fn ka_11_readiness_forgets_a_reader_that_has_left() {
+    let bed = start_with_a_delayed_message().await;
+    bed.client().await.get("t", 1).await;
+
+    bed.clock.advance(MINUTE);
+
+    assert_eq!(degraded(&bed.broker).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ka_11_retention_keeps_what_has_waited_behind_a_delayed_message_for_an_hour() {
+    let bed = Bed::start().await.restart_sweeping().await;
+    bed.create_topic_with("t", json!({"partitions": 1, "retention_ms": 3_600_000})).await;
+    send(&bed, "later", Some(DeliverTime::After(50 * MINUTE))).await;
+    send(&bed, "behind", None).await;
+    let begun_ms = bed.broker.unix_ms();
+    bed.clock.advance(50 * MINUTE);
+    for _ in 0..2 {
+        let receipt = lease(&bed, "t").await.receipt;
+        bed.session.consumer("t").unwrap().settle(receipt, Settle::Ack).await.unwrap();
     }
-    send(&bed, "now", Some(DeliverTime::At(bed.broker.unix_ms()))).await;
-    assert_eq!(client.commit(commit("g", &[("t", 0, -1)])).await, [None]);
-    producer.produce(delayed).await.unwrap();
+    assert_eq!(bed.client().await.commit(commit("g", &[("t", 0, 1)])).await, [None]);
+
+    until(async || {
+        bed.clock.advance(MINUTE);
+        bed.session.bounds_here("t", PartitionId(0)).await.unwrap().start.get() == 2
+    })
+    .await;
+
+    assert!(bed.broker.unix_ms() - begun_ms >= 110 * 60_000, "an hour after it is due");
 }
 
 #[tokio::test]

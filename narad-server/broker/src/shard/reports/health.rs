@@ -98,6 +98,7 @@ impl Shard {
         degraded.extend(self.damaged_partitions());
         degraded.extend(self.queues.crowded().into_iter().map(crowded));
         degraded.extend(self.queues.blocked().iter().map(blocked));
+        degraded.extend(self.held_up_readers());
         Readiness::Ready { degraded }
     }
 }
@@ -164,11 +165,11 @@ fn ailing(shard: &Shard) -> Vec<String> {
     journal.map(|time| format!("journal: {}", hangs(time))).into_iter().chain(partitions).collect()
 }
 
-/// Describes a partition that gives out nothing new because too many of its messages have failed.
+/// Describes a partition that gives out nothing new to a group, because too many of its messages wait.
 fn crowded((topic, partition): (Arc<str>, PartitionId)) -> String {
     format!(
-        "{topic}/{partition}: more than ten million messages wait for a retry or for the dead-letter topic, and their \
-         consumers get no new ones"
+        "{topic}/{partition}: too many messages wait for their time, their key, a retry or the dead-letter topic, and \
+         their consumers get no new ones"
     )
 }
 

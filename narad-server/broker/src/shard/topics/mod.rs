@@ -4,6 +4,7 @@ pub(super) mod catalog;
 pub(super) mod follow;
 pub(super) mod group_expiry;
 pub(super) mod groups;
+mod held_up;
 mod hidden;
 pub(super) mod hosted;
 pub(super) mod links;

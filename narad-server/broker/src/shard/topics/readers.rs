@@ -82,7 +82,8 @@ impl Catalog {
         lowest.map_or(Followed::ByNobody, Followed::Below)
     }
 
-    fn followed_by_offset(&self, topic: &Topic, partition: PartitionId) -> Followed {
+    /// Like [`followed`](Self::followed), for the offset groups alone.
+    pub(super) fn followed_by_offset(&self, topic: &Topic, partition: PartitionId) -> Followed {
         match self.common.others.get().ok().and_then(|others| others.census()) {
             Some(census) if census.is_complete() => {
                 census.unread_from(topic, partition).map_or(Followed::ByNobody, Followed::Below)

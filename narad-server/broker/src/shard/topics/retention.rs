@@ -89,10 +89,15 @@ fn first_not_due(
     let starts = groups.iter().map(|group| group.queue().starts.get(expired.partition.0 as usize).copied());
     let read_from =
         starts.map(Option::unwrap_or_default).chain(expired.consumers.and(Some(Offset::ZERO))).min();
-    // On an ordered topic, an unsettled message may have waited behind a delayed one that is settled by now.
     let (oldest, end) = (expired.segments.first()?.start, expired.segments.last()?.end);
-    let may_have_waited =
-        topic.settings.ordered && expired.frontier.is_some_and(|frontier| frontier.saturating_add(1) < end);
+    let is_unread_by_offset = || match catalog.followed_by_offset(topic, expired.partition) {
+        Followed::ByNobody => false,
+        Followed::Below(next) => next < end,
+        _ => true,
+    };
+    // On an ordered topic and for an offset group, a message may have waited behind a delayed one that is settled by now.
+    let may_have_waited = expired.frontier.is_some_and(|frontier| frontier.saturating_add(1) < end)
+        && (topic.settings.ordered || is_unread_by_offset());
     let frontier_counts_at = |offset| !may_have_waited && read_from.is_some_and(|start| start <= offset);
     if !frontier_counts_at(oldest) {
         let mut unread = *expired;

@@ -1,13 +1,13 @@
-//! Counts the messages that wait in a partition, for their time or for an earlier one of their key.
+//! Counts the delayed messages of a partition. The count must not depend on readers: it can refuse a produce.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use crate::shard::Staged;
 use narad_core::{format::Headers, identity::PartitionId};
 use narad_queue::headers::DELIVER_AT;
 use narad_security::quotas::Exceeded;
 
-use crate::shard::{Hosted, Shard};
+use super::held_up::HeldUp;
+use crate::shard::{Hosted, Shard, Staged};
 
 /// The default of [`max_waiting_messages`](crate::settings::BrokerSettings::max_waiting_messages).
 const MAX_WAITING: u64 = 10_000_000;
@@ -20,6 +20,7 @@ pub(in crate::shard) struct Delayed {
     /// How many are due at each time, in Unix milliseconds.
     by_time: BTreeMap<i64, u64>,
     count: u64,
+    pub(super) held_up: HeldUp,
 }
 
 impl Delayed {
@@ -68,22 +69,19 @@ pub(in crate::shard) fn forget(hosted: &Hosted, partition: PartitionId) {
 
 impl Shard {
     /// Returns how long a stored message with these headers still has to wait for its time. `None` if it is due.
-    pub(crate) fn not_due_for(&self, headers: &Headers) -> Option<Duration> {
+    pub(super) fn not_due_for(&self, headers: &Headers) -> Option<Duration> {
         let left_ms = due_ms(headers)?.saturating_sub(self.runtime.clock().unix_ms());
         let left =
             self.queues.due_in(headers).or_else(|| Some(Duration::from_millis(left_ms.try_into().ok()?)));
         left.filter(|left| !left.is_zero())
     }
 
-    /// Refuses messages that may have to wait, for their time or for an earlier one of their key, in a partition where
-    /// too many wait already.
+    /// Refuses delayed messages for a partition in which too many wait for their time already.
     pub(crate) fn check_room_to_wait(&self, hosted: &Hosted, staged: &[Staged]) -> Result<(), Exceeded> {
         let (most, mut checked) = (self.common.settings.max_waiting_messages.unwrap_or(MAX_WAITING), None);
         for message in staged {
-            let may_wait = hosted.topic.settings.ordered && !message.key.is_empty()
-                || due_ms(&message.headers).is_some();
             let partition = message.partition;
-            if may_wait
+            if due_ms(&message.headers).is_some()
                 && checked.replace(partition) != Some(partition)
                 && count(self, hosted, partition) >= most
             {
@@ -98,9 +96,8 @@ impl Shard {
     }
 }
 
-/// Returns how many messages are known to wait in a partition.
+/// Returns how many messages are known to wait for their time in a partition.
 fn count(shard: &Shard, hosted: &Hosted, partition: PartitionId) -> u64 {
     let now_ms = shard.runtime.clock().unix_ms();
-    let delayed = hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms));
-    delayed.max(shard.queues.parked(hosted.topic.id, partition) as u64)
+    hosted.partition(partition).map_or(0, |state| state.delayed.lock().count(now_ms))
 }

@@ -187,6 +187,26 @@ fn any_number_of_acks_behind_a_leased_message_is_one_run() {
 }
 
 #[test]
+fn a_queue_reads_no_further_while_too_many_messages_are_parked() {
+    const KEY: u64 = 7;
+    let mut queue = PartitionQueue { most_in_full: 0, most_parked: 2, ..fresh() };
+    let mut delivered = Vec::new();
+
+    while let Some(offset) = queue.take(NOW, at(10), IN_FLIGHT, 1) {
+        if queue.keep_order(offset, 1, KEY).unwrap() {
+            delivered.push(offset);
+        }
+    }
+
+    assert_eq!((delivered, queue.parked.len(), queue.is_crowded()), (vec![at(0)], 3, true));
+    for offset in 1..10 {
+        queue.ack(at(offset - 1), 1, NOW).unwrap();
+        assert_eq!(queue.take(NOW, at(10), IN_FLIGHT, 1), Some(at(offset)));
+        assert_eq!(queue.keep_order(at(offset), 1, KEY), Ok(true));
+    }
+}
+
+#[test]
 fn failing_messages_let_more_and_more_others_go_first_and_keep_coming() {
     for with_pause in [false, true] {
         let mut queue = PartitionQueue::from_start(at(0));

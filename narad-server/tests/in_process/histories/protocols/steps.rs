@@ -157,8 +157,12 @@ impl Run {
         self.trace.push(format!("{message:?}: {answer:?}"));
         match answer {
             Ok(()) => self.oracle.accept(message),
-            // Only a delay, or a key in the wrong partition, is a reason to refuse.
-            Err(refusal) => assert!(delay_s > 0 || refusal.contains("partition"), "{refusal}"),
+            // Only the kind of the topic, or a key in the wrong partition, is a reason to refuse. No reader is one.
+            Err(refusal) => {
+                let is_fifo = writer == Writer::Sqs && self.oracle.kind == Kind::Ordered;
+                let takes_no_delay = is_fifo || self.oracle.kind == Kind::Compacted;
+                assert!(delay_s > 0 && takes_no_delay || refusal.contains("partition"), "{refusal}");
+            }
         }
         self.stored().await;
     }

@@ -79,14 +79,14 @@ fn a_delayed_message_past_the_limit_is_refused_with_the_cause() {
 }
 
 #[test]
-fn a_long_line_of_one_key_counts_towards_the_limit() {
+fn a_consumer_that_holds_up_a_long_line_of_one_key_makes_no_produce_fail() {
     run(ON_A_DISK, async |history| {
         history.machine.max_waiting_messages = Some(50);
         history.restart().await;
         history.create_crowded(true).await;
         let session = history.machine.session();
         let of_one_key = Message { key: "busy".into(), payload: "next".into(), ..Message::default() };
-        // The limit counts the messages that are kept as one bit: those after the first thousand.
+        // The group parks the messages after the first thousand.
         for count in [1000, 100] {
             session.producer(CROWDED).unwrap().produce_batch(vec![of_one_key.clone(); count]).await.unwrap();
         }
@@ -94,7 +94,7 @@ fn a_long_line_of_one_key_counts_towards_the_limit() {
 
         let answer = session.producer(CROWDED).unwrap().produce(of_one_key).await;
 
-        assert!(matches!(answer, Err(BrokerError::Quota(Exceeded::Waiting { most: 50, .. }))), "{answer:?}");
+        assert!(answer.is_ok(), "{answer:?}");
     });
 }
 

@@ -20,7 +20,7 @@ use crate::{
 
 /// How long a census waits for the coordinators.
 const WAIT: Duration = Duration::from_secs(1);
-/// How long a report or a produce waits for them.
+/// How long a report or a seek waits for them.
 const SHORT_WAIT: Duration = Duration::from_millis(500);
 /// How long a thread waits for a census, in case the tasks of the broker do not run.
 const THREAD_WAIT: Duration = Duration::from_secs(5);
