@@ -49,10 +49,10 @@ pub enum Exceeded {
         /// The bytes currently stored.
         stored: u64,
     },
-    /// As many messages wait in a partition as may.
+    /// A partition has as many delayed messages as it may.
     #[error(
-        "topic {topic}: {most} messages wait in partition {partition} for their time or for an earlier one of their \
-         key; wait until some are delivered, or use more partitions"
+        "topic {topic}: {most} messages wait in partition {partition} for their time; wait until some are due, or \
+         use more partitions"
     )]
     Waiting {
         /// The topic.
