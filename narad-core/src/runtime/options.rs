@@ -16,7 +16,7 @@ pub struct RuntimeOptions {
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The maximum number of threads for blocking file I/O. They start when there is work. All but one end after 10 s
-    /// of real time without any. While all of them hang and other work waits, more start, up to 16 times as many.
+    /// of real time without any. Threads that hang while other work waits are replaced, and do not count.
     pub workers: usize,
     /// Bytes of decoded frames kept in memory.
     pub cache_bytes: usize,

@@ -11,10 +11,8 @@ use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 
 /// A worker ends after this time without a job, because allocators keep freed memory for each thread.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// The workers count as hung if jobs wait for this long, and none begins.
+/// The running jobs count as hung if others wait for this long, and none of these begins.
 const STALL: Duration = Duration::from_millis(500);
-/// Hung workers are replaced until the pool has so many times its size. Their groups stay full, so one topic adds few.
-const MOST_GROWTH: usize = 16;
 
 /// The pool. Threads start when there is work. The last one stays, in case no other can be started.
 #[derive(Debug)]
@@ -38,7 +36,11 @@ struct State {
     idle: Vec<Arc<Condvar>>,
     /// How many jobs have begun.
     begun: u64,
-    /// Wakes the thread that watches for a stall. There is one only while jobs wait for a worker.
+    /// How many workers run a job that began after the last stall, and how many one that began before it.
+    busy: usize,
+    hung: usize,
+    stalls: u64,
+    /// Wakes the thread that watches for a stall. There is one only while jobs wait for a worker, or scans for a place.
     watcher: Option<Arc<Condvar>>,
     ended: bool,
 }
@@ -63,6 +65,9 @@ impl Pool {
             started: 0,
             idle: Vec::new(),
             begun: 0,
+            busy: 0,
+            hung: 0,
+            stalls: 0,
             watcher: None,
             ended: false,
         };
@@ -74,6 +79,8 @@ impl Pool {
         let mut state = self.shared.state.lock();
         if state.jobs.add(Job { label, work }) {
             self.shared.call_worker(state);
+        } else if state.jobs.do_scans_wait() {
+            self.shared.call_watcher(&mut state);
         }
     }
 }
@@ -95,14 +102,20 @@ impl Shared {
         if let Some(worker) = state.idle.pop() {
             drop(state);
             worker.notify_one();
-        } else if state.started < self.threads {
+        } else if state.started - state.hung < self.threads {
             self.start_worker(&mut state);
             if state.started == 0 {
                 // If no thread could be created, the job waits for a running one. If there is none, it runs here.
                 drop(state);
                 self.run_here();
             }
-        } else if self.threads > 1 && state.watcher.is_none() {
+        } else {
+            self.call_watcher(&mut state);
+        }
+    }
+
+    fn call_watcher(self: &Arc<Self>, state: &mut State) {
+        if self.threads > 1 && state.watcher.is_none() {
             let shared = Arc::clone(self);
             let woken = Arc::new(Condvar::new());
             let watcher = Arc::clone(&woken);
@@ -121,16 +134,26 @@ impl Shared {
         }
     }
 
-    /// Adds workers while all others hang. Otherwise two topics on a dead volume would stop all topics.
+    /// Replaces the workers that hang. Otherwise two topics on a dead volume would stop all topics. Their groups stay
+    /// full, so one topic adds few threads.
     fn watch(self: &Arc<Self>, woken: &Condvar) {
         let mut state = self.state.lock();
-        while state.jobs.ready() > 0 && !state.ended {
+        while (state.jobs.ready() > 0 || state.jobs.do_scans_wait()) && !state.ended {
             let begun = state.begun;
+            let scans_begun = state.jobs.scans_begun();
             _ = woken.wait_for(&mut state, STALL);
-            if state.begun == begun {
-                let allowed = self.threads.saturating_mul(MOST_GROWTH).saturating_sub(state.started);
-                for _ in 0..state.jobs.ready().min(state.started).min(allowed) {
-                    self.start_worker(&mut state);
+            if (state.jobs.ready() > 0 && state.begun == begun)
+                || (state.jobs.do_scans_wait() && state.jobs.scans_begun() == scans_begun)
+            {
+                state.stalls += 1;
+                let busy = std::mem::take(&mut state.busy);
+                state.hung += busy;
+                state.jobs.note_stall();
+                for _ in 0..state.jobs.ready().min(state.started.max(self.threads)) {
+                    match state.idle.pop() {
+                        Some(worker) => _ = worker.notify_one(),
+                        None => self.start_worker(&mut state),
+                    }
                 }
             }
         }
@@ -144,13 +167,24 @@ impl Shared {
         loop {
             if let Some(Job { label, work }) = state.jobs.take() {
                 state.begun += 1;
+                state.busy += 1;
+                let stalls = state.stalls;
                 drop(state);
                 run(work);
                 state = self.state.lock();
+                let has_hung = state.stalls != stalls;
+                if has_hung {
+                    state.hung -= 1;
+                } else {
+                    state.busy -= 1;
+                }
                 // This worker takes one of the jobs itself.
-                for _ in 1..state.jobs.finish(&label) {
+                for _ in 1..state.jobs.finish(&label, has_hung) {
                     self.call_worker(state);
                     state = self.state.lock();
+                }
+                if state.jobs.do_scans_wait() {
+                    self.call_watcher(&mut state);
                 }
             } else if state.ended {
                 return;
@@ -175,9 +209,14 @@ impl Shared {
 
     fn run_here(&self) {
         loop {
-            let Some(Job { label, work }) = self.state.lock().jobs.take() else { return };
+            let mut state = self.state.lock();
+            let Some(Job { label, work }) = state.jobs.take() else { return };
+            let stalls = state.stalls;
+            drop(state);
             run(work);
-            self.state.lock().jobs.finish(&label);
+            let mut state = self.state.lock();
+            let has_hung = state.stalls != stalls;
+            state.jobs.finish(&label, has_hung);
         }
     }
 }
@@ -229,6 +268,27 @@ mod tests {
         for _ in 0..8 {
             release.send(()).unwrap();
         }
+    }
+
+    #[test]
+    fn any_number_of_groups_whose_scans_hang_stop_no_other() {
+        let pool = Pool::new("test", 4, || ());
+        let scan = |name: &str| Label { scan: Some(Scan::Open), ..group(name) };
+        let (release, gate) = mpsc::channel::<()>();
+        let gate = Arc::new(Mutex::new(gate));
+        for topic in 0..80 {
+            let gate = Arc::clone(&gate);
+            pool.spawn(scan(&topic.to_string()), Box::new(move || _ = gate.lock().recv()));
+        }
+        let (done, finished) = mpsc::channel();
+
+        for label in [scan("healthy"), group("healthy")] {
+            let done = done.clone();
+            pool.spawn(label, Box::new(move || done.send(()).unwrap()));
+
+            finished.recv_timeout(Duration::from_secs(60)).unwrap();
+        }
+        drop(release);
     }
 
     #[test]

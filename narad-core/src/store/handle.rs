@@ -172,7 +172,8 @@ impl Store {
                 Ok(at_once) => at_once,
                 Err((store, spec)) => {
                     let (runtime, group) = (store.runtime.clone(), spec.name.clone());
-                    runtime.run(group, Some(Scan::Open), move || store.log(&spec, partition)).await
+                    let scan = Some(Scan::OpenPartition(partition));
+                    runtime.run(group, scan, move || store.log(&spec, partition)).await
                 }
             }
         }

@@ -1,12 +1,17 @@
 //! Logs whose files hang stop no other log of their journal.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    task::{Context, Waker},
+};
 
 use narad_core::{
     Error,
-    identity::{LogIdentity, PartitionId},
+    identity::{Incarnation, LogIdentity, PartitionId},
     internal::testkit::{CallKind, Fault, Gate},
-    log::{Journal, Log},
+    log::{Journal, JournalOptions, Log},
+    store::{Store, StoreOptions, TopicSpec},
+    testkit::Verbatim,
 };
 
 use crate::{
@@ -79,4 +84,31 @@ fn workers_that_hang_are_replaced() {
     wait(orders.commit_async(one("served"))).unwrap();
 
     gate.open();
+}
+
+#[test]
+fn topics_whose_opens_hang_stop_no_other_open() {
+    let rig = Rig::new(1);
+    let mut options = StoreOptions::default();
+    options.journal = Some(JournalOptions::default());
+    let store = Store::open(&runtime(Arc::new(rig.disk.clone()), 4), "/d".as_ref(), options).unwrap();
+    let topic = |id: u64| TopicSpec::new(format!("t{id}"), Incarnation::new(id), 3, Arc::new(Verbatim));
+    let open = |id, partition| store.log_async(&topic(id), PartitionId(partition));
+    // A topic's first open claims its directory, and its other opens wait for that.
+    wait(open(1, 2)).unwrap();
+    let gate = Gate::new();
+    rig.disk.inject(Fault::hold(CallKind::List, &gate).named("t*/p00000").onwards());
+    let mut hanging: Vec<_> = (1..=6).flat_map(|id| [id; 3]).map(|id| Box::pin(open(id, 0))).collect();
+    for open in &mut hanging {
+        assert!(open.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
+    gate.wait_for(3);
+
+    for id in [7, 1] {
+        let log = wait(open(id, 1)).unwrap();
+        wait(log.commit_async(one("served"))).unwrap();
+    }
+
+    gate.open();
+    hanging.into_iter().for_each(|open| _ = wait(open).unwrap());
 }
