@@ -147,7 +147,10 @@ impl Log {
     /// `UnknownCodec` or `Lacking` if its entries in the journal need a missing codec or key; they wait then.
     pub fn open(runtime: &Runtime, dir: &Path, mut options: LogOptions) -> Result<Self> {
         let journal = options.journal.take();
-        let member = journal.as_ref().map(|journal| journal.shared().admit(&options.identity)).transpose()?;
+        let member = journal
+            .as_ref()
+            .map(|journal| journal.shared().admit(&options.identity, options.origin.as_ref()))
+            .transpose()?;
         let log = Inner::open(runtime, dir, options, member)?;
         let needs_claim = log.options.lock_dir || journal.is_some();
         let claim = needs_claim.then(|| Arc::new(Claim { log: Arc::clone(&log), journal }));

@@ -15,6 +15,7 @@ use crate::{
     format::{CodecNumber, Offset},
     identity::LogIdentity,
     log::{Inner, Log, buffer::Gate, detached::detached_codec, read::AtDamage},
+    plugin::Codec,
     sync::atomic::Ordering,
 };
 
@@ -37,6 +38,18 @@ struct Account {
     tail: Option<Arc<Tail>>,
     /// Set once that open has succeeded. A log whose handles were dropped stays until it is flushed.
     log: Option<Arc<Inner>>,
+    /// The identity that the log's codecs see, if it is another than its own.
+    origin: Option<LogIdentity>,
+}
+
+/// What memory has of the entries that a log needs.
+pub(super) struct InMemory {
+    pub(super) log: LogIdentity,
+    pub(super) for_codecs: LogIdentity,
+    /// The entries count as lying at this offset of the journal, so that a later reset voids them.
+    pub(super) position: Offset,
+    /// Each with the codec that must encrypt it before it is written, if there is one.
+    pub(super) entries: Vec<(Entry, Option<Arc<dyn Codec>>)>,
 }
 
 impl Account {
@@ -57,7 +70,7 @@ impl Account {
 }
 
 /// Calls `each` for the entries of a journal below `end`, with their offsets. `None` stands for a reset.
-/// Fails at damage: a checkpoint must not delete what it could not write again.
+/// Fails at damage.
 pub(super) fn visit(
     journal: &Inner,
     end: Offset,
@@ -132,6 +145,25 @@ impl Accounts {
         self.0.values().filter(is_behind).map(Account::bytes).reduce(u64::saturating_add)
     }
 
+    /// Returns all that the logs need of the entries below `end`, without reading the journal.
+    pub(super) fn in_memory(&self, end: Offset) -> Vec<InMemory> {
+        let of_log = |(log, account): (&LogIdentity, &Account)| {
+            let mut records = account.tail.as_ref().map(|tail| tail.records.lock());
+            let mut entries = Vec::new();
+            entries.extend((account.floor > Offset::ZERO).then(|| (Entry::floor(account.floor), None)));
+            for entry in &account.found {
+                entries.push((entry.clone(), records.as_ref().and_then(|tail| tail.inherited_for(entry))));
+            }
+            // During an open, the tail has only what was found, or records of a former journal.
+            if let Some(records) = records.as_mut().filter(|_| account.log.is_some() || !account.is_open()) {
+                entries.extend(records.needing(end));
+            }
+            let for_codecs = account.origin.as_ref().unwrap_or(log).clone();
+            InMemory { log: log.clone(), for_codecs, position: account.since, entries }
+        };
+        self.0.iter().filter(|(_, account)| account.start().is_some()).map(of_log).collect()
+    }
+
     pub(super) fn note_reset(&mut self, log: &LogIdentity, position: Offset) {
         if let Some(account) = self.0.get_mut(log) {
             account.since = position;
@@ -192,8 +224,12 @@ pub(super) fn sort(entries: &mut Vec<Entry>) {
 }
 
 impl Shared {
-    /// Lets a log join before it opens its files.
-    pub(in crate::log) fn admit(self: &Arc<Self>, log: &LogIdentity) -> Result<Member> {
+    /// Lets a log join before it opens its files. `origin` is the identity that its codecs see, if it is another.
+    pub(in crate::log) fn admit(
+        self: &Arc<Self>,
+        log: &LogIdentity,
+        origin: Option<&LogIdentity>,
+    ) -> Result<Member> {
         if u16::try_from(log.name.len()).is_err() {
             let reason = format!("with a journal, at most {} bytes", u16::MAX);
             return Err(Error::InvalidArgument { name: "name", reason });
@@ -205,6 +241,7 @@ impl Shared {
             account.found.extend(account.tail.iter().flat_map(|former| former.records.lock().take()));
             sort(&mut account.found);
             account.tail = Some(Arc::clone(&tail));
+            account.origin = origin.cloned().or(account.origin.take());
         })?;
         Ok(Member { journal: Arc::clone(self), tail })
     }
@@ -258,7 +295,7 @@ impl Shared {
     /// See [`Journal::discard`].
     pub(super) fn discard(&self, log: &LogIdentity) -> Result<()> {
         // An open must not take the entries meanwhile.
-        let _member = self.me.upgrade().ok_or(Error::Closed)?.admit(log)?;
+        let _member = self.me.upgrade().ok_or(Error::Closed)?.admit(log, None)?;
         match self.reset(log) {
             // A checkpoint needs no room for that, and frees some.
             Err(error) if error.is_disk_full() => {

@@ -1,10 +1,17 @@
 //! A checkpoint: seals the journal's segment, flushes the tails, and deletes the sealed segments.
 //!
 //! It first writes again the entries that a log still needs, so no log can make the journal grow, and none can hold it up.
+//! It copies them from the segments, which needs no codec, or from memory if the segments cannot be read.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use super::{Shared, accounts::visit, cycle::BOOKKEEPING, entry::Entry, flush::HANGS_AFTER};
+use super::{
+    Shared,
+    accounts::{InMemory, visit},
+    cycle::BOOKKEEPING,
+    entry::Entry,
+    flush::HANGS_AFTER,
+};
 use crate::{
     disk::with_reserve,
     error::{Error, Result},
@@ -38,6 +45,18 @@ struct Flushes {
     running: Vec<(Arc<Inner>, Offset, Duration)>,
     /// The workers that have not ended. It never gets to 0 once the checkpoint has stopped waiting for them.
     workers: usize,
+}
+
+/// The entries that a checkpoint writes again.
+#[derive(Default)]
+struct Carried {
+    /// The log, the first offset and the count of each. A checkpoint that has failed can leave an entry twice.
+    seen: HashSet<(LogIdentity, Offset, u32)>,
+    /// Those that are not written yet, each with its offset in the journal, and their bytes.
+    waiting: Vec<(Offset, LogIdentity, Entry)>,
+    bytes: usize,
+    /// What all of them count as.
+    weight: u64,
 }
 
 impl Shared {
@@ -185,27 +204,61 @@ impl Shared {
         if runtime.disk().available_bytes(&self.log.dir).is_ok_and(is_too_little) {
             return Err(Error::io("write", &self.log.dir, std::io::ErrorKind::StorageFull.into()));
         }
-        let mut seen = HashSet::new();
-        let mut entries = Vec::new();
-        let mut size = 0;
-        let mut apart = 0;
-        visit(&self.log, end, |position, log, entry| {
-            // A checkpoint that has failed can leave an entry twice.
-            if let Some(entry) = entry
-                && self.accounts.lock().needs(&log, position, &entry)
-                && seen.insert((log.clone(), entry.first, entry.count == 0))
-            {
-                size += entry.stored.len();
-                apart += entry.stored.len() as u64 + BOOKKEEPING;
-                entries.push((position, log, entry.detached()));
+        let mut carried = Carried::default();
+        let mut has_write_failed = false;
+        let copied = visit(&self.log, end, |position, log, entry| {
+            let Some(entry) = entry else { return Ok(()) };
+            self.carry_one(&mut carried, position, log, entry).inspect_err(|_| has_write_failed = true)
+        });
+        if let Err(error) = copied {
+            if has_write_failed || matches!(error, Error::Closed) {
+                return Err(error);
             }
-            if size >= CARRIED_BYTES {
-                size = 0;
-                self.write_again(std::mem::take(&mut entries))?;
+            tracing::error!(journal = %self.log.dir.display(), %error,
+                "the journal cannot be read; the entries that logs still need are written again from memory");
+            runtime.metrics().error("storage", "damage");
+            carried = self.carry_from_memory(end)?;
+        }
+        self.write_again(carried.waiting).map(|()| carried.weight.max(bytes))
+    }
+
+    fn carry_from_memory(&self, end: Offset) -> Result<Carried> {
+        let mut carried = Carried::default();
+        let in_memory = self.accounts.lock().in_memory(end);
+        for InMemory { log, for_codecs, position, entries } in in_memory {
+            for (entry, codec) in entries {
+                let stored = match codec {
+                    Some(codec) => entry.encrypted(&*codec, &for_codecs)?,
+                    None => vec![entry],
+                };
+                for entry in stored {
+                    self.carry_one(&mut carried, position, log.clone(), entry)?;
+                }
             }
-            Ok(())
-        })?;
-        self.write_again(entries).map(|()| apart.max(bytes))
+        }
+        Ok(carried)
+    }
+
+    /// Adds an entry if its log needs it, and writes those that wait once they fill a frame.
+    fn carry_one(
+        &self,
+        carried: &mut Carried,
+        position: Offset,
+        log: LogIdentity,
+        entry: Entry,
+    ) -> Result<()> {
+        if self.accounts.lock().needs(&log, position, &entry)
+            && carried.seen.insert((log.clone(), entry.first, entry.count))
+        {
+            carried.bytes += entry.stored.len();
+            carried.weight += entry.stored.len() as u64 + BOOKKEEPING;
+            carried.waiting.push((position, log, entry.detached()));
+        }
+        if carried.bytes < CARRIED_BYTES {
+            return Ok(());
+        }
+        carried.bytes = 0;
+        self.write_again(std::mem::take(&mut carried.waiting))
     }
 
     fn write_again(&self, entries: Vec<(Offset, LogIdentity, Entry)>) -> Result<()> {

@@ -4,8 +4,12 @@
 use bytes::{Buf, Bytes};
 
 use crate::{
-    format::{Offset, Record},
+    error::Result,
+    format::{Batch, Offset, Record},
     identity::{Incarnation, LogIdentity, PartitionId},
+    log::detached::encode_detached,
+    plugin::Codec,
+    segment::DecodedFrame,
 };
 
 const PLAIN: u8 = 1;
@@ -98,6 +102,30 @@ pub fn journal_entries(record: &Record) -> Result<Vec<JournalEntry>, &'static st
 }
 
 impl Entry {
+    /// Returns the entry that voids the records of its log below `floor`.
+    pub(super) fn floor(floor: Offset) -> Self {
+        Self { first: floor, count: 0, committed_at_ms: 0, is_encrypted: false, stored: Bytes::new() }
+    }
+
+    /// Encrypts plain records for the log that `codec` knows as `log`. An encrypted entry has one time for all its
+    /// records, so each commit time gets its own.
+    pub(super) fn encrypted(&self, codec: &dyn Codec, log: &LogIdentity) -> Result<Vec<Self>> {
+        let frame = DecodedFrame::of_batch(self.first, self.count, self.stored.clone());
+        let mut runs: Vec<(Offset, i64, Batch)> = Vec::new();
+        for ((offset, record), (_, bytes)) in frame.entries().zip(Batch::runs_of(&self.stored, 0)) {
+            let time = record.committed_at_ms().unwrap_or(self.committed_at_ms);
+            let same = runs.pop_if(|(_, other, _)| *other == time);
+            let (first, _, mut records) = same.unwrap_or_else(|| (offset, time, Batch::new()));
+            records.extend_stored(1, bytes);
+            runs.push((first, time, records));
+        }
+        let encrypt = |(first, committed_at_ms, records): (Offset, i64, Batch)| -> Result<Self> {
+            let stored = encode_detached(codec, log, &records)?.into();
+            Ok(Self { first, count: records.len() as u32, committed_at_ms, is_encrypted: true, stored })
+        };
+        runs.into_iter().map(encrypt).collect()
+    }
+
     /// Returns a copy that does not keep the entry's whole frame in memory.
     pub(super) fn detached(self) -> Self {
         Self { stored: Bytes::copy_from_slice(&self.stored), ..self }

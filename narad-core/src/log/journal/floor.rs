@@ -41,7 +41,7 @@ impl Shared {
         if oldest == self.log.high_watermark() || floor <= self.accounts.lock().floor(log) {
             return Ok(());
         }
-        let entry = Entry { first: floor, count: 0, committed_at_ms: 0, is_encrypted: false, stored: b"" };
+        let entry = Entry::floor(floor);
         let mut frame = Batch::new();
         frame.push_with(|out| entry.write(log, out));
         let mut writer = self.log.writer.lock();

@@ -80,8 +80,7 @@ impl Inner {
             let codecs = self.codecs();
             return codecs.readable.get(detached_codec(&entry.stored)?).cloned();
         }
-        let (codec, end) = member.tail.records.lock().inherited.clone()?;
-        (entry.first < end).then_some(codec)
+        member.tail.records.lock().inherited_for(entry)
     }
 
     /// Returns the records of an entry. A missing codec or key fails the open, and the entry waits.

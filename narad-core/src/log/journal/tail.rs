@@ -238,13 +238,35 @@ impl Records {
     /// Takes all records out, as entries for the next open of the log.
     pub(super) fn take(&mut self) -> impl Iterator<Item = Entry> + use<> {
         self.share();
-        std::mem::take(self).pieces.into_iter().map(|piece| Entry {
-            first: piece.first,
-            count: piece.records.end().since(piece.first) as u32,
-            committed_at_ms: *piece.times.end(),
+        std::mem::take(self).pieces.into_iter().map(|piece| piece.entry())
+    }
+
+    /// Returns the records that may need the journal below `end`, as plain entries. Each comes with the codec that must
+    /// encrypt it, if there is one.
+    pub(super) fn needing(&mut self, end: Offset) -> Vec<(Entry, Option<Arc<dyn Codec>>)> {
+        self.share();
+        let pieces = self.pieces.iter().filter(|piece| piece.position < end);
+        pieces
+            .map(|piece| (piece.entry(), piece.codec.encrypts().then(|| Arc::clone(&piece.codec))))
+            .collect()
+    }
+
+    /// Returns the codec that had encrypted the records of a plain entry, if an earlier open has left them in its tail.
+    pub(super) fn inherited_for(&self, entry: &Entry) -> Option<Arc<dyn Codec>> {
+        let inherited = self.inherited.as_ref().filter(|(_, end)| !entry.is_encrypted && entry.first < *end);
+        inherited.map(|(codec, _)| Arc::clone(codec))
+    }
+}
+
+impl Piece<Arc<DecodedFrame>> {
+    fn entry(&self) -> Entry {
+        Entry {
+            first: self.first,
+            count: self.records.end().since(self.first) as u32,
+            committed_at_ms: *self.times.end(),
             is_encrypted: false,
-            stored: piece.records.raw().clone(),
-        })
+            stored: self.records.raw().clone(),
+        }
     }
 }
 

@@ -7,11 +7,12 @@ use narad_core::{
     Error,
     clock::{Clock, SystemClock},
     internal::testkit::{CallKind, Fault, Gate},
-    log::Log,
+    log::{Journal, Log},
+    testkit::Survival,
 };
 
 use crate::{
-    journal::rig::{BIG, Rig, at, one, padded, text, texts},
+    journal::rig::{BIG, Rig, at, encrypted, one, padded, records, text, texts},
     threads::runtime,
 };
 
@@ -203,4 +204,73 @@ fn jn_24_while_one_log_fails_for_an_hour_the_others_go_on_and_journal_and_memory
     rig.pass(2);
     assert!(a.failure().is_none() && journal.waiting().is_empty());
     assert_eq!(a.commit(one("a2")).unwrap().start, at(2));
+}
+
+/// Flips a bit in the journal's copy of the record `text`.
+fn damage_journal(rig: &Rig, text: &str) {
+    let place = |bytes: &[u8]| bytes.windows(text.len()).position(|window| window == text.as_bytes());
+    let mut files = rig.disk.paths().into_iter().filter(|path| path.starts_with("/d/journal"));
+    let (path, at) = files.find_map(|path| Some((path.clone(), place(&rig.disk.contents(path)?)?))).unwrap();
+    rig.disk.alter(path, |bytes| bytes[at] ^= 1);
+}
+
+#[test]
+fn jn_24_a_checkpoint_mends_damage_in_the_journal_beside_a_stuck_log() {
+    for is_encrypted in [false, true] {
+        for reopens in [0, 1, 2] {
+            let rig = Rig::new(1);
+            let open = |journal: &Journal| {
+                rig.try_log(Some(journal), "a", |options| {
+                    if is_encrypted {
+                        encrypted(options);
+                    }
+                })
+            };
+            let journal = rig.journal();
+            let a = open(&journal).unwrap();
+            let b = rig.log(&journal, "b");
+            journal.commit([(&a, one("private 0")), (&b, one("damaged"))]).unwrap();
+            rig.pass(1);
+            a.commit(one("private 1")).unwrap();
+            let committed = records(&a).unwrap();
+            rig.fail(CallKind::Write, "a/*.log");
+            a.flush().unwrap_err();
+            if reopens > 0 {
+                a.close().unwrap_err();
+            }
+            if reopens > 1 {
+                rig.fail(CallKind::List, "a");
+                open(&journal).unwrap_err();
+            }
+            damage_journal(&rig, "damaged");
+
+            for _ in 0..2 {
+                journal.checkpoint().unwrap();
+
+                assert_eq!(rig.holds("/d/journal", "private"), !is_encrypted);
+                let after = rig.after(Survival::Nothing);
+                after.disk.clear_faults();
+                let journal = after.journal();
+                assert!(journal.loss().is_none());
+                let a = after.try_log(Some(&journal), "a", encrypted).unwrap();
+                assert_eq!(records(&a).unwrap(), committed, "encrypted: {is_encrypted}, reopens: {reopens}");
+                assert_eq!(texts(&after.log(&journal, "b")), ["damaged"]);
+            }
+        }
+    }
+}
+
+#[test]
+fn jn_24_a_checkpoint_mends_damage_in_the_entries_of_a_log_that_is_not_open() {
+    let crashed = Rig::new(1);
+    let (_journal, a, _b) = crashed.used();
+    a.commit(one("damaged")).unwrap();
+    let rig = crashed.after(Survival::Nothing);
+    let journal = rig.journal();
+    damage_journal(&rig, "damaged");
+
+    journal.checkpoint().unwrap();
+
+    assert_eq!(rig.recovered("a"), ["a0", "damaged"]);
+    assert_eq!(rig.recovered("b"), ["b0"]);
 }
