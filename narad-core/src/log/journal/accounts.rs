@@ -6,8 +6,9 @@ use foldhash::HashMap;
 
 use super::{
     Journal, Member, Shared,
-    cycle::BOOKKEEPING,
     entry::{Entry, journal_entries},
+    folders::Folder,
+    remains::{OfLog, Remains, sort},
     tail::Tail,
 };
 use crate::{
@@ -94,25 +95,29 @@ pub(super) fn visit(
 }
 
 impl Accounts {
-    /// Reads a journal. Also returns what its entries count as.
-    pub(super) fn read(journal: &Log) -> Result<(Self, u64)> {
-        let mut accounts = Self::default();
-        let mut weight = 0;
-        visit(&journal.0, journal.high_watermark(), |position, log, entry| {
-            weight += BOOKKEEPING + entry.as_ref().map_or(0, |entry| entry.stored.len() as u64);
-            let account = accounts.0.entry(log).or_default();
-            match entry {
-                Some(entry) if entry.count == 0 => account.floor = account.floor.max(entry.first),
-                Some(entry) => account.found.push(entry.detached()),
-                None => *account = Account { since: position, ..Account::default() },
+    /// Takes the entries of a journal that has just been opened, from its `folder` if that was read to the same end.
+    /// Also returns what they count as.
+    pub(super) fn read(journal: &Log, folder: Option<Folder>) -> Result<(Self, u64)> {
+        let end = journal.high_watermark();
+        let remains = match folder.filter(|folder| folder.summary.next_offset == end) {
+            Some(folder) => folder.remains,
+            None => {
+                let mut remains = Remains::default();
+                visit(&journal.0, end, |position, log, entry| {
+                    remains.add(position, log, entry);
+                    Ok(())
+                })?;
+                remains.sort();
+                remains
             }
-            Ok(())
-        })?;
-        accounts.0.retain(|_, account| !account.found.is_empty());
-        accounts.0.values_mut().for_each(|account| sort(&mut account.found));
+        };
+        let logs = remains.logs.into_iter().filter(|(_, of_log)| !of_log.entries.is_empty());
+        let accounts = logs.map(|(log, OfLog { since, entries: found, floor, .. })| {
+            (log, Account { since, found, floor, ..Account::default() })
+        });
         // Nobody reads what the journal writes from now on.
         journal.0.writes_to_cache.store(0, Ordering::Relaxed);
-        Ok((accounts, weight))
+        Ok((Self(accounts.collect()), remains.weight))
     }
 
     /// Returns true if the entry at `position` has records that the segments of its log may lack.
@@ -215,12 +220,6 @@ impl Account {
         self.tail.as_ref().is_some_and(|tail| tail.queued.load(Ordering::SeqCst) > 0)
             || self.log.as_ref().is_some_and(|log| Arc::strong_count(log) > 1)
     }
-}
-
-/// A checkpoint writes entries again, so they can come late and twice.
-pub(super) fn sort(entries: &mut Vec<Entry>) {
-    entries.sort_by_key(|entry| (entry.first, std::cmp::Reverse(entry.count)));
-    entries.dedup_by_key(|entry| entry.first);
 }
 
 impl Shared {

@@ -7,11 +7,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::stamp::{JournalId, Kind, Stamp, marks_in, starts_in};
+use super::{
+    remains::Remains,
+    stamp::{JournalId, Kind, Stamp, marks_in, starts_in},
+};
 use crate::{
     disk::{
         Disk, FileKind,
-        files::{kind, list_if_there},
+        files::{kind, list_if_there, unusable},
     },
     error::Result,
     format::{Offset, Record},
@@ -56,8 +59,8 @@ impl Places {
 /// Why a journal is not whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lack {
-    /// Commits below this offset cannot be read. The journal has all later ones.
-    Before(Offset),
+    /// Some commits cannot be read, but the journal has its newest ones.
+    Middle,
     /// Its newest commits are missing or damaged.
     End,
     /// It has files of another journal.
@@ -67,7 +70,7 @@ pub(super) enum Lack {
 impl Lack {
     fn reason(self) -> &'static str {
         match self {
-            Self::Before(_) => "some of its commits are damaged or missing",
+            Self::Middle => "some of its commits are damaged or missing",
             Self::End => "it ends too early: it is older, cut or damaged",
             Self::Mixed => "it has files of another journal",
         }
@@ -82,6 +85,8 @@ pub(super) struct Folder {
     pub(super) start: Option<Stamp>,
     pub(super) summary: Summary,
     pub(super) lack: Option<Lack>,
+    /// Empty if it has files of another journal.
+    pub(super) remains: Remains,
     /// True for a home with a journal that the marks have never known. It is never changed.
     pub(super) is_foreign: bool,
 }
@@ -104,25 +109,33 @@ impl Folder {
                 .is_some_and(|mark| u64::try_from(record.committed_at_ms) != Ok(mark.unix_ms))
         };
         let mut is_mixed = starts.len() > 1;
-        let mut whole_from = Offset::ZERO;
-        let summary = walk(disk, &dir, |found| match found {
-            Inspected::Record { record, .. } => is_mixed |= contradicts(&record),
-            Inspected::Gap { offsets } | Inspected::Unreadable { offsets, .. } => whole_from = offsets.end,
-            _ => {}
+        let mut remains = Remains::since(start.map_or(Offset::ZERO, |start| start.offset));
+        let summary = walk(disk, &dir, |found| {
+            is_mixed |= matches!(&found, Inspected::Record { record, .. } if contradicts(record));
+            remains.note(&found);
         })?;
         let from = start.map_or(summary.oldest_offset, |start| start.offset);
         let reach = mark.map_or(from, |mark| mark.offset.max(from));
-        let whole_from = whole_from.max(summary.oldest_offset);
+        let whole_from = remains.whole_from.max(summary.oldest_offset);
         let lack = if is_mixed {
+            remains = Remains::default();
             Some(Lack::Mixed)
         } else if summary.next_offset < reach || summary.damaged_tail_bytes > 0 {
             Some(Lack::End)
         } else {
-            (whole_from > from).then_some(Lack::Before(whole_from))
+            (whole_from > from).then_some(Lack::Middle)
         };
+        remains.sort();
+        remains.search_damage(disk)?;
         let is_known = starts.iter().any(|start| marks.iter().any(|mark| mark.id == start.id));
         let is_foreign = is_home && !starts.is_empty() && !marks.is_empty() && !is_known;
-        Ok(Self { dir, start, summary, lack, is_foreign })
+        Ok(Self { dir, start, summary, lack, remains, is_foreign })
+    }
+
+    /// Returns true if the journal lacks commits, but certainly has the last entry of `log`. The log's offsets then show
+    /// whether it has lost others.
+    pub(super) fn has_end_of(&self, log: &LogIdentity) -> bool {
+        self.lack == Some(Lack::Middle) && self.remains.has_gone_on(log)
     }
 
     pub(super) fn id(&self) -> Option<JournalId> {
@@ -164,6 +177,12 @@ impl Found {
         }
         marks.retain(|mark| open.is_none_or(|(own, _)| own != mark.id));
         Ok(Self { folders, marks })
+    }
+
+    /// Fails with `Unusable` for an entry of a newer format.
+    pub(super) fn check_format(&self) -> Result<()> {
+        let unknown = |folder: &Folder| Some(unusable(&folder.dir, folder.remains.unknown?));
+        self.folders.iter().find_map(unknown).map_or(Ok(()), Err)
     }
 
     /// Returns the marks of the journals that were needed, and that no folder has.

@@ -10,7 +10,6 @@ use std::{
 use super::{
     Journal,
     folders::{Folder, Found, Places},
-    remains::Remains,
     stamp::{JournalId, Kind, Stamp, StampFile},
 };
 use crate::{
@@ -43,8 +42,6 @@ pub(super) struct Former {
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) found: Found,
-    /// One for each folder.
-    pub(super) remains: Vec<Remains>,
     files: Files,
     at: Duration,
 }
@@ -75,10 +72,8 @@ impl Former {
     }
 
     fn learn(&self, found: Found, files: Files) -> Result<Arc<Known>> {
-        let disk = &**self.runtime.disk();
-        let remains =
-            found.folders.iter().map(|folder| Remains::read(disk, folder)).collect::<Result<_>>()?;
-        let known = Arc::new(Known { found, remains, files, at: self.runtime.clock().monotonic() });
+        found.check_format()?;
+        let known = Arc::new(Known { found, files, at: self.runtime.clock().monotonic() });
         *self.known.lock() = Arc::clone(&known);
         Ok(known)
     }
@@ -110,7 +105,7 @@ impl Former {
     }
 
     pub(super) fn has_entries(&self, log: &LogIdentity) -> bool {
-        self.known().remains.iter().any(|remains| !remains.entries_of(log).is_empty())
+        self.known().found.folders.iter().any(|folder| !folder.remains.entries_of(log).is_empty())
     }
 
     fn clear(&self) -> Result<()> {

@@ -201,7 +201,7 @@ impl Journal {
         let disk = &**runtime.disk();
         ensure_dir(disk, dir)?;
         let lock = if lock_dir { claim::lock(disk, dir)? } else { None };
-        let lineage = Lineage::open(runtime, Places::new(dir, options.marks.as_deref()))?;
+        let (lineage, folder) = Lineage::open(runtime, Places::new(dir, options.marks.as_deref()))?;
         let mut own = LogOptions::new(name, Arc::new(Plain));
         own.sync = Arc::clone(&options.sync);
         own.segment_bytes = SEGMENT_BYTES;
@@ -215,7 +215,7 @@ impl Journal {
         log.1 = lock_dir.then(|| Arc::new(Claim { log: Arc::clone(&log.0), journal: None }));
         // A checkpoint may have died before it deleted the segments that it had passed.
         log.0.change_segments(|view| view.start = lineage.from);
-        let (accounts, recovered) = Accounts::read(&log)?;
+        let (accounts, recovered) = Accounts::read(&log, folder)?;
         if let Some(mark) = &lineage.mark {
             mark.note(log.high_watermark(), log.0.writer.lock().newest_ms);
         }

@@ -49,23 +49,23 @@ impl Shared {
             return Ok(None);
         }
         let known = self.lineage.former.look()?;
-        let folders = || known.found.folders.iter().zip(&known.remains);
-        let own = folders().find(|(folder, _)| folder.answers_to(named));
+        let own = known.found.folder_of(named);
         let certainty = match own {
-            Some((folder, _)) if folder.lack.is_none() => Certainty::Whole,
+            Some(folder) if folder.lack.is_none() => Certainty::Whole,
             // The damage may hide a truncate.
-            Some((_, remains)) if remains.has_end_of(&options.identity) && !options.may_truncate => {
+            Some(folder) if folder.has_end_of(&options.identity) && !options.may_truncate => {
                 // A marker holds no message, and its coordinator writes it again.
-                Certainty::End { most_lost: remains.has_lost_marker.into() }
+                Certainty::End { most_lost: folder.remains.has_lost_marker.into() }
             }
             _ if options.accepts_loss => Certainty::Unknown,
             _ => return Err(self.missing()),
         };
         // The journal may have lost only its stamp.
-        let source =
-            own.or_else(|| folders().find(|(folder, _)| folder.id().is_none() && folder.has_segments()));
-        let entries = source.map(|(_, remains)| remains.entries_of(&options.identity).to_vec());
-        let floor = source.map_or(Offset::ZERO, |(_, remains)| remains.floor_of(&options.identity));
+        let source = own.or_else(|| {
+            known.found.folders.iter().find(|folder| folder.id().is_none() && folder.has_segments())
+        });
+        let entries = source.map(|folder| folder.remains.entries_of(&options.identity).to_vec());
+        let floor = source.map_or(Offset::ZERO, |folder| folder.remains.floor_of(&options.identity));
         Ok(Some(Inheritance { named, entries: entries.unwrap_or_default(), floor, certainty }))
     }
 

@@ -17,7 +17,8 @@
 //! | `mark.rs` | moves the mark of the reach, in the background |
 //! | `folders.rs` | says what each folder of the journal lacks |
 //! | `open.rs` | chooses the folder to write to |
-//! | `former.rs`, `remains.rs` | keep a journal that was not whole, and read its entries |
+//! | `remains.rs` | folds the commits of a folder into the entries of each log |
+//! | `former.rs` | keeps a journal that was not whole |
 //! | `inherit.rs` | opens a log that needs such a journal, or refuses it |
 //! | `offline.rs` | reads the tails from the files, for `narad log` |
 //!

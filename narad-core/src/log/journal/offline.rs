@@ -9,11 +9,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use foldhash::HashMap;
 
 use super::{
-    entry::{Entry, journal_entries},
+    entry::Entry,
     folders::{FoundJournal, find_journal, walk},
+    remains::Remains,
 };
 use crate::{
     disk::{Disk, files::kind},
@@ -36,7 +36,7 @@ const ATTEMPTS: usize = 4;
 #[derive(Debug, Default)]
 pub struct JournalTails {
     dir: PathBuf,
-    entries: HashMap<LogIdentity, Vec<Entry>>,
+    remains: Remains,
     lack: Option<String>,
 }
 
@@ -76,22 +76,11 @@ impl JournalTails {
     }
 
     fn in_folder(disk: &dyn Disk, dir: PathBuf, lack: Option<String>) -> Result<Self> {
-        let mut entries: HashMap<LogIdentity, Vec<Entry>> = HashMap::default();
+        let mut remains = Remains::default();
         let mut oldest: Option<PathBuf> = None;
-        let mut is_known = true;
         walk(disk, &dir, |found| match found {
             Inspected::Segment { path, .. } if oldest.is_none() => oldest = Some(path.to_owned()),
-            Inspected::Record { record, .. } => {
-                for (log, entry) in
-                    journal_entries(&record).inspect_err(|_| is_known = false).unwrap_or_default()
-                {
-                    match entry {
-                        Some(entry) => entries.entry(log).or_default().push(entry),
-                        None => _ = entries.remove(&log),
-                    }
-                }
-            }
-            _ => {}
+            other => remains.note(&other),
         })?;
         // A checkpoint may have moved its entries to a segment that was not listed.
         if let Some(path) = oldest
@@ -99,10 +88,9 @@ impl JournalTails {
         {
             return Err(Error::io("read", path, std::io::ErrorKind::NotFound.into()));
         }
-        // A checkpoint writes entries again, so they can come late and twice.
-        entries.values_mut().for_each(|entries| entries.sort_by_key(|entry| entry.first));
-        let lack = lack.or_else(|| (!is_known).then(|| "it has entries of a newer format".to_owned()));
-        Ok(Self { dir, entries, lack })
+        remains.sort();
+        let lack = lack.or_else(|| remains.unknown.map(|_| "it has entries of a newer format".to_owned()));
+        Ok(Self { dir, remains, lack })
     }
 
     /// Returns why entries may be missing, as the rest of a sentence about the journal.
@@ -119,13 +107,11 @@ impl JournalTails {
         summary: &mut Summary,
         visit: &mut Visit<'_>,
     ) -> ControlFlow<()> {
-        let entries = self.entries.get(log).map(Vec::as_slice).unwrap_or_default();
-        // An entry without records says that those below it are removed.
-        let floors = entries.iter().filter(|entry| entry.count == 0);
-        let floor = floors.map(|entry| entry.first).max().unwrap_or_default();
+        let entries = self.remains.entries_of(log);
+        let floor = self.remains.floor_of(log);
         let mut next = summary.next_offset.max(summary.oldest_offset);
         // Files that end below the floor are older than a removal. A replay reports the offsets between as lost.
-        if floor > next && entries.iter().any(|entry| entry.count > 0) {
+        if floor > next && !entries.is_empty() {
             visit(Inspected::Gap { offsets: next..floor })?;
             summary.next_offset = floor;
             summary.high_watermark = floor;

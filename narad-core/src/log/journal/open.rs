@@ -30,10 +30,11 @@ pub(super) struct Lineage {
 }
 
 impl Lineage {
-    /// Reads all folders, and gives the chosen one its stamps.
-    pub(super) fn open(runtime: &Runtime, places: Places) -> Result<Self> {
+    /// Reads all folders, and gives the chosen one its stamps. Also returns what that has, unless it is a new stand-in.
+    pub(super) fn open(runtime: &Runtime, places: Places) -> Result<(Self, Option<Folder>)> {
         let disk = &**runtime.disk();
         let mut found = Found::read(disk, &places, None)?;
+        found.check_format()?;
         let own = found.folders.iter().filter(|folder| !folder.is_foreign).filter_map(Folder::id);
         let newest = own.chain(found.marks.iter().map(|mark| mark.id)).max();
         let chosen = choose(&found, newest).map(|index| found.folders.remove(index));
@@ -45,7 +46,8 @@ impl Lineage {
             unix_ms: 0,
         });
         let id = start.id;
-        let dir = chosen.map_or_else(|| places.marks.join(format!("{STAND_IN}{id}")), |folder| folder.dir);
+        let stand_in = || places.marks.join(format!("{STAND_IN}{id}"));
+        let dir = chosen.as_ref().map_or_else(stand_in, |folder| folder.dir.clone());
         let marked = found.marks.extract_if(.., |mark| mark.id == id).last();
         let reach = marked.unwrap_or(Stamp { kind: Kind::Closed, ..start });
         let mut mark = StampFile::new(&places.marks, marked);
@@ -65,7 +67,7 @@ impl Lineage {
             runtime.metrics().error("storage", "damage");
         }
         let former = Former::new(runtime, places, (id, dir.clone()), found)?;
-        Ok(Self { id, dir, from: start.offset, start: Mutex::new(start_file), mark, former })
+        Ok((Self { id, dir, from: start.offset, start: Mutex::new(start_file), mark, former }, chosen))
     }
 }
 

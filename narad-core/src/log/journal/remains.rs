@@ -1,89 +1,112 @@
-//! Reads the entries that a former journal still has, and what they prove despite its damage.
+//! Folds the commits of a journal into the entries that each log has left, and notes what they prove despite damage.
+
+use std::{ops::Range, path::PathBuf};
 
 use foldhash::HashMap;
 
 use super::{
-    accounts::sort,
+    cycle::BOOKKEEPING,
     entry::{Entry, journal_entries},
-    folders::{Folder, Lack, walk},
 };
 use crate::{
     disk::{
         Disk, OpenMode,
-        files::{open_file, read_chunks, unusable},
+        files::{open_file, read_chunks},
     },
     error::Result,
-    format::{Offset, Record},
+    format::Offset,
     identity::LogIdentity,
     log::{MARKER_HEADER, inspect::Inspected},
 };
 
-/// The entries of a folder.
+/// The entries of a folder. Give it all that a walk finds, and then call [`sort`](Self::sort).
 #[derive(Debug, Default)]
 pub(super) struct Remains {
-    logs: HashMap<LogIdentity, OfLog>,
-    /// True if the damaged bytes had the marker of a transaction.
+    pub(super) logs: HashMap<LogIdentity, OfLog>,
+    /// What all entries count as, also the void ones.
+    pub(super) weight: u64,
+    /// Why a commit could not be understood.
+    pub(super) unknown: Option<&'static str>,
+    /// True if the damaged bytes had the marker of a transaction. Set by [`search_damage`](Self::search_damage).
     pub(super) has_lost_marker: bool,
+    /// No log needs the commits below this offset.
+    from: Offset,
+    /// The end of the last offsets that could not be read.
+    pub(super) whole_from: Offset,
+    damaged: Vec<(PathBuf, Range<u64>)>,
+    /// The time of the last commit so far.
+    last_ms: Option<i64>,
+    /// A checkpoint writes old entries again. Only one from this time on was committed after the damage.
+    later_ms: Option<i64>,
 }
 
+/// What the journal has for one log.
 #[derive(Debug, Default)]
-struct OfLog {
-    entries: Vec<Entry>,
-    floor: Offset,
-    /// True if it has committed after all damage.
-    has_gone_on: bool,
+pub(super) struct OfLog {
+    /// The journal's offset of its last reset.
+    pub(super) since: Offset,
+    pub(super) entries: Vec<Entry>,
+    /// Its records below this offset are void.
+    pub(super) floor: Offset,
+    /// The journal's offset of its last commit that is newer than the damage before it.
+    gone_on_at: Option<Offset>,
 }
 
 impl Remains {
-    pub(super) fn read(disk: &dyn Disk, folder: &Folder) -> Result<Self> {
-        let mut remains = Self::default();
-        if folder.lack == Some(Lack::Mixed) {
-            return Ok(remains);
-        }
-        let from = folder.start.map_or(Offset::ZERO, |start| start.offset);
-        let whole_from = if let Some(Lack::Before(offset)) = folder.lack { offset } else { Offset::MAX };
-        // A checkpoint writes old entries again. Only one from this time on was committed after the damage.
-        let mut later_ms = None;
-        let mut damaged = Vec::new();
-        let mut outcome = Ok(());
-        walk(disk, &folder.dir, |found| match found {
-            Inspected::Damaged { segment, pos, bytes } => {
-                damaged.push((segment.to_owned(), pos..pos + bytes))
-            }
-            Inspected::Record { record, .. } if record.offset >= from => {
-                let time = record.committed_at_ms;
-                let since_ms = if record.offset < whole_from {
-                    later_ms = Some(time.saturating_add(1));
-                    i64::MAX
-                } else {
-                    *later_ms.get_or_insert(time)
-                };
-                outcome = outcome.and(remains.add(&record, since_ms));
-            }
-            _ => {}
-        })?;
-        outcome.map_err(|reason| unusable(&folder.dir, reason))?;
-        remains.logs.values_mut().for_each(|log| sort(&mut log.entries));
-        for (path, part) in damaged {
-            read_chunks(&*open_file(disk, &path, OpenMode::Read)?, &path, part, |chunk, _| {
-                remains.has_lost_marker |= memchr::memmem::find(chunk, MARKER_HEADER.as_bytes()).is_some();
-                Ok(())
-            })?;
-        }
-        Ok(remains)
+    /// Leaves out the commits below `from`.
+    pub(super) fn since(from: Offset) -> Self {
+        Self { from, ..Self::default() }
     }
 
-    fn add(&mut self, record: &Record, since_ms: i64) -> Result<(), &'static str> {
-        for (log, entry) in journal_entries(record)? {
-            let log = self.logs.entry(log).or_default();
-            match entry {
-                Some(entry) if entry.count == 0 => log.floor = log.floor.max(entry.first),
-                Some(entry) => {
-                    log.has_gone_on |= entry.committed_at_ms >= since_ms;
-                    log.entries.push(entry.detached());
-                }
-                None => *log = OfLog::default(),
+    pub(super) fn note(&mut self, found: &Inspected<'_>) {
+        match found {
+            Inspected::Damaged { segment, pos, bytes } => {
+                self.damaged.push((segment.to_path_buf(), *pos..pos + bytes));
             }
+            Inspected::Gap { offsets } | Inspected::Unreadable { offsets, .. } => {
+                self.whole_from = offsets.end;
+                self.later_ms = self.last_ms.map(|time| time.saturating_add(1));
+            }
+            Inspected::Record { record, .. } if record.offset >= self.from => {
+                self.last_ms = Some(record.committed_at_ms);
+                self.later_ms = self.later_ms.or(self.last_ms);
+                match journal_entries(record) {
+                    Ok(all) => all.into_iter().for_each(|(log, entry)| self.add(record.offset, log, entry)),
+                    Err(reason) => self.unknown = Some(reason),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds the entry at `position`. `None` stands for a reset.
+    pub(super) fn add(&mut self, position: Offset, log: LogIdentity, entry: Option<Entry>) {
+        self.weight += BOOKKEEPING + entry.as_ref().map_or(0, |entry| entry.stored.len() as u64);
+        let log = self.logs.entry(log).or_default();
+        match entry {
+            Some(entry) if entry.count == 0 => log.floor = log.floor.max(entry.first),
+            Some(entry) => {
+                if self.later_ms.is_some_and(|later_ms| entry.committed_at_ms >= later_ms) {
+                    log.gone_on_at = Some(position);
+                }
+                log.entries.push(entry.detached());
+            }
+            None => *log = OfLog { since: position, ..OfLog::default() },
+        }
+    }
+
+    /// Puts the entries of each log in the order of their offsets.
+    pub(super) fn sort(&mut self) {
+        self.logs.values_mut().for_each(|log| sort(&mut log.entries));
+    }
+
+    /// Reads the damaged bytes.
+    pub(super) fn search_damage(&mut self, disk: &dyn Disk) -> Result<()> {
+        for (path, part) in std::mem::take(&mut self.damaged) {
+            read_chunks(&*open_file(disk, &path, OpenMode::Read)?, &path, part, |chunk, _| {
+                self.has_lost_marker |= memchr::memmem::find(chunk, MARKER_HEADER.as_bytes()).is_some();
+                Ok(())
+            })?;
         }
         Ok(())
     }
@@ -98,8 +121,14 @@ impl Remains {
         self.logs.get(log).map_or(Offset::ZERO, |log| log.floor)
     }
 
-    /// Returns true if the log's last entry is certainly there. Its offsets then show whether it has lost others.
-    pub(super) fn has_end_of(&self, log: &LogIdentity) -> bool {
-        self.logs.get(log).is_some_and(|log| log.has_gone_on)
+    /// Returns true if the log has committed after all damage.
+    pub(super) fn has_gone_on(&self, log: &LogIdentity) -> bool {
+        self.logs.get(log).and_then(|log| log.gone_on_at).is_some_and(|position| position >= self.whole_from)
     }
+}
+
+/// A checkpoint writes entries again, so they can come late and twice.
+pub(super) fn sort(entries: &mut Vec<Entry>) {
+    entries.sort_by_key(|entry| (entry.first, std::cmp::Reverse(entry.count)));
+    entries.dedup_by_key(|entry| entry.first);
 }
