@@ -1,9 +1,15 @@
-//! Finds the codecs that a topic's frames still need, so that the broker can forget the others.
+//! Finds the codecs that the frames of a topic need. The broker forgets the others, and an adoption finds an encryption.
 
 use std::collections::BTreeSet;
 
-use super::{Store, TopicSpec};
-use crate::{Result, format::CodecNumber, identity::LogIdentity};
+use super::{Store, TopicDirectory, TopicSpec, files};
+use crate::{
+    Result,
+    disk::FileKind,
+    format::CodecNumber,
+    identity::{LogIdentity, PartitionId},
+    log::KnownCodecs,
+};
 
 impl Store {
     /// Returns the numbers of the codecs that the topic's frames on disk were written with, or `None` while that is not
@@ -47,5 +53,22 @@ impl Store {
         }
         // The files may belong to another incarnation by now.
         Ok((!topic.directory.is_retired(spec.incarnation)).then_some(all))
+    }
+
+    /// Returns the codecs of the frames in a directory that belongs to no topic. Reads the headers of all frames. Leaves
+    /// out each partition that has a frame of a newer format.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn codecs_in(&self, directory: &TopicDirectory) -> Result<BTreeSet<CodecNumber>> {
+        let store = &*self.inner;
+        let paths = store.layout.entry(&directory.entry);
+        let mut all = BTreeSet::new();
+        for partition in (0..directory.partitions).map(|number| paths.partition(PartitionId(number))) {
+            if files::kind(&**store.runtime.disk(), partition.dir())? == Some(FileKind::Directory) {
+                all.extend(KnownCodecs::default().look(&store.runtime, partition.dir())?.unwrap_or_default());
+            }
+        }
+        Ok(all)
     }
 }
