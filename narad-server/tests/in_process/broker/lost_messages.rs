@@ -82,7 +82,7 @@ async fn ms_70_keys_end_once_when_a_log_has_lost_its_end() {
     let narad = narad.restart().await;
     let shorter = files(&narad.disk, "/data/topics/t");
     narad.put_once("t", "key", message("lost")).await;
-    let (disk, clock) = narad.stop().await;
+    let (disk, clock) = narad.stop_without_marks().await;
     for (path, bytes) in shorter.into_iter().filter(|(path, _)| path.extension() == Some("log".as_ref())) {
         disk.plant(path, bytes);
     }
@@ -121,7 +121,7 @@ async fn new_messages_at_the_offsets_of_lost_ones_are_new_for_every_reader() {
         narad.consumer("t", "").create_group("late", GroupStart::Latest).await.unwrap();
         narad.session.attach(&parent, &narad.create("late", json!({})).await, 0).await.unwrap();
         until(async || narad.end("child").await == 4).await;
-        let (disk, clock) = narad.stop().await;
+        let (disk, clock) = narad.stop_without_marks().await;
         let is_of_log =
             |path: &PathBuf| path.ends_with("hwm") || path.extension().is_some_and(|end| end == "log");
         shorter
@@ -162,7 +162,7 @@ async fn the_lag_counts_a_new_message_at_the_offset_of_an_acked_one() {
     narad.create("t", json!({})).await;
     narad.put("t", message("lost")).await;
     assert_eq!(narad.drain("t", "").await, ["lost"]);
-    let (disk, clock) = narad.stop().await;
+    let (disk, clock) = narad.stop_without_marks().await;
     disk.alter("/data/topics/t/p00000/00000000000000000000.log", |bytes| _ = bytes.pop());
     let narad = Simulated::start_on(disk, clock).await;
     until(async || lag(&narad).await == Some(0)).await;
@@ -184,7 +184,7 @@ async fn ms_70_keys_end_when_the_files_of_a_partition_do_not_show_its_loss() {
         let narad = narad.restart().await;
         let copy = files(&narad.disk, "/data/topics/t");
         narad.put_once("t", "key", message("lost")).await;
-        let (disk, clock) = narad.stop().await;
+        let (disk, clock) = narad.stop_without_marks().await;
         // A crash leaves `hwm` empty.
         for (path, bytes) in copy.into_iter().filter(|(path, _)| path.to_string_lossy().contains("/p0")) {
             disk.plant(path, if is_old_copy { bytes } else { Vec::new() });

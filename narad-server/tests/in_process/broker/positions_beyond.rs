@@ -28,7 +28,7 @@ async fn after_a_loss(is_known: bool) -> (SimDisk, ManualClock) {
     for group in GROUPS {
         assert_eq!(narad.drain("t", group).await, ["old", "lost"]);
     }
-    let (disk, clock) = narad.stop().await;
+    let (disk, clock) = narad.stop_without_marks().await;
     disk.alter(format!("{DIR}/00000000000000000000.log"), |bytes| _ = bytes.pop());
     if !is_known {
         disk.alter(format!("{DIR}/hwm"), Vec::clear);

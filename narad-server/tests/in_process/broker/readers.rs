@@ -122,7 +122,7 @@ async fn an_offset_group_gets_the_new_messages_at_the_offsets_of_lost_ones() {
         let shorter = narad.disk.contents(SEGMENT).unwrap();
         narad.put("t", message("lost")).await;
         commit(&narad, "t", 2).await;
-        let (disk, clock) = narad.stop().await;
+        let (disk, clock) = narad.stop_without_marks().await;
         disk.plant(SEGMENT, shorter);
         if !is_noticed {
             disk.alter("/data/topics/t/p00000/hwm", Vec::clear);

@@ -78,6 +78,14 @@ impl Simulated {
         (self.disk, self.clock)
     }
 
+    /// Like [`stop`](Self::stop), and removes the file `reached`. A log that loses its end then gives those offsets again.
+    pub(crate) async fn stop_without_marks(self) -> (SimDisk, ManualClock) {
+        let (disk, clock) = self.stop().await;
+        disk.remove_file(Path::new("/data/reached")).unwrap();
+        disk.sync_dir(Path::new("/data")).unwrap();
+        (disk, clock)
+    }
+
     pub(crate) async fn restart(self) -> Self {
         let (disk, clock) = self.stop().await;
         Self::start_on(disk, clock).await

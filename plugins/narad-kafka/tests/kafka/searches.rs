@@ -249,7 +249,7 @@ async fn ka_33_new_records_do_not_get_the_times_of_lost_ones() {
     let bed = with_topic().await;
     fill(&bed, "t", [1; 12]).await;
     let disk = bed.disk.clone();
-    let bed = bed.restart_after(|| disk.alter(SEGMENT, |bytes| bytes.truncate(250_000))).await;
+    let bed = bed.restart_without_marks(|| disk.alter(SEGMENT, |bytes| bytes.truncate(250_000))).await;
     let mut client = bed.client().await;
 
     let first = client.put("t", Batch { base_timestamp: 7, ..Batch::of_values(&["x"; 20]) }).await.unwrap();

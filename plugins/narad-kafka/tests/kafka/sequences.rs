@@ -335,7 +335,7 @@ async fn ka_24_a_partition_forgets_the_batches_that_its_log_has_lost() {
     bed.session.trim(&bed.session.topic("t").await.unwrap(), PartitionId(0), Offset::from(1)).await.unwrap();
     // After a crash, the journal would bring the batch back.
     let (disk, segment) = (bed.disk.clone(), segment(&bed));
-    let bed = bed.restart_after(|| disk.plant(segment, shorter)).await;
+    let bed = bed.restart_without_marks(|| disk.plant(segment, shorter)).await;
     let mut client = bed.client().await;
 
     assert_eq!(client.put("t", Batch::of_values(&["other", "records"])).await, Ok(2));

@@ -27,7 +27,7 @@ async fn the_members_of_both_protocols_start_again_at_their_offsets_after_a_lost
     let other = client.lead(join("other", "sound"), "sound").await;
     client.call(1, enter("behind", "m", "t")).await;
 
-    let bed = bed.restart_after(|| disk.plant(SEGMENT, shorter)).await;
+    let bed = bed.restart_without_marks(|| disk.plant(SEGMENT, shorter)).await;
     // No member has asked yet.
     let bed = bed.crash().await;
 

@@ -144,7 +144,7 @@ async fn tx_06_aborted_records_that_come_back_after_their_deletion_are_hidden_ag
     sum_up(&bed).await;
     let disk = bed.disk.clone();
 
-    let bed = bed.restart_after(|| remove(&disk, "/data/topics/t/p00000/start")).await;
+    let bed = bed.restart_without_marks(|| remove(&disk, "/data/topics/t/p00000/start")).await;
 
     assert_eq!(bed.session.bounds_here("t", PARTITION).await.unwrap().start.get(), 0);
     assert_eq!(committed(&bed).await, ["plain"]);

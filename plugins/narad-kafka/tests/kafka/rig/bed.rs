@@ -172,6 +172,16 @@ impl Bed {
         Self::open(self.disk, self.clock, self.adjust).await
     }
 
+    /// Like [`restart_after`](Self::restart_after), and empties the file `reached`. A log then takes its files as they are.
+    pub(crate) async fn restart_without_marks(self, meanwhile: impl FnOnce()) -> Self {
+        let disk = self.disk.clone();
+        self.restart_after(|| {
+            disk.alter("/data/reached", Vec::clear);
+            meanwhile();
+        })
+        .await
+    }
+
     /// Cuts the power, and starts another broker on the same disk, at another port.
     pub(crate) async fn crash(self) -> Self {
         self.disk.power_loss();

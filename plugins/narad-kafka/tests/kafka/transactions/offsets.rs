@@ -225,7 +225,7 @@ async fn a_pending_offset_beyond_a_lost_end_goes_back_to_that_end() {
     let mut producer = Producer::start(client, "p", Version::Two).await;
     producer.run(client, &[Offset(2)]).await;
 
-    let bed = bed.restart_after(|| disk.plant(SEGMENT, shorter)).await;
+    let bed = bed.restart_without_marks(|| disk.plant(SEGMENT, shorter)).await;
 
     let client = &mut bed.client().await;
     assert_eq!(client.put("in", Batch::of_values(&["new"])).await, Ok(1));
