@@ -101,7 +101,7 @@ pub(crate) mod internal {
         journal::{JournalEntry, journal_entries},
         notify::Subscription,
         parts::Commit,
-        peek::{PartitionStats, peek, peek_segments},
+        peek::{PartitionStats, peek, peek_segments, rewritten_segments},
         reached::{MarkOf, Reached},
         results::Appended,
         retain::Swept,

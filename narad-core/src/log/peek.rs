@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    LogStats,
+    Log, LogStats,
     listing::{Listed, SegmentFile, list, list_segments},
     trim::read_start,
     watermark::{self, Stated},
@@ -11,6 +11,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     format::{HEADER_LEN, Offset},
+    internal::SegmentName,
     plugin::SegmentInfo,
     runtime::Runtime,
 };
@@ -40,6 +41,9 @@ pub struct PartitionStats {
     /// See [`LogStats::lost_at_open`]; 0 for a closed log.
     #[serde(skip)]
     pub lost_at_open: u64,
+    /// The [`rewritten_segments`] of a closed log. Empty for an open one.
+    #[serde(skip)]
+    pub rewritten: Vec<SegmentName>,
 }
 
 impl PartitionStats {
@@ -61,8 +65,17 @@ impl From<LogStats> for PartitionStats {
             oldest_segment_ms: log.oldest_segment_ms,
             poisoned: log.poisoned,
             lost_at_open: log.lost_at_open,
+            rewritten: Vec::new(),
         }
     }
+}
+
+/// Returns the segments that compaction or an accepted loss has written, oldest first. Only these can have offsets
+/// without a record. Touches no file.
+pub fn rewritten_segments(log: &Log) -> Vec<SegmentName> {
+    let view = log.0.view.read();
+    let names = view.sealed().filter_map(|entry| SegmentName::of(entry.segment.path()));
+    names.filter(|name| name.rewritten.is_some()).collect()
 }
 
 /// Returns the segments of a closed partition as a retention policy would see them, with the files' own times. Only
@@ -105,7 +118,9 @@ pub fn peek(runtime: &Runtime, dir: &Path) -> Result<PartitionStats> {
         Stated::Boundary(boundary) => Some(boundary).filter(|boundary| *boundary >= oldest),
         Stated::Missing | Stated::Empty | Stated::Journaled(_) | Stated::Nonsense => None,
     };
+    let names = segments.iter().map(|file| SegmentName { base: file.base, rewritten: file.rewritten });
     Ok(PartitionStats {
+        rewritten: names.filter(|name| name.rewritten.is_some()).collect(),
         segments: segments.len(),
         oldest,
         // If there is no record, the boundary is the first offset of the newest segment.

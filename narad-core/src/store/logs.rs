@@ -85,6 +85,11 @@ impl Store {
         }
     }
 
+    /// Returns the log of a partition if it is open. Reads only memory, and does not keep an idle log from being closed.
+    pub fn log_if_open(&self, spec: &TopicSpec, partition: PartitionId) -> Option<Log> {
+        self.inner.unused(spec, partition)
+    }
+
     /// Returns the open logs that accept no messages now: poisoned or stuck ones, and those whose commit has run for `patience`.
     /// Reads only memory, so it works while a disk hangs.
     pub fn ailments(&self, patience: Duration) -> Vec<(Arc<str>, PartitionId, Ailment)> {
