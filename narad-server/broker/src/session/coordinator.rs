@@ -161,8 +161,8 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`table`](Self::table). `Table` if a condition does not hold or the table would have more than 64 KiB.
-    /// `Invalid` if all tables of the shard would have more than 64 MiB. After a failure of the disk or the bucket, the
-    /// change may be made or not.
+    /// `Invalid` if all tables of the shard would have more than 64 MiB, or 96 MiB without a `topic`. After a failure of
+    /// the disk or the bucket, the change may be made or not.
     pub async fn update_table(&self, topic: Option<&str>, change: TableChange) -> Result<Table, BrokerError> {
         if topic.is_none() {
             self.session.check_admin()?;

@@ -11,9 +11,13 @@ use parking_lot::Mutex;
 
 use super::{
     table_file::Edit,
-    tables::{Key, MAX_BYTES, edit, size},
+    tables::{Key, MAX_BYTES, Scope, edit, size},
 };
 use crate::BrokerError;
+
+/// The room beyond [`MAX_BYTES`] that only the names' own tables get. They have transactional ids and settings, so the
+/// offsets and members of groups must not crowd them out.
+const OWN_BYTES: usize = 32 << 20;
 
 /// New values by key. `None` removes a key.
 pub(super) type Values = BTreeMap<String, Option<String>>;
@@ -46,17 +50,22 @@ impl<'a> Draft<'a> {
     pub(super) fn change(&mut self, key: Key, change: &TableChange) -> Result<Table, BrokerError> {
         let before = self.get(&key);
         let table = change.applied_to(&before)?;
-        self.check_room(size(&key, &table).saturating_sub(size(&key, &before)))?;
+        let most = if key.1 == Scope::default() { MAX_BYTES + OWN_BYTES } else { MAX_BYTES };
+        self.check_room_within(most, size(&key, &table).saturating_sub(size(&key, &before)))?;
         self.replace(key, Table::clone(&table), change.keys());
         Ok(table)
     }
 
-    /// Fails unless the tables may grow by `bytes`.
+    /// Fails unless the tables of groups may grow by `bytes`.
     pub(super) fn check_room(&self, bytes: usize) -> Result<(), BrokerError> {
-        if bytes > 0 && self.bytes + bytes > MAX_BYTES {
+        self.check_room_within(MAX_BYTES, bytes)
+    }
+
+    fn check_room_within(&self, most: usize, bytes: usize) -> Result<(), BrokerError> {
+        if bytes > 0 && self.bytes + bytes > most {
             return Err(BrokerError::invalid(
                 "table",
-                format!("the tables of a shard keep at most {MAX_BYTES} bytes"),
+                format!("the tables of a shard keep at most {most} bytes"),
             ));
         }
         Ok(())
@@ -81,5 +90,25 @@ impl<'a> Draft<'a> {
         self.bytes = (self.bytes + size(&key, &table)).saturating_sub(size(&key, &self.get(&key)));
         self.edits.push(edit(&key, &table, changed_keys));
         self.changed.insert(key, table);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn takes(scope: Scope, bytes: usize) -> bool {
+        let stored = Mutex::default();
+        let mut change = TableChange::default();
+        change.set("test.key", Some("value".to_owned()));
+        Draft::new(&stored, bytes).change(("test.name".to_owned(), scope), &change).is_ok()
+    }
+
+    #[test]
+    fn groups_that_fill_the_tables_leave_room_for_own_tables() {
+        assert!(takes(Scope::of_member("member"), 0));
+        assert!(!takes(Scope::of_member("member"), MAX_BYTES));
+        assert!(takes(Scope::default(), MAX_BYTES));
+        assert!(!takes(Scope::default(), MAX_BYTES + OWN_BYTES));
     }
 }
