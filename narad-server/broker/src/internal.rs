@@ -19,7 +19,7 @@ pub use crate::{
     hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
     node::{Leave, ShardHost},
     routing::calls::restores::{NewRestore, RestoreReport},
-    shard::{Outcomes, is_needed_for, losses, separate_from_backup},
+    shard::{Cause, Head, Outcomes, ProducerEpoch, is_needed_for, losses, separate_from_backup},
 };
 
 /// Writes and reads backups.

@@ -48,7 +48,10 @@ mod trim;
 mod writes;
 
 pub use self::{
-    appends::{Appended, OpenTransaction, Outcome, Outcomes, ProducerState, Sequence, Transaction},
+    appends::{
+        Appended, Cause, Head, OpenTransaction, Outcome, Outcomes, ProducerEpoch, ProducerState, Sequence,
+        Transaction,
+    },
     count::MessageCount,
     create_times::{Created, CreatedAt},
     files::separate::{is_needed_for, separate_from_backup, separate_topic},

@@ -75,13 +75,6 @@ pub(super) async fn now(shared: &Shared, session: &Session) -> Result<Now, Broke
     Ok(Now { restores: session.restores().await?, unix_ms: shared.broker.unix_ms(), new_id })
 }
 
-impl Producer {
-    /// Returns a producer id that was never used.
-    pub(crate) fn new_id() -> i64 {
-        rand::random::<i64>() & i64::MAX
-    }
-}
-
 impl<'a> Id<'a> {
     /// For the broker itself. It waits for no markers.
     pub(super) fn for_upkeep(shared: &'a Arc<Shared>, name: String) -> Self {

@@ -10,24 +10,20 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use narad_broker::{Outcome, Table, TableChange, Transaction, internal::Outcomes};
-use serde::{Deserialize, Serialize};
+pub(crate) use narad_broker::internal::ProducerEpoch as Producer;
+use narad_broker::{
+    Outcome, Table, TableChange, Transaction,
+    internal::{Cause, Head, Outcomes},
+};
 
 use super::participants::{Keys, Participants};
 
-const HEAD: &str = "head";
 const USER: &str = "user";
-/// The head is padded to this size. So a decision never makes a table grow, and a full one cannot refuse it.
-const HEAD_BYTES: usize = 256;
 /// The highest epoch of a producer. The next one is for the markers that fence it.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// The change that a request needs, if any. Store it only after the [owed](State::owed) markers are durable.
 pub(super) type Step = Result<Option<TableChange>, ResponseError>;
-
-/// A producer id with an epoch.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Producer(pub(crate) i64, pub(crate) i16);
 
 /// What a step knows of the world.
 #[derive(Debug, Clone, Copy)]
@@ -39,62 +35,17 @@ pub(super) struct Now {
     pub(super) new_id: i64,
 }
 
-/// What has decided a transaction.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum Cause {
-    Commit,
-    Abort,
-    Timeout,
-    #[default]
-    Init,
-}
-
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Head {
-    pub(super) producer: Producer,
-    pub(super) timeout_ms: i32,
-    /// When the head was written, in Unix milliseconds.
-    pub(super) used_ms: i64,
-    /// The number of the current transaction. 0 for an id that is not known.
-    number: u64,
-    restores: u64,
-    /// The producer before the last raise of the epoch. It may repeat that request.
-    previous: Option<Producer>,
-    /// Why the last transaction has ended, and whom its markers name.
-    cause: Cause,
-    marked: Producer,
-}
-
 #[derive(Debug, Clone)]
 pub(super) struct State {
     table: Table,
     pub(super) head: Head,
 }
 
-impl Head {
-    /// Returns its value in the table.
-    fn value(&self) -> String {
-        // Numbers always encode.
-        let json = serde_json::to_string(self).unwrap_or_default();
-        format!("{json:HEAD_BYTES$}")
-    }
-
-    /// Returns the outcome of the last transaction.
-    fn outcome(&self) -> Outcome {
-        if self.cause == Cause::Commit { Outcome::Commit } else { Outcome::Abort }
-    }
-}
-
-impl Producer {
-    fn transaction(self, name: &str, number: u64) -> Transaction {
-        Transaction::new(name, self.0.cast_unsigned(), self.1.cast_unsigned(), number)
-    }
-}
-
 /// What a state says.
 impl State {
     pub(super) fn parse(table: Table) -> serde_json::Result<Self> {
-        let head = table.get(HEAD).map_or_else(|| Ok(Head::default()), |head| serde_json::from_str(head))?;
+        let head =
+            table.get(Head::KEY).map_or_else(|| Ok(Head::default()), |head| serde_json::from_str(head))?;
         Ok(Self { table, head })
     }
 
@@ -240,8 +191,8 @@ impl State {
     /// Turns the abort of the last transaction into a commit. Store it before the [owed](Self::owed) markers are sent.
     pub(super) fn commit_last(&self) -> TableChange {
         let mut change = TableChange::default();
-        change.only_if(HEAD, self.table.get(HEAD).cloned());
-        change.set(HEAD, Some(Head { cause: Cause::Commit, ..self.head }.value()));
+        change.only_if(Head::KEY, self.table.get(Head::KEY).cloned());
+        change.set(Head::KEY, Some(Head { cause: Cause::Commit, ..self.head }.value()));
         if self.table.contains_key(Outcomes::KEY)
             && let Some(mut outcomes) = Outcomes::of(&self.table)
         {
@@ -255,7 +206,7 @@ impl State {
     pub(super) fn forget(&self, used_ms: i64) -> Option<TableChange> {
         let mut change = self.change();
         self.current().expect_none(&mut change);
-        change.set(HEAD, None).set(USER, None).set(Outcomes::KEY, None);
+        change.set(Head::KEY, None).set(USER, None).set(Outcomes::KEY, None);
         (self.is_known() && !self.is_open() && self.head.used_ms <= used_ms).then_some(change)
     }
 
@@ -271,7 +222,7 @@ impl State {
     fn decide(&self, head: Head, now: Now) -> TableChange {
         let head = Head { number: head.number + 1, used_ms: now.unix_ms, restores: now.restores, ..head };
         let mut change = self.change();
-        change.set(HEAD, Some(head.value()));
+        change.set(Head::KEY, Some(head.value()));
         if self.table.contains_key(Outcomes::KEY)
             && let Some(mut outcomes) = Outcomes::of(&self.table)
         {
@@ -284,7 +235,7 @@ impl State {
     /// Returns what each step begins with.
     fn change(&self) -> TableChange {
         let mut change = TableChange::default();
-        change.only_if(HEAD, self.table.get(HEAD).cloned());
+        change.only_if(Head::KEY, self.table.get(Head::KEY).cloned());
         self.last().remove(&mut change);
         change
     }

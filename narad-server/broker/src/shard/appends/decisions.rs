@@ -8,13 +8,12 @@ use std::sync::Arc;
 use narad_meta::{Table, TableChange};
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, Transaction};
+use super::{Head, Outcome, Transaction};
 use crate::{
     BrokerError,
     shard::{Scope, Tables, table_draft::Draft},
 };
 
-const HEAD: &str = "head";
 /// The value of [`Outcomes`] is padded to this size, so a full table cannot refuse a decision.
 const OUTCOMES_BYTES: usize = 128;
 
@@ -37,18 +36,6 @@ pub(crate) enum Knowledge {
     Unreadable,
 }
 
-/// The part of the coordinator's head that the broker reads.
-#[derive(Deserialize)]
-struct Head {
-    /// The producer id and its epoch.
-    producer: (u64, i16),
-    /// The number of the current transaction.
-    number: u64,
-    /// Why the transaction before it has ended, and whom its markers name.
-    cause: String,
-    marked: (u64, i16),
-}
-
 /// The outcomes of the last transactions of a transactional id. A run of equal ones takes one number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcomes {
@@ -68,7 +55,7 @@ impl Outcomes {
 
     /// Reads them from the table of a transactional id. `None` if it has no head.
     pub fn of(table: &Table) -> Option<Self> {
-        Some(Self::with_head(table, &serde_json::from_str(table.get(HEAD)?).ok()?))
+        Some(Self::with_head(table, &Head::of(table)?))
     }
 
     /// A table without the key knows the last outcome from its head.
@@ -76,10 +63,10 @@ impl Outcomes {
         let stored = table.get(Self::KEY).and_then(|value| Self::parse(value));
         stored.filter(|stored| stored.next == head.number).unwrap_or_else(|| Self {
             next: head.number,
-            producer: head.marked.0,
+            producer: head.marked.0.cast_unsigned(),
             since: head.number.saturating_sub(1),
             previous: 0,
-            runs: if head.cause == "Commit" { vec![1] } else { vec![0, 1] },
+            runs: if head.outcome() == Outcome::Commit { vec![1] } else { vec![0, 1] },
         })
     }
 
@@ -145,12 +132,12 @@ impl Knowledge {
     /// Returns what the own table of its coordinator says about `transaction`.
     pub(in crate::shard) fn of(table: &Table, transaction: &Transaction) -> Self {
         let (producer, number) = transaction.key();
-        let Some(head) = table.get(HEAD).and_then(|head| serde_json::from_str::<Head>(head).ok()) else {
+        let Some(head) = Head::of(table) else {
             // A coordinator with another kind of table ends its transactions itself.
             return if table.is_empty() { Self::Lost } else { Self::Open };
         };
         let has_keys = table.contains_key(&format!("{number} "));
-        if producer == head.producer.0 && number >= head.number {
+        if producer == head.producer.0.cast_unsigned() && number >= head.number {
             return if has_keys { Self::Open } else { Self::Behind };
         }
         let outcomes = Outcomes::with_head(table, &head);

@@ -12,9 +12,11 @@
 //! | `summary.rs` | the files that save a start from reading the whole log |
 //! | `upkeep.rs` | writes these files after a roll, before records are deleted, and at a stop |
 //! | `transaction.rs`, `transactions.rs` | the types and the calls of transactions |
+//! | `head.rs` | the producer and the last decision in the table of a transactional id |
 //! | `decisions.rs`, `traces.rs` | what a coordinator's table, and what the partitions, know of an outcome |
 
 mod decisions;
+mod head;
 mod line;
 mod loaded;
 mod mark;
@@ -36,6 +38,7 @@ pub(crate) use self::{
 };
 pub use self::{
     decisions::Outcomes,
+    head::{Cause, Head, ProducerEpoch},
     line::Appended,
     mark::Sequence,
     transaction::{OpenTransaction, Outcome, ProducerState, Transaction},
