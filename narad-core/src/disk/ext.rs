@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{Disk, File, OpenMode};
+use crate::identity::Incarnation;
 
 /// Helpers built on the calls of [`File`].
 pub trait FileExt: File {
@@ -71,6 +72,11 @@ pub trait DiskExt: Disk {
         let len = file.read_full_at(&mut bytes, 0)?;
         bytes.truncate(len);
         Ok(bytes)
+    }
+
+    /// Reads a topic's file `incarnation` or `origin`. `None` if it has no id.
+    fn read_id(&self, path: &Path) -> io::Result<Option<Incarnation>> {
+        Ok(String::from_utf8_lossy(&self.read_small(path, 64)?).trim_end().parse().ok())
     }
 
     /// Creates the directory `path` with all missing levels above it, and makes each new name durable. Also syncs the

@@ -58,10 +58,7 @@ fn identity_of(disk: &dyn Disk, dir: &Path) -> LogIdentity {
     let partition = || {
         let number = dir.file_name()?.to_str()?.strip_prefix('p')?.parse().ok()?;
         let topic = dir.parent()?;
-        let id_in = |name| {
-            let bytes = disk.read_small(&topic.join(name), 64).ok()?;
-            str::from_utf8(&bytes).ok()?.trim_end().parse().ok()
-        };
+        let id_in = |name| disk.read_id(&topic.join(name)).ok()?;
         let incarnation = id_in("origin").or_else(|| id_in("incarnation"))?;
         Some(LogIdentity::partition(topic.file_name()?.to_str()?, incarnation, PartitionId(number)))
     };

@@ -10,7 +10,7 @@ use std::{
 use narad_core::{
     disk::Disk,
     format::Offset,
-    identity::{Incarnation, LogIdentity, PartitionId},
+    identity::{LogIdentity, PartitionId},
     internal::{DiskExt, Reached, inspect::JournalTails},
 };
 
@@ -104,8 +104,7 @@ fn number(partition: &Path) -> Option<PartitionId> {
 
 fn partition_at(disk: &dyn Disk, dir: &Path) -> Option<LogIdentity> {
     let topic = dir.parent()?;
-    let marker = disk.read_small(&topic.join("incarnation"), 64).ok()?;
-    let id: Incarnation = str::from_utf8(&marker).ok()?.trim_end().parse().ok()?;
+    let id = disk.read_id(&topic.join("incarnation")).ok()??;
     let entry = topic.file_name()?.to_str()?;
     // The entries of a directory that was set aside still have the name of its topic.
     let name = entry.rsplit_once(&format!(".stale-{id}")).map_or(entry, |(name, _)| name);

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, io, path::Path};
 
 use narad_core::{
     disk::{Disk, FileKind},
+    identity::Incarnation,
     internal::DiskExt,
 };
 
@@ -18,37 +19,32 @@ const DIGITS: usize = 16;
 
 /// The id of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct TopicId(String);
+pub(super) struct TopicId(Incarnation);
 
 impl TopicId {
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        let text = str::from_utf8(bytes).ok()?.trim_end();
-        let is_id = text.len() == DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        is_id.then(|| Self(text.to_owned()))
-    }
-
     /// Returns the id in the local folder `dir`.
     pub(super) fn on_disk(disk: &dyn Disk, dir: &Path) -> Option<Self> {
         let marker = dir.join(MARKER);
         disk.metadata(&marker).ok().filter(|found| found.kind == FileKind::File)?;
-        Self::parse(&disk.read_small(&marker, 2 * DIGITS).ok()?)
+        disk.read_id(&marker).ok()?.map(Self)
     }
 
     /// Returns the id that the bucket has for the folder `dir`, if that is in memory.
     pub(super) fn in_tree(tree: &Tree, dir: &str) -> Option<Self> {
         let Name::File(file) = tree.get(&below(dir, MARKER))? else { return None };
         let extent = tree.file(file)?.extents.iter().next()?;
-        Self::parse(&extent.cut_from(&extent.in_memory()?).bytes)
+        str::from_utf8(&extent.cut_from(&extent.in_memory()?).bytes).ok()?.trim_end().parse().ok().map(Self)
     }
 
     /// Returns its entry in the list.
     pub(super) fn entry(&self) -> String {
-        below(MARKER, &self.0)
+        below(MARKER, &self.0.to_string())
     }
 
     /// Returns true if `other` is this id, perhaps damaged. Two random ids share hardly any digit.
     fn resembles(&self, other: &Self) -> bool {
-        self.0.bytes().zip(other.0.bytes()).filter(|(own, other)| own == other).count() > DIGITS / 2
+        let differences = self.0.get() ^ other.0.get();
+        (0..DIGITS).filter(|digit| (differences >> (4 * digit)) & 0xf == 0).count() > DIGITS / 2
     }
 }
 

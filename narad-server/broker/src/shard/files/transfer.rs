@@ -235,8 +235,7 @@ impl ShardFiles {
 
     /// Returns the incarnation that a topic's directory is marked with.
     pub(super) fn owner(&self, dir: &Path) -> io::Result<Option<Incarnation>> {
-        let marker = if_there(self.disk.read_small(&dir.join(MARKER), 64))?.unwrap_or_default();
-        Ok(String::from_utf8_lossy(&marker).trim_end().parse().ok())
+        Ok(if_there(self.disk.read_id(&dir.join(MARKER)))?.flatten())
     }
 
     fn open_staged(&self, staging: &str, name: &str) -> io::Result<Box<dyn narad_core::disk::File>> {
