@@ -108,10 +108,37 @@ impl Store {
         Ok(given_up)
     }
 
+    /// Returns true if [`accept_loss`](Self::accept_loss) would give up a partition now. Gives up nothing.
+    ///
+    /// # Errors
+    /// `Io` when a partition cannot be examined.
+    pub fn has_loss(&self, spec: &TopicSpec) -> Result<bool> {
+        let is_missing = self.with_missing(spec, |missing| Ok(!missing.is_empty()))?;
+        Ok(is_missing || !self.lacking_journal(spec)?.is_empty())
+    }
+
     fn give_up_missing(&self, spec: &TopicSpec) -> Result<Vec<PartitionId>> {
+        let history = self.history(&spec.name, spec.incarnation)?;
+        self.with_missing(spec, |missing| {
+            for &partition in &missing {
+                let given_up = history.of(partition).given_up();
+                self.inner.store_history(spec, partition, given_up)?;
+                history.learn([(partition, given_up)]);
+                tracing::warn!(topic = %spec.name, %partition, start = %history.of(partition).start,
+                    "the messages of a missing partition were given up");
+            }
+            Ok(missing)
+        })
+    }
+
+    /// Calls `work` with the partitions whose files are missing now, while the topic's directory is locked.
+    fn with_missing<T>(
+        &self,
+        spec: &TopicSpec,
+        work: impl FnOnce(Vec<PartitionId>) -> Result<T>,
+    ) -> Result<T> {
         let store = &*self.inner;
         let topic = store.topic(&spec.name)?;
-        let history = topic.directory.history(spec.incarnation);
         let mut guarded = topic.directory.lock();
         guarded.look_again();
         let (mut missing, mut absent) = (Vec::new(), Vec::new());
@@ -129,14 +156,7 @@ impl Store {
                 _ = topic.close_log(&open);
             }
         }
-        for &partition in &missing {
-            let given_up = history.of(partition).given_up();
-            store.store_history(spec, partition, given_up)?;
-            history.learn([(partition, given_up)]);
-            tracing::warn!(topic = %spec.name, %partition, start = %history.of(partition).start,
-                "the messages of a missing partition were given up");
-        }
-        Ok(missing)
+        work(missing)
     }
 }
 

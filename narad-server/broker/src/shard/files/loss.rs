@@ -181,11 +181,16 @@ impl Shard {
     /// Gives up the messages that missing files or a journal have lost, and serves their partitions again.
     pub(crate) async fn accept_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {
         let spec = hosted.spec()?;
-        self.before_journal_loss(hosted).await?;
-        let (store, lost) = (self.store.clone(), Arc::clone(spec));
-        let given_up = blocking(move || store.accept_loss(&lost)).await??;
-        if !given_up.is_empty() {
+        let store = self.store.clone();
+        let lost = Arc::clone(spec);
+        let mut given_up = Vec::new();
+        if blocking(move || store.has_loss(&lost)).await?? {
+            // The count keeps open transactions from committing. It comes first, because a repeat finds no loss.
             self.catalog.count_given_up(&hosted.topic).await?;
+            self.before_journal_loss(hosted).await?;
+            let store = self.store.clone();
+            let lost = Arc::clone(spec);
+            given_up = blocking(move || store.accept_loss(&lost)).await??;
         }
         // Do this even if no files are missing: an earlier attempt may have failed here.
         self.catalog.remember(vec![learned(hosted, false)]).await?;

@@ -17,7 +17,11 @@ use narad_broker::{
     Action, BrokerError, Message, Outcome, PartitionId, Readiness, TableChange, Transaction,
     internal::{NewRestore, backup::BackupState},
 };
-use narad_core::{disk::Disk, testkit::SimDisk};
+use narad_core::{
+    disk::Disk,
+    internal::testkit::{CallKind, Failure, Fault},
+    testkit::SimDisk,
+};
 
 use super::producer::{Producer, Step, Step::*, Version, pass, start, with_topics, write};
 use crate::{
@@ -420,4 +424,32 @@ async fn tx_28_a_transaction_cannot_commit_after_a_loss_in_one_of_its_topics() {
         producer.run(client, &[write(1, "next"), Commit]).await;
         assert_eq!(until_stable(&bed, 1).await, ["next"]);
     }
+}
+
+#[tokio::test]
+async fn tx_28_an_acceptance_that_has_failed_and_is_repeated_still_prevents_the_commit() {
+    let bed = start().await;
+    let mut producer = Producer::start(&mut bed.client().await, "p", Version::Two).await;
+    producer.run(&mut bed.client().await, &[write(0, "lost"), write(1, "half")]).await;
+    let bed = restart_with(bed, |disk| disk.rename(FIRST.as_ref(), "/gone".as_ref()).unwrap()).await;
+    let topic = bed.session.topic("t").await.unwrap();
+    bed.disk.inject(Fault::fail(CallKind::Write, Failure::Io).named("meta.redb").onwards());
+    bed.session.accept_loss(&topic).await.unwrap_err();
+    bed.disk.clear_faults();
+
+    soon(&bed, async || bed.session.accept_loss(&topic).await.is_ok()).await;
+
+    assert_eq!(producer.take(&mut bed.client().await, &Commit).await, Some(TransactionAbortable));
+}
+
+#[tokio::test]
+async fn tx_28_an_acceptance_without_a_loss_lets_a_transaction_commit() {
+    let bed = start().await;
+    let client = &mut bed.client().await;
+    let mut producer = Producer::start(client, "p", Version::Two).await;
+    producer.run(client, &[write(0, "a")]).await;
+
+    bed.session.accept_loss(&bed.session.topic("t").await.unwrap()).await.unwrap();
+
+    assert_eq!(producer.take(client, &Commit).await, None);
 }
