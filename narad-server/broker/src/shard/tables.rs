@@ -30,6 +30,7 @@ use tokio::{
 
 use super::{
     Metadata, Seen, Shard, ShardFiles,
+    appends::retirement,
     bucket::Bucket,
     files::reached::ReachedFile,
     offset_groups::{Ended, Index, Presence},
@@ -56,8 +57,8 @@ const MEMBERS: Range<&str> = "#".."$";
 /// Stands before the scope of a topic in that of a name's pending positions there.
 const PENDING: char = '"';
 const DAMAGED: &str = "it was damaged, and the second copies of its lines were used: check the disk";
-const SHORT: &str =
-    "it was missing, cut or older at the start, so groups have lost offsets: check their positions";
+const SHORT: &str = "it was missing, cut or older at the start, so groups have lost offsets: check their positions, \
+    and restart transactional producers";
 
 /// Tells the tables of one name apart: by their topic, or not at all for the name's own table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -359,10 +360,17 @@ impl Tables {
             return Err(BrokerError::ShuttingDown);
         }
         let read = || async {
-            let Contents { tables, is_damaged, count } = self.on_file("read", TableFile::read).await?;
-            if let Some(flaw) =
-                (count < self.reached.tables()).then_some(SHORT).or(is_damaged.then_some(DAMAGED))
-            {
+            let Contents { mut tables, is_damaged, count } = self.on_file("read", TableFile::read).await?;
+            let is_short = count < self.reached.tables();
+            if is_short {
+                // The first commit writes the whole file. Until then, each start finds it short.
+                for (_, table) in tables.iter_mut().filter(|((_, scope), _)| scope.0.is_empty()) {
+                    if let Some(change) = retirement(table) {
+                        *table = change.applied_to(table)?;
+                    }
+                }
+            }
+            if let Some(flaw) = is_short.then_some(SHORT).or(is_damaged.then_some(DAMAGED)) {
                 tracing::error!(path = %TableFile::path(&self.files).display(), "{flaw}");
                 _ = self.flaw.set(flaw);
             }
@@ -371,7 +379,7 @@ impl Tables {
             self.reached.note_tables(self.reached.tables().max(count.saturating_sub(1)));
             let mut index = self.index.lock();
             tables.iter().for_each(|(key, table)| index.note(key, table));
-            Ok(Mutex::new(tables))
+            Ok::<_, BrokerError>(Mutex::new(tables))
         };
         self.all.get_or_try_init(read).await
     }

@@ -1,6 +1,7 @@
 //! Ends the transactions that their coordinator will not end (TX-08, TX-09): a marker or the coordinator's table is lost.
 //!
 //! The outcome comes from that table, else from a marker in another partition, else from an operator. It is never guessed.
+//! A missing marker proves no abort: a commit holds before its markers, and a partition can be an older copy.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,7 +18,7 @@ use super::Topics;
 use crate::{
     BrokerError,
     routing::calls::{offset_groups::upkeep::used_tables_here, outcomes},
-    shard::{Ending, Knowledge, OpenTransaction, Outcome, Traces, Transaction, check_partition},
+    shard::{Ending, Knowledge, OpenTransaction, Outcome, Transaction, check_partition},
     tasks::periodically,
 };
 
@@ -27,23 +28,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 /// How long a round waits for a coordinator or a marker.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The age at which a transaction is aborted that has neither a coordinator nor a marker. Until then, its table can
-/// come back.
-const ORPHAN_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// What this node remembers between two rounds.
 #[derive(Default)]
 pub(super) struct Unended {
     /// The transactions with an unknown outcome, by producer id and number.
-    doubts: BTreeMap<(u64, u64), Doubt>,
+    doubts: BTreeMap<(u64, u64), Vec<OpenTransaction>>,
     /// The monotonic and the wall time of the last search.
     searched_at: Option<(Duration, i64)>,
-}
-
-struct Doubt {
-    /// The monotonic time at which it arose.
-    since: Duration,
-    open: Vec<OpenTransaction>,
 }
 
 /// A transaction that is open at this node.
@@ -80,7 +72,7 @@ impl Topics {
                 transaction.producer
             )
         };
-        self.unended.lock().doubts.values().flat_map(|doubt| &doubt.open).map(describe).collect()
+        self.unended.lock().doubts.values().flatten().map(describe).collect()
     }
 
     /// See [`crate::Session::decide_transaction`].
@@ -197,13 +189,10 @@ impl Topics {
 
     /// Replaces the doubts. Returns true if one is new.
     fn note_doubts(&self, unknown: &[(Case, Knowledge)]) -> bool {
-        let now = self.runtime.clock().monotonic();
         let mut unended = self.unended.lock();
         let before = std::mem::take(&mut unended.doubts);
         for (case, _) in unknown.iter().filter(|(case, _)| !case.open.is_empty()) {
-            let key = case.transaction.key();
-            let since = before.get(&key).map_or(now, |doubt| doubt.since);
-            unended.doubts.insert(key, Doubt { since, open: case.open.clone() });
+            unended.doubts.insert(case.transaction.key(), case.open.clone());
         }
         unended.doubts.keys().any(|key| !before.contains_key(key))
     }
@@ -217,32 +206,16 @@ impl Topics {
         let Ok(traces) = outcomes::traces(&self.shards, &producers).await else { return };
         let mut ending = Vec::new();
         for (case, knowledge) in &unknown {
-            let abort = self.is_orphan(case, *knowledge, &traces).then_some(Outcome::Abort);
+            // Without its pending positions, a group reads its input again.
+            let has_only_positions = *knowledge != Knowledge::Unreadable
+                && !traces.is_partial
+                && traces.open_of(&case.transaction).is_empty();
+            let abort = has_only_positions.then_some(Outcome::Abort);
             if let Some(outcome) = traces.outcome_of(&case.transaction).or(abort) {
                 ending.push(self.end(case, outcome, false));
             }
         }
         join_all(ending).await;
-    }
-
-    /// Returns true if no coordinator will decide a transaction, and no reader can have seen it committed.
-    fn is_orphan(&self, case: &Case, knowledge: Knowledge, traces: &Traces) -> bool {
-        if knowledge == Knowledge::Unreadable || traces.is_partial {
-            return false;
-        }
-        let open = traces.open_of(&case.transaction);
-        let Some(began_at_ms) = open.iter().map(|open| open.began_at_ms).min() else {
-            // Only pending positions are left. Without them, the group reads its input again.
-            return true;
-        };
-        let clock = self.runtime.clock();
-        let now_ms = clock.unix_ms();
-        let since = self.unended.lock().doubts.get(&case.transaction.key()).map(|doubt| doubt.since);
-        let seen_for = since.map_or(Duration::ZERO, |since| clock.monotonic().saturating_sub(since));
-        let age = Duration::from_millis(u64::try_from(now_ms.saturating_sub(began_at_ms)).unwrap_or(0));
-        knowledge != Knowledge::Forgotten
-            && age.max(seen_for) >= ORPHAN_AGE
-            && traces.show_no_end_of(&case.transaction, now_ms)
     }
 
     /// Sends the markers of a case. With `is_finished`, each partition has had one before. A later round repeats what fails.

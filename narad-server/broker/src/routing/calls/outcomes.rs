@@ -98,7 +98,7 @@ impl Call for AskCoordinator {
         let knowledge = tables.knowledge(&self.transaction).await?;
         if knowledge == Knowledge::Behind && self.is_own {
             // After a failure, the next question tries again.
-            _ = tables.drop_if_behind(self.transaction).await;
+            _ = tables.retire_if_behind(self.transaction).await;
         }
         Ok(knowledge)
     }

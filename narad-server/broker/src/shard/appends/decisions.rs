@@ -8,7 +8,7 @@ use std::sync::Arc;
 use narad_meta::{Table, TableChange};
 use serde::{Deserialize, Serialize};
 
-use super::{Head, Outcome, Transaction};
+use super::{Head, Outcome, ProducerEpoch, Transaction};
 use crate::{
     BrokerError,
     shard::{Scope, Tables, table_draft::Draft},
@@ -26,11 +26,9 @@ pub(crate) enum Knowledge {
     Ending(Outcome),
     /// Each participant has had its marker.
     Finished(Outcome),
-    /// It was decided too long ago.
-    Forgotten,
     /// The table is older than the transaction.
     Behind,
-    /// The table is gone or damaged, or has never had the transaction.
+    /// The table is gone or damaged, has never had the transaction, or has forgotten it.
     Lost,
     /// The table cannot be read now.
     Unreadable,
@@ -140,12 +138,9 @@ impl Knowledge {
         if producer == head.producer.0.cast_unsigned() && number >= head.number {
             return if has_keys { Self::Open } else { Self::Behind };
         }
-        let outcomes = Outcomes::with_head(table, &head);
-        match outcomes.get(producer, number) {
+        match Outcomes::with_head(table, &head).get(producer, number) {
             Some(outcome) if has_keys => Self::Ending(outcome),
             Some(outcome) => Self::Finished(outcome),
-            None if number < outcomes.since => Self::Forgotten,
-            None if producer == outcomes.producer && number < outcomes.next => Self::Forgotten,
             None => Self::Lost,
         }
     }
@@ -154,6 +149,20 @@ impl Knowledge {
     pub(crate) fn outcome(self) -> Option<Outcome> {
         if let Self::Ending(outcome) | Self::Finished(outcome) = self { Some(outcome) } else { None }
     }
+}
+
+/// Returns the change that keeps an older copy of a table from deciding. `None` unless it is of a transactional id.
+///
+/// The lost changes may have decided its current transaction, and used later numbers. So the table forgets that
+/// transaction, and gets a new producer id. It keeps its user and its outcomes.
+pub(in crate::shard) fn retirement(table: &Table) -> Option<TableChange> {
+    let head =
+        Head { producer: ProducerEpoch(ProducerEpoch::new_id(), 0), previous: None, ..Head::of(table)? };
+    let current = format!("{} ", head.number);
+    let mut change = TableChange::default();
+    change.set(Head::KEY, Some(head.value()));
+    table.keys().filter(|key| key.starts_with(&current)).for_each(|key| _ = change.set(key, None));
+    Some(change)
 }
 
 impl Tables {
@@ -169,24 +178,20 @@ impl Tables {
         }
     }
 
-    /// Removes the table of the coordinator if it is [behind](Knowledge::Behind) `transaction`. It would give the same
-    /// numbers to other transactions. The next producer gets a new id instead.
-    pub(crate) async fn drop_if_behind(
+    /// [Retires](retirement) the producer id of `transaction`, if its table is [behind](Knowledge::Behind) it.
+    pub(crate) async fn retire_if_behind(
         self: &Arc<Self>,
         transaction: Transaction,
     ) -> Result<(), BrokerError> {
         let work = move |draft: &mut Draft<'_>| {
             let key = (transaction.coordinator.to_string(), Scope::default());
             let table = draft.get(&key);
-            if Knowledge::of(&table, &transaction) != Knowledge::Behind {
-                return Ok(());
-            }
+            let is_behind = Knowledge::of(&table, &transaction) == Knowledge::Behind;
+            let Some(change) = retirement(&table).filter(|_| is_behind) else { return Ok(()) };
             tracing::error!(
                 name = key.0,
-                "the state of a transactional id is older than a log, so it is dropped"
+                "a transactional id is older than a log, so it gets a new producer id"
             );
-            let mut change = TableChange::default();
-            table.keys().for_each(|key| _ = change.set(key, None));
             draft.change(key, &change).map(drop)
         };
         self.queue_work(work).await?.await

@@ -44,6 +44,7 @@ pub use self::{
     transaction::{OpenTransaction, Outcome, ProducerState, Transaction},
 };
 pub(super) use self::{
+    decisions::retirement,
     line::Line,
     sequences::Sequences,
     transactions::screen,

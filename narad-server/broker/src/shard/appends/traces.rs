@@ -8,7 +8,7 @@ use narad_core::identity::PartitionId;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{OpenTransaction, Outcome, Transaction, producers::KEPT_MS, upkeep::place};
+use super::{OpenTransaction, Outcome, Transaction, upkeep::place};
 use crate::{
     BrokerError,
     shard::{Hosted, Shard},
@@ -55,22 +55,6 @@ impl Traces {
     pub(crate) fn outcome_of(&self, transaction: &Transaction) -> Option<Outcome> {
         let own = self.markers.iter().filter(|one| (one.producer, one.number) == transaction.key());
         own.filter_map(|one| one.outcome).max_by_key(|&outcome| outcome == Outcome::Commit)
-    }
-
-    /// Returns true if no partition of the broker can have had a marker of `transaction`. All must have been asked.
-    pub(crate) fn show_no_end_of(&self, transaction: &Transaction, now_ms: i64) -> bool {
-        let (producer, number) = transaction.key();
-        let is_clear = |open: &OpenTransaction| {
-            // Partitions forget a marker after a day.
-            let is_recent = now_ms.saturating_sub(open.began_at_ms) < KEPT_MS;
-            open.transaction.number == number && open.unread.is_none() && !open.is_adopted && is_recent
-        };
-        let from_it_on = |open: &&OpenTransaction| {
-            open.transaction.producer == producer && open.transaction.number >= number
-        };
-        !self.is_partial
-            && self.open.iter().filter(from_it_on).all(is_clear)
-            && !self.markers.iter().any(|one| one.producer == producer && one.number >= number)
     }
 }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kafka_protocol::ResponseError::ProducerFenced;
-use narad_broker::TableChange;
 
 use super::producer::{Producer, Step::*, TIMEOUT, Version, pass, start, write};
 use crate::rig::{Bed, until};
@@ -49,23 +48,4 @@ async fn tx_23_each_transaction_has_its_whole_timeout_after_the_clock_was_set_ba
     }
 
     assert_eq!(client.committed_values(0).await, ["a", "b", "c"]);
-}
-
-#[tokio::test]
-async fn tx_08_an_orphan_ends_after_the_clock_was_set_back() {
-    let bed = start().await;
-    let client = &mut bed.client().await;
-    Producer::start(client, "lost", Version::Two).await.run(client, &[write(0, "lost"), Offset(1)]).await;
-    let mut loss = TableChange::default();
-    bed.session.own_table("kafka-txn.lost").await.unwrap().keys().for_each(|key| _ = loss.set(key, None));
-    bed.session.update_own_table("kafka-txn.lost", loss).await.unwrap();
-
-    set_back(&bed);
-    until(async || {
-        bed.clock.advance(Duration::from_secs(5));
-        client.is_stable(0).await && client.stable_offset("lost").await == Ok(-1)
-    })
-    .await;
-
-    assert!(client.committed_values(0).await.is_empty());
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use kafka_protocol::{ResponseError::*, messages::EndTxnRequest};
-use narad_broker::{TableChange, internal::backup::BackupState};
+use narad_broker::internal::backup::BackupState;
 use narad_core::{
     internal::testkit::{CallKind, Failure, Fault, Gate},
     testkit::Survival,
 };
 
-use super::producer::{Producer, Step::*, TABLES, TIMEOUT, Version, pass, start, write};
+use super::producer::{Producer, Step::*, TABLES, TIMEOUT, Version, start, write};
 use crate::rig::{skip, until};
 
 #[tokio::test]
@@ -124,39 +124,6 @@ async fn tx_20_a_deleted_topic_gets_no_marker() {
     assert!(client.is_in_state("p", "CompleteCommit").await);
     assert_eq!(client.fetch_committed(0, 0).await.high_watermark, 0);
     assert_eq!(client.stable_offset("p").await, Ok(-1));
-}
-
-#[tokio::test]
-async fn tx_08_a_participant_aborts_an_old_transaction_only_if_its_coordinator_does_not_know_it() {
-    let bed = start().await;
-    let client = &mut bed.client().await;
-    let mut known = Producer::start(client, "known", Version::Two).await;
-    known.run(client, &[write(0, "known")]).await;
-    Producer::start(client, "lost", Version::Two).await.run(client, &[write(1, "lost"), Offset(1)]).await;
-    let lose = async |name| {
-        let mut loss = TableChange::default();
-        bed.session.own_table(name).await.unwrap().keys().for_each(|key| _ = loss.set(key, None));
-        bed.session.update_own_table(name, loss).await.unwrap();
-    };
-    lose("kafka-txn.lost").await;
-    // As if the longest timeout had been higher when it began.
-    let head =
-        bed.session.own_table("kafka-txn.known").await.unwrap()["head"].replace(":10000,", ":3600000,");
-    bed.session
-        .update_own_table("kafka-txn.known", TableChange::default().set("head", Some(head)).clone())
-        .await
-        .unwrap();
-    bed.clock.advance(Duration::from_secs(10 * 60));
-    Producer::start(client, "young", Version::Two).await.run(client, &[write(2, "young")]).await;
-    lose("kafka-txn.young").await;
-
-    pass(&bed, Duration::from_secs(7 * 60)).await;
-    until(async || client.is_stable(1).await && client.stable_offset("lost").await == Ok(-1)).await;
-
-    assert!(!client.is_stable(2).await);
-    known.run(client, &[Commit]).await;
-    assert_eq!(client.committed_values(0).await, ["known"]);
-    assert!(client.committed_values(1).await.is_empty());
 }
 
 #[tokio::test]

@@ -54,6 +54,12 @@ impl Saved {
             disk.plant(path, bytes.clone());
         }
     }
+
+    /// Also removes the marks by which the broker would know that the files are older.
+    fn put_back_unnoticed(&self, disk: &SimDisk) {
+        self.put_back(disk);
+        disk.remove_file("/data/reached".as_ref()).unwrap();
+    }
 }
 
 /// Restarts the broker, and saves the files below `root` meanwhile.
@@ -97,6 +103,15 @@ async fn undecided(bed: &Bed) -> Vec<String> {
     let Readiness::Ready { degraded } = bed.broker.readiness().await else { panic!("not ready") };
     let places = degraded.iter().filter_map(|line| line.split_once(": the outcome of the transaction"));
     places.map(|(place, _)| place.to_owned()).collect()
+}
+
+/// Demands that readiness names these partitions, and that the hours do not end the transaction in partition 0.
+async fn assert_waits(bed: &Bed, places: &[&str]) {
+    soon(bed, async || undecided(bed).await == places).await;
+    for _ in 0..5 {
+        pass(bed, HOUR).await;
+        assert!(!bed.client().await.is_stable(0).await);
+    }
 }
 
 async fn until_stable(bed: &Bed, partition: i32) -> Vec<String> {
@@ -210,7 +225,11 @@ async fn tx_09_tables_from_before_a_commit_do_not_abort_the_rest_of_it() {
     producer.run(&mut bed.client().await, &[Commit]).await;
 
     bed.clock.advance(HOUR);
-    let bed = restart_with(bed, |disk| [partition, tables].iter().for_each(|old| old.put_back(disk))).await;
+    let bed = restart_with(bed, |disk| {
+        partition.put_back(disk);
+        tables.put_back_unnoticed(disk);
+    })
+    .await;
 
     assert_eq!(until_stable(&bed, 0).await, ["a"]);
     let client = &mut bed.client().await;
@@ -226,7 +245,7 @@ async fn tx_09_tables_from_before_a_commit_learn_it_for_later_repairs() {
     let (bed, tables) = save(bed, TABLES).await;
     producer.run(&mut bed.client().await, &[Commit]).await;
     bed.clock.advance(HOUR);
-    let bed = restart_with(bed, |disk| tables.put_back(disk)).await;
+    let bed = restart_with(bed, |disk| tables.put_back_unnoticed(disk)).await;
     until_finished(&bed).await;
 
     let bed = restart_with(bed, |disk| partition.put_back(disk)).await;
@@ -246,11 +265,7 @@ async fn tx_27_an_unknown_outcome_waits_for_an_operator() {
         .await;
         bed.clock.advance(HOUR);
 
-        soon(&bed, async || undecided(&bed).await == ["t/0"]).await;
-        for _ in 0..5 {
-            pass(&bed, HOUR).await;
-            assert!(!bed.client().await.is_stable(0).await);
-        }
+        assert_waits(&bed, &["t/0"]).await;
         assert_eq!(decide(&bed, outcome).await.unwrap(), ["t/0"]);
 
         assert_eq!(until_stable(&bed, 0).await, expected);
@@ -287,35 +302,81 @@ async fn open_without_tables() -> Bed {
 }
 
 #[tokio::test]
-async fn tx_08_with_damaged_tables_a_transaction_without_any_marker_is_aborted() {
-    let bed = open_without_tables().await;
+async fn tx_08_a_committed_transaction_is_not_aborted_if_nothing_is_left_of_its_commit() {
+    let bed = start().await;
+    let mut producer = Producer::start(&mut bed.client().await, "p", Version::Two).await;
+    producer.run(&mut bed.client().await, &[write(0, "a"), write(1, "b"), Offset(1)]).await;
+    let (bed, all) = save(bed, "/data").await;
+    producer.run(&mut bed.client().await, &[Commit]).await;
+    let bed = restart_with(bed, |disk| {
+        all.put_back(disk);
+        disk.remove_file(TABLES.as_ref()).unwrap();
+    })
+    .await;
 
-    bed.clock.advance(HOUR);
+    assert_waits(&bed, &["t/0", "t/1"]).await;
 
-    for partition in [0, 1] {
-        assert!(until_stable(&bed, partition).await.is_empty());
-    }
-    soon(&bed, async || undecided(&bed).await.is_empty()).await;
+    assert_eq!(decide(&bed, Outcome::Commit).await.unwrap(), ["t/0", "t/1"]);
+    assert_eq!(until_stable(&bed, 1).await, ["b"]);
 }
 
 #[tokio::test]
-async fn tx_08_a_restored_topic_aborts_a_later_transaction_without_tables_too() {
+async fn tx_08_pending_offsets_that_their_coordinator_has_lost_are_dropped() {
     let bed = start().await;
     let client = &mut bed.client().await;
-    Producer::start(client, "old", Version::Two).await.run(client, &[write(0, "old"), Commit]).await;
-    bed.session.begin_backup("/backup").await.unwrap();
-    until(async || matches!(bed.session.backups().unwrap()[0].state, BackupState::Done { .. })).await;
-    restore(&bed, "t").await;
-    bed.clock.advance(25 * HOUR);
-    let bed = bed.restart().await;
-    let client = &mut bed.client().await;
-    Producer::start(client, "p", Version::Two).await.run(client, &[write(0, "new")]).await;
-    let bed = restart_with(bed, damage_tables).await;
-    soon(&bed, async || undecided(&bed).await == ["t/0"]).await;
+    Producer::start(client, "p", Version::Two).await.run(client, &[Offset(1)]).await;
+    let mut loss = TableChange::default();
+    bed.session.own_table("kafka-txn.p").await.unwrap().keys().for_each(|key| _ = loss.set(key, None));
 
+    bed.session.update_own_table("kafka-txn.p", loss).await.unwrap();
+
+    until(async || {
+        bed.clock.advance(Duration::from_secs(5));
+        client.stable_offset("p").await == Ok(-1)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn tx_08_older_tables_wait_for_the_partition_that_has_the_only_marker() {
+    const SECOND: &str = "/data/topics/t/p00001";
+    for is_open_in_tables in [true, false] {
+        let bed = start().await;
+        let mut producer = Producer::start(&mut bed.client().await, "p", Version::Two).await;
+        let (bed, idle) = save(bed, TABLES).await;
+        producer.run(&mut bed.client().await, &[write(0, "a"), write(1, "b")]).await;
+        let (bed, open) = save(bed, TABLES).await;
+        let (bed, partition) = save(bed, FIRST).await;
+        producer.run(&mut bed.client().await, &[Commit]).await;
+        bed.clock.advance(HOUR);
+        let bed = restart_with(bed, |disk| {
+            let tables = if is_open_in_tables { &open } else { &idle };
+            tables.put_back(disk);
+            partition.put_back(disk);
+            disk.rename(SECOND.as_ref(), "/away".as_ref()).unwrap();
+        })
+        .await;
+
+        assert_eq!(producer.take(&mut bed.client().await, &Abort).await, Some(InvalidProducerIdMapping));
+        Producer::start(&mut bed.client().await, "p", Version::Two).await;
+        assert_waits(&bed, &["t/0"]).await;
+        let bed = restart_with(bed, |disk| disk.rename("/away".as_ref(), SECOND.as_ref()).unwrap()).await;
+
+        assert_eq!(until_stable(&bed, 0).await, ["a"]);
+        assert_eq!(until_stable(&bed, 1).await, ["b"]);
+    }
+}
+
+#[tokio::test]
+async fn tx_23_whole_tables_abort_without_waiting_for_a_partition_that_is_missing() {
+    let bed = start().await;
+    let client = &mut bed.client().await;
+    Producer::start(client, "p", Version::Two).await.run(client, &[write(0, "a"), write(1, "b")]).await;
     bed.clock.advance(HOUR);
 
-    assert_eq!(until_stable(&bed, 0).await, ["old"]);
+    let bed = restart_with(bed, |disk| disk.rename(FIRST.as_ref(), "/gone".as_ref()).unwrap()).await;
+
+    assert!(until_stable(&bed, 1).await.is_empty());
 }
 
 #[tokio::test]
