@@ -43,6 +43,12 @@ impl Client {
         self.send(self.request(Method::DELETE, &["users", name])?).await.map(drop)
     }
 
+    /// Frees a transactional id of Kafka from its user.
+    pub async fn release_transactional_id(&self, id: &str) -> Result<()> {
+        let body = json!({ "transactional_id": id });
+        self.send(self.request(Method::POST, &["transactions", "release"])?.json(&body)).await.map(drop)
+    }
+
     /// Replaces all grants of a user.
     pub async fn set_grants(&self, name: &str, grants: &[Grant]) -> Result<User> {
         let body = json!({ "grants": grants });

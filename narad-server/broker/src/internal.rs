@@ -19,6 +19,7 @@ pub use crate::{
     hooks::queue_rules::{ChangedSetting, DeclaredQueue, QueueChange, QueueMistake, QueueRules},
     node::{Leave, ShardHost},
     routing::calls::restores::{NewRestore, RestoreReport},
+    session::{Claim, ID_PREFIX, name_of_id},
     shard::{Cause, Head, Outcomes, ProducerEpoch, is_needed_for, losses, separate_from_backup},
 };
 

@@ -39,6 +39,11 @@ pub enum UserCommand {
     Limit(LimitArgs),
     /// Change a user's password: it is in --password-file or NARAD_NEW_PASSWORD, or typed
     Passwd(PasswdArgs),
+    /// Free a transactional id of Kafka from its user, so that another user can take it
+    Release {
+        /// The producer's transactional.id
+        transactional_id: String,
+    },
 }
 
 /// The user to create.
@@ -126,6 +131,10 @@ pub(super) async fn run(
             let password = args.password.read_new(&args.name)?.expose().into();
             client.set_password(&args.name, &password, args.scram).await?;
             confirm(&args.name, "changed", out)?;
+        }
+        UserCommand::Release { transactional_id: id } => {
+            client.release_transactional_id(&id).await?;
+            out.result(&json!({ "transactional_id": id, "released": true }), format_args!("released {id}"))?;
         }
     }
     Ok(Outcome::Complete)

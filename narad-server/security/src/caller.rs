@@ -77,6 +77,11 @@ impl Caller {
         self.user.as_ref().map(|user| &user.name)
     }
 
+    /// Returns when the user was created, in Unix milliseconds; `None` while security is off.
+    pub fn created_at_ms(&self) -> Option<i64> {
+        self.user.as_ref().map(|user| user.created_at_ms)
+    }
+
     /// Returns the user's name and its limits; `None` while security is off.
     pub fn limits(&self) -> Option<(&Arc<str>, &UserLimits)> {
         self.user.as_ref().map(|user| (&user.name, &user.limits))

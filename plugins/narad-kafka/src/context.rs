@@ -54,8 +54,9 @@ pub(crate) struct Connection {
     /// The host that the client has asked for in its TLS handshake.
     pub(crate) tls_name: Option<String>,
     pub(crate) share: share::Sessions,
-    /// The last transactional id that its coordinator has let a caller use here, by its name in the broker.
-    pub(crate) allowed_id: Mutex<Option<(Identity, String)>>,
+    /// The last transactional id that its coordinator has let a caller use here, by its name in the broker. It counts
+    /// only for that producer, because the next one can be of another user.
+    pub(crate) allowed_id: Mutex<Option<(Identity, String, transactions::Producer)>>,
     has_ended: watch::Sender<bool>,
 }
 

@@ -28,6 +28,7 @@ mod seek;
 mod table;
 mod tokens;
 mod topics;
+mod transactional_ids;
 mod transactions;
 mod users;
 
@@ -41,4 +42,5 @@ pub use self::{
     queues::Received,
     records::{Appender, Appending},
     roster::RosterWatch,
+    transactional_ids::{Claim, ID_PREFIX, name_of_id},
 };

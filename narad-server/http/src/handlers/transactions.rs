@@ -1,5 +1,5 @@
 //! `/v1/transactions` lists the open transactions. With `/v1/topics/{topic}/end-transaction`, an operator decides one whose
-//! outcome is unknown.
+//! outcome is unknown. `/v1/transactions/release` frees a transactional id from its user.
 
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use bytes::Bytes;
@@ -91,4 +91,27 @@ pub(crate) async fn end(
         return Err(ApiError::new(StatusCode::CONFLICT, reason));
     }
     Ok(Json(EndedTransaction { ended }))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReleaseBody {
+    /// The `transactional.id` of a producer of Kafka: 1 to 500 bytes.
+    #[schemars(length(min = 1, max = 500))]
+    transactional_id: String,
+}
+
+pub(crate) async fn release(
+    Extension(session): Extension<Session>,
+    body: Bytes,
+) -> Result<StatusCode, ApiError> {
+    let ReleaseBody { transactional_id } = json_body(&body)?;
+    if session.release_transactional_id(&transactional_id).await? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            format!("there is no transactional id {transactional_id:?}"),
+        ))
+    }
 }

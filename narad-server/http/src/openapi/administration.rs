@@ -120,6 +120,11 @@ pub(super) fn operations() -> Vec<Operation> {
                 200,
                 "The transactions, by topic, partition and offset",
             ),
+        post("/v1/transactions/release", transactions::release)
+            .named("releaseTransactionalId", "Free a transactional id of Kafka from its user")
+            .takes::<transactions::ReleaseBody>()
+            .returns_nothing("It is free")
+            .errors(&[404]),
         get("/v1/cluster/members", cluster::members)
             .named("listMembers", "List the living nodes, and dead ones with local partitions")
             .query([Parameter::new("detail", Kind::Flag, "Also ask each node how it is")])

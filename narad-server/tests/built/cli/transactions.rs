@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use narad_client::Replay;
 use narad_server::{
-    broker::{NewRecord, NewUser, Outcome, PartitionId, RecordBatch, Sequence, Transaction},
+    broker::{NewRecord, NewUser, Outcome, PartitionId, RecordBatch, Sequence, TableChange, Transaction},
     security::Caller,
 };
 use serde_json::json;
@@ -200,5 +200,22 @@ async fn tx_19_the_client_finds_a_time_behind_an_open_transaction() {
     let (read, ()) = tokio::join!(lines(replay), end_when_awaited(&broker, &proxy, Outcome::Commit));
 
     assert_eq!(read, "newest\n");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tx_25_the_command_releases_a_transactional_id() {
+    let broker = Narad::start().await;
+    let session = broker.server.broker().session(Caller::anybody());
+    let mut claimed = TableChange::default();
+    claimed.set("outcomes", Some("1".to_owned())).set("user", Some("ann".to_owned()));
+    session.update_own_table("kafka-txn.shop/0", claimed).await.unwrap();
+
+    let said = narad(&broker, "user release shop/0").await.text();
+
+    assert_eq!(said, "released shop/0\n");
+    assert_eq!(Vec::from_iter(session.own_table("kafka-txn.shop/0").await.unwrap().keys()), ["outcomes"]);
+    broker.post("/v1/transactions/release", r#"{"transactional_id":"other"}"#).await.error(404);
+    broker.post("/v1/transactions/release", r#"{"transactional_id":""}"#).await.error(400);
     broker.stop().await;
 }

@@ -141,6 +141,7 @@ async fn no_user_gets_more_rights_than_were_granted() {
     let admin = json!([{"action": "admin"}]);
     for (who, method, path, body) in [
         ("plain", Method::GET, "/v1/users", Value::Null),
+        ("plain", Method::POST, "/v1/transactions/release", json!({"transactional_id": "shop-0"})),
         ("plain", Method::POST, "/v1/users", new(json!([]))),
         ("plain", Method::GET, "/v1/users/plain", Value::Null),
         ("plain", Method::DELETE, "/v1/users/other", Value::Null),

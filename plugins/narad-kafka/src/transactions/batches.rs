@@ -29,8 +29,10 @@ pub(crate) fn transactions_of<'a>(
     Box::pin(async move {
         let id = Id::anywhere(context, id);
         let user = id.as_ref().ok().map(|id| (context.session.identity(), id.name.clone()));
-        let is_allowed = *context.connection.allowed_id.lock() == user;
-        let mut search = Search { context, id, is_allowed, sender: None, wanted: Participants::default() };
+        let last = context.connection.allowed_id.lock().clone();
+        let allowed =
+            last.and_then(|(identity, name, sender)| (Some((identity, name)) == user).then_some(sender));
+        let mut search = Search { context, id, allowed, sender: None, wanted: Participants::default() };
         let mut known = Vec::new();
         for topic in &request.topic_data {
             for sent in &topic.partition_data {
@@ -46,7 +48,8 @@ pub(crate) fn transactions_of<'a>(
         }
         let open = search.at_coordinator().await;
         if matches!(open, Ok(Some(_))) {
-            *context.connection.allowed_id.lock() = user;
+            *context.connection.allowed_id.lock() =
+                user.zip(search.sender).map(|((identity, name), sender)| (identity, name, sender));
         }
         let found = known.into_iter().map(|known| match (known?, &open) {
             (Known::Plain, _) => Ok(None),
@@ -75,8 +78,8 @@ enum Known {
 struct Search<'a> {
     context: &'a Context,
     id: Result<Id<'a>, ResponseError>,
-    /// False until the coordinator has said that the caller may use the id (TX-25). A partition cannot tell.
-    is_allowed: bool,
+    /// The producer as which the coordinator has let the caller use the id (TX-25). A partition cannot tell.
+    allowed: Option<Producer>,
     /// The producer of the first transactional batch.
     sender: Option<Producer>,
     wanted: Participants,
@@ -103,7 +106,7 @@ impl Search<'_> {
             context.session.open_transaction_here(&topic.name, partition, sender.0.cast_unsigned()).await;
         match open.map_err(failed)? {
             Some(open)
-                if self.is_allowed
+                if self.allowed == Some(sender)
                     && open.epoch == sender.1.cast_unsigned()
                     && *open.coordinator == **name =>
             {

@@ -3,8 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
+pub(super) use narad_broker::internal::ID_PREFIX as PREFIX;
 use narad_broker::{
-    Action, BrokerError, Coordinator, Session, Table, TableRefusal, Transaction, security::Caller,
+    Action, BrokerError, Coordinator, Session, Table, TableRefusal, Transaction, internal::name_of_id,
+    security::Caller,
 };
 
 use super::{
@@ -17,9 +19,6 @@ use crate::{
     groups::group_fault,
 };
 
-/// Stands before a transactional id in the name that the broker coordinates.
-pub(super) const PREFIX: &str = "kafka-txn.";
-const MAX_ID_BYTES: usize = 500;
 /// How long a request waits for markers (TX-21).
 const MARKERS_WAIT: Duration = Duration::from_secs(5);
 
@@ -37,13 +36,14 @@ pub(crate) struct Id<'a> {
 
 /// Returns the name under which the broker coordinates a transactional id.
 pub(crate) fn name_of(id: &str) -> Result<String, ResponseError> {
-    let is_valid = (1..=MAX_ID_BYTES).contains(&id.len());
-    is_valid.then(|| format!("{PREFIX}{id}")).ok_or(ResponseError::InvalidRequest)
+    name_of_id(id).ok_or(ResponseError::InvalidRequest)
 }
 
-/// Returns true if `caller` may use and see an id. Admins may, so that they can end its transaction.
+/// Returns true if `caller` may use and see an id whose claim holds, if it has one. Admins always may, so that they can
+/// end its transaction.
 pub(super) fn may_use(caller: &Caller, state: &State) -> bool {
-    caller.is_admin() || (caller.may_some(Action::Produce) && state.user().is_none_or(|user| caller.is(user)))
+    caller.is_admin()
+        || (caller.may_some(Action::Produce) && state.claim().is_none_or(|claim| caller.is(claim.user)))
 }
 
 /// Clients retry each error but `PolicyViolation`. That is right for a write in doubt too.
@@ -100,10 +100,18 @@ impl<'a> Id<'a> {
             return Err(ResponseError::NotCoordinator);
         }
         let state = self.parse(table)?;
-        if may_use(&self.caller, &state) {
+        if may_use(&self.caller, &state) || self.may_take_over(&state).await? {
             Ok(state)
         } else {
             Err(ResponseError::TransactionalIdAuthorizationFailed)
+        }
+    }
+
+    /// Returns true if the caller may produce, and the claim to the id has ended.
+    async fn may_take_over(&self, state: &State) -> Result<bool, ResponseError> {
+        match state.claim().filter(|_| self.caller.may_some(Action::Produce)) {
+            Some(claim) => Ok(!claim.holds(&self.session).await.map_err(error_of)?),
+            None => Ok(false),
         }
     }
 

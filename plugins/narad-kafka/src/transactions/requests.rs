@@ -10,7 +10,7 @@ use kafka_protocol::{
         add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult},
     },
 };
-use narad_broker::{Action, BrokerError, Outcome, Topic};
+use narad_broker::{Action, BrokerError, Outcome, Topic, internal::Claim};
 
 use super::{
     id::Id,
@@ -59,8 +59,8 @@ pub(crate) async fn init_transactions(
     if !u128::try_from(timeout_ms).is_ok_and(|timeout_ms| (1..=longest_ms).contains(&timeout_ms)) {
         return Err(ResponseError::InvalidTransactionTimeout);
     }
-    let user = caller.name().map(|name| &**name);
-    let state = id.take(|state, now| state.init(was, timeout_ms, user, now)).await;
+    let claim = Claim::value_for(caller);
+    let state = id.take(|state, now| state.init(was, timeout_ms, claim.as_deref(), now)).await;
     let state = state.map_err(|error| for_client(error, context.version >= INIT_KNOWS_FENCED))?;
     id.settle(&state).await.map(|()| state.head.producer)
 }

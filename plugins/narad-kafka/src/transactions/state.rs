@@ -1,6 +1,6 @@
 //! The state of a transactional id, and its steps. It does no I/O and reads no clock.
 //!
-//! A table has the key `head`, perhaps `user` and the [`Outcomes`], and the [`Keys`] of at most two transactions. The
+//! A table has the key `head`, perhaps a [`Claim`] and the [`Outcomes`], and the [`Keys`] of at most two transactions. The
 //! current one is open if it has keys. The one before it is decided, and keeps its keys until its markers are known to be
 //! durable. The broker reads the table too: see [`Outcomes`].
 //!
@@ -13,12 +13,11 @@ use kafka_protocol::ResponseError;
 pub(crate) use narad_broker::internal::ProducerEpoch as Producer;
 use narad_broker::{
     Outcome, Table, TableChange, Transaction,
-    internal::{Cause, Head, Outcomes},
+    internal::{Cause, Claim, Head, Outcomes},
 };
 
 use super::participants::{Keys, Participants};
 
-const USER: &str = "user";
 /// The highest epoch of a producer. The next one is for the markers that fence it.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
@@ -53,9 +52,8 @@ impl State {
         self.head.number > 0
     }
 
-    /// Returns the user that the id belongs to.
-    pub(super) fn user(&self) -> Option<&str> {
-        self.table.get(USER).map(String::as_str)
+    pub(super) fn claim(&self) -> Option<Claim<'_>> {
+        Claim::of(&self.table)
     }
 
     pub(super) fn current(&self) -> Keys<'_> {
@@ -109,8 +107,8 @@ impl State {
 
 /// The steps.
 impl State {
-    /// InitProducerId. A producer that has run before says who it was.
-    pub(super) fn init(&self, was: Option<Producer>, timeout_ms: i32, user: Option<&str>, now: Now) -> Step {
+    /// InitProducerId. A producer that has run before says who it was. A `claim` replaces the stored one.
+    pub(super) fn init(&self, was: Option<Producer>, timeout_ms: i32, claim: Option<&str>, now: Now) -> Step {
         match was.filter(|_| self.is_known()) {
             Some(was) if Some(was) == self.head.previous => return Ok(None),
             Some(was) if was != self.head.producer => return Err(ResponseError::ProducerFenced),
@@ -118,7 +116,9 @@ impl State {
         }
         let mut change =
             self.decide(Head { timeout_ms, previous: was, ..self.raised(Cause::Init, now) }, now);
-        change.set(USER, self.user().or(user).map(str::to_owned));
+        if let Some(claim) = claim {
+            change.set(Claim::KEY, Some(claim.to_owned()));
+        }
         Ok(Some(change))
     }
 
@@ -206,7 +206,7 @@ impl State {
     pub(super) fn forget(&self, used_ms: i64) -> Option<TableChange> {
         let mut change = self.change();
         self.current().expect_none(&mut change);
-        change.set(Head::KEY, None).set(USER, None).set(Outcomes::KEY, None);
+        change.set(Head::KEY, None).set(Claim::KEY, None).set(Outcomes::KEY, None);
         (self.is_known() && !self.is_open() && self.head.used_ms <= used_ms).then_some(change)
     }
 

@@ -131,7 +131,7 @@ async fn forget_unused(shared: &Arc<Shared>, session: &Session, now_ms: i64) {
     let mut of_users = HashMap::new();
     let mut ranked = Vec::new();
     for (name, state) in &all {
-        let newer: &mut usize = of_users.entry(state.user()).or_default();
+        let newer: &mut usize = of_users.entry(state.claim().map(|claim| claim.user)).or_default();
         ranked.push((*newer, name, state.head.used_ms));
         *newer += name.len() + ID_BYTES;
     }

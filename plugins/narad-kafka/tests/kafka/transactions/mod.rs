@@ -12,3 +12,4 @@ mod offsets;
 mod outcomes;
 mod producer;
 mod records;
+mod users;
