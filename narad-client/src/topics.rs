@@ -77,7 +77,7 @@ impl Topic {
         self.0.partitions
     }
 
-    /// Returns any field that the HTTP API has for a topic, such as `retention_ms` or `partition_stats`.
+    /// Returns any field that the HTTP API has for a topic, such as `retention_ms`, `key_hash` or `partition_stats`.
     /// Returns `None` if it is absent, and for a `schema` that nests deeper than `serde_json` allows.
     pub fn get(&self, field: &str) -> Option<Value> {
         let topic = &self.0;

@@ -125,6 +125,7 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
         ("dead letters from", dead_letter_senders(topic)),
         ("limits", quotas::text(&topic.rest)),
         ("order", field(topic, "ordered").map(|_| "one message of a key at a time".to_owned())),
+        ("key hash", field(topic, "key_hash")),
         (
             "records",
             field(topic, "record_version").map(|version| {

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::{
     MetaError, MetaStore, PasswordHash, Topic, deleted::DeletedNames, failure::Failure, file,
-    journal::Journal, lookups::Lookups, rewrite, tables::NUMBERS, users, writing::Writing,
+    journal::Journal, lookups::Lookups, placement, rewrite, tables::NUMBERS, users, writing::Writing,
 };
 
 /// How often a change that frees space is tried. Each fsync that fails on a full disk frees a part of the reserve.
@@ -103,6 +103,35 @@ impl RedbMetaStore {
         })))
     }
 
+    /// Removes from a file of an earlier release the hashes of message keys that no topic needs, also from its free pages.
+    /// Call it before the store is shared. Blocks.
+    ///
+    /// # Errors
+    /// As each change. After an error or a crash, the next call does the rest.
+    pub fn drop_first_keys(&self) -> Result<(), MetaError> {
+        let is_clean = |transaction: &ReadTransaction| -> Result<bool, Failure> {
+            Ok(transaction.open_table(NUMBERS)?.get(placement::IS_CLEAN)?.is_some())
+        };
+        self.change_at_start(|inner, database| {
+            if read(database, is_clean).map_err(Failure::of_read)? {
+                return Ok(());
+            }
+            inner.write(database, placement::clean)
+        })
+    }
+
+    /// Runs `work`, and then rewrites the file if that or an earlier change has asked for it.
+    fn change_at_start(
+        &self,
+        work: impl Fn(&Inner, &Database) -> Result<(), Failure>,
+    ) -> Result<(), MetaError> {
+        let must_rewrite = self.0.run(|inner, database| {
+            work(inner, database)?;
+            read(database, |transaction| rewrite::is_requested(&transaction.open_table(NUMBERS)?))
+        })?;
+        if must_rewrite { self.0.rewrite_file() } else { Ok(()) }
+    }
+
     /// Replaces the keys for SCRAM of each user for which `convert` returns new ones. Afterwards the file has no trace of
     /// replaced or removed keys. Call it before the store is shared. Blocks.
     ///
@@ -112,7 +141,7 @@ impl RedbMetaStore {
         &self,
         convert: impl Fn(&PasswordHash) -> Option<PasswordHash>,
     ) -> Result<(), MetaError> {
-        let must_rewrite = self.0.run(|inner, database| {
+        self.change_at_start(|inner, database| {
             let mut converted = Vec::new();
             for mut user in read(database, users::all).map_err(Failure::of_read)? {
                 if let Some(keys) = user.scram.as_ref().and_then(&convert) {
@@ -125,9 +154,8 @@ impl RedbMetaStore {
                     converted.iter().try_for_each(|user| users::put_with_new_keys(transaction, user))
                 })?;
             }
-            read(database, |transaction| rewrite::is_requested(&transaction.open_table(NUMBERS)?))
-        })?;
-        if must_rewrite { self.0.rewrite_file() } else { Ok(()) }
+            Ok(())
+        })
     }
 
     /// Like [`MetaStore::is_deleted`](crate::MetaStore::is_deleted), but blocks.

@@ -167,14 +167,14 @@ impl RedbMetaStore {
         .await
     }
 
-    /// Rewrites the file if a change of a user has asked for that. The change holds also if this fails.
+    /// Rewrites the file if a change has asked for that. The change holds also if this fails.
     async fn drop_removed_keys(&self) {
         let is_requested =
             self.reading(|transaction| rewrite::is_requested(&transaction.open_table(NUMBERS)?));
         if let Ok(true) = is_requested.await
             && let Err(error) = self.rewrite_file().await
         {
-            tracing::error!(%error, "removed keys for SCRAM stay in the metastore's file; the next start tries again");
+            tracing::error!(%error, "removed secrets stay in the metastore's file; the next start tries again");
         }
     }
 
@@ -242,7 +242,9 @@ impl MetaStore for RedbMetaStore {
                         Err(refusal) => Ok(Err(refusal)),
                     }
                 });
-                answer(updated.await)
+                let updated = updated.await?;
+                self.drop_removed_keys().await;
+                answer(Ok(updated))
             }
             Change::Remember(learned) => {
                 answer(self.writing(move |transaction| history::remember(transaction, &learned)).await)
@@ -253,7 +255,9 @@ impl MetaStore for RedbMetaStore {
                 answer(self.making_room(move |transaction| moves::step(transaction, &name, id, &step)).await)
             }
             Change::DeleteTopic(name, id) => {
-                answer(self.removing(move |transaction| delete(transaction, &name, id)).await)
+                self.removing(move |transaction| delete(transaction, &name, id)).await?;
+                self.drop_removed_keys().await;
+                answer(Ok(()))
             }
             Change::CreateGroup(topic, group) => answer(self.create_group_once(topic, group).await),
             Change::TouchGroups(used) => {

@@ -17,7 +17,7 @@ use redb::{Builder, Database, ReadableDatabase, WriteTransaction};
 use crate::{
     backend::{DiskBackend, PAGE_BYTES},
     failure::Failure,
-    rewrite,
+    placement, rewrite,
     tables::{FOLDED, NUMBERS, TOPICS},
 };
 
@@ -105,7 +105,7 @@ fn create(disk: &dyn Disk, path: &Path) -> Result<(), Failure> {
     write_new(disk, &unfinished, |transaction| {
         transaction.open_table(TOPICS)?;
         transaction.open_table(FOLDED)?;
-        transaction.open_table(NUMBERS)?;
+        transaction.open_table(NUMBERS)?.insert(placement::IS_CLEAN, 1_u64)?;
         Ok(())
     })?;
     disk.rename(&unfinished, path)?;

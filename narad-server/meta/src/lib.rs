@@ -30,6 +30,7 @@ mod local;
 mod lookups;
 mod moves;
 mod names;
+mod placement;
 mod reads;
 mod record;
 mod retention;
@@ -58,6 +59,7 @@ pub use self::{
     group::MAX_GROUPS,
     journal::{Changed, Key},
     link::{check_link, check_retention},
+    placement::PLACEMENT,
     reads::records_read,
     retention::has_default_retention,
     topic::{expects_default_group, is_queue},

@@ -8,7 +8,7 @@ use std::{
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{MetaError, Topic, failure::Failure, reads, retention};
+use crate::{MetaError, Topic, failure::Failure, placement, reads, retention};
 
 /// The newest layout that this program reads. Earlier layouts only lack fields. Raise it with a
 /// field that an earlier release must not overlook. Topics also travel between nodes, so raise the
@@ -58,14 +58,17 @@ pub(super) fn encode(topic: &Topic) -> Result<Vec<u8>, MetaError> {
         (None, Some(_)) => WITHOUT_ORIGIN,
         (None, None) => WITHOUT_TRANSACTIONS,
     };
-    write(Topic { name: Arc::default(), ..topic.clone() }, layout)
-        .map_err(|reason| unreadable(&topic.name, reason))
+    let mut stored = Topic { name: Arc::default(), ..topic.clone() };
+    // An adopted or restored topic can bring them.
+    placement::drop_first_keys(&mut stored);
+    write(stored, layout).map_err(|reason| unreadable(&topic.name, reason))
 }
 
 /// Decodes the topic `name`.
 pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Topic, MetaError> {
     let mut topic: Topic = read(bytes, LAYOUT).map_err(|reason| unreadable(name, reason))?;
     retention::upgrade(&mut topic);
+    placement::drop_first_keys(&mut topic);
     Ok(Topic { name: name.into(), ..topic })
 }
 

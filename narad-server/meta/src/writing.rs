@@ -11,7 +11,8 @@ use crate::{
     MetaError, Topic,
     failure::Failure,
     journal::{Journal, Key},
-    record,
+    placement::has_first_keys,
+    record, rewrite,
     tables::{COORDINATORS, DELETED, FOLDED, GROUPS, LINKS, NUMBERS, SCHEMAS, TOPICS, USERS},
 };
 
@@ -131,13 +132,17 @@ impl Topics<'_> {
     /// Writes a record with the version that it has.
     pub(super) fn insert(&mut self, topic: &Topic) -> Result<(), Failure> {
         self.writing.note(Key::Topic(Arc::clone(&topic.name)));
-        self.table.insert(&*topic.name, record::encode(topic)?.as_slice())?;
-        Ok(())
+        let record = record::encode(topic)?;
+        let had_keys = self
+            .table
+            .insert(&*topic.name, record.as_slice())?
+            .is_some_and(|old| has_first_keys(old.value()));
+        if had_keys && !has_first_keys(&record) { rewrite::request(&self.writing) } else { Ok(()) }
     }
 
     pub(super) fn remove(&mut self, name: &str) -> Result<(), Failure> {
         self.writing.note(Key::Topic(name.into()));
-        self.table.remove(name)?;
-        Ok(())
+        let had_keys = self.table.remove(name)?.is_some_and(|old| has_first_keys(old.value()));
+        if had_keys { rewrite::request(&self.writing) } else { Ok(()) }
     }
 }

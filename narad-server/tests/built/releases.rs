@@ -4,6 +4,7 @@ mod buckets;
 mod compressed;
 mod journal;
 mod kafka;
+mod keys;
 mod queues;
 mod requests;
 mod scram;

@@ -1,6 +1,6 @@
 //! Finds the placement that explains some of a topic's messages.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::{format::Record, identity::PartitionId};
 use narad_meta::Topic;
@@ -10,6 +10,10 @@ use narad_queue::{
 };
 
 use super::{KeyHash, Placement, Spread};
+
+/// The most keys that keep a partition against the hash of their topic.
+const FEW: usize = 10;
+const SCATTERED: Spread = Spread::Scattered(KeyHash::Narad);
 
 /// A key that a topic has.
 #[derive(Debug)]
@@ -40,39 +44,40 @@ impl Found {
 }
 
 impl Placement {
-    /// Returns the placement of a topic that has these keys, and has had the broker's own hash so far. It gets at most
-    /// `first_keys` first keys.
-    pub(crate) fn explaining(topic: &Topic, found: &[Found], first_keys: usize) -> Self {
+    /// Returns the placement of a topic that has these keys, and has had the broker's own hash so far.
+    pub(crate) fn explaining(topic: &Topic, found: &[Found]) -> Self {
         let fits =
             |hash: KeyHash, one: &Found| hash.partition(&one.key, topic.settings.partitions) == one.partition;
-        let is_own = |one: &Found| fits(KeyHash::Narad, one);
-        let explained = |some: &[&Found]| {
-            let mut hashes = Vec::from(KeyHash::OF_RECORDS);
-            hashes.retain(|&hash| some.iter().all(|one| fits(hash, one)));
-            (!hashes.is_empty()).then_some(Spread::Likely(hashes))
-        };
-        let scattered = Spread::Scattered(KeyHash::Narad);
-        if topic.parent.is_some() {
-            let keys = if found.iter().all(is_own) { Spread::Fixed(KeyHash::Narad) } else { scattered };
-            return Self::new(topic, keys);
-        }
         let (records, messages): (Vec<&Found>, Vec<&Found>) = found.iter().partition(|one| one.is_record);
-        if !messages.iter().all(|one| is_own(one)) {
-            // The topic has grown, or callers have named partitions.
-            return Self::new(topic, explained(&[records, messages].concat()).unwrap_or(scattered));
-        }
-        let first: BTreeMap<u64, u32> =
-            messages.iter().map(|one| (partitioner::hash(&one.key), one.partition.0)).collect();
-        let agrees = |one: &&Found| {
-            first.get(&partitioner::hash(&one.key)).is_none_or(|&partition| partition == one.partition.0)
+        let is_of_producers = messages.is_empty() && topic.parent.is_none();
+        let of_records =
+            Spread::left(KeyHash::ALL.into_iter().filter(|&hash| records.iter().all(|one| fits(hash, one))));
+        let of_all = KeyHash::Narad.and_others().filter(|&hash| found.iter().all(|one| fits(hash, one)));
+        let is_own = messages.iter().all(|one| fits(KeyHash::Narad, one));
+
+        let keys = match Spread::left(of_all) {
+            _ if found.is_empty() => Spread::Unused(KeyHash::Narad),
+            _ if is_of_producers => of_records,
+            Spread::Chosen if is_own && topic.needs_one_partition_per_key() && topic.parent.is_none() => {
+                if let Some(first) = beside(&messages, &records) {
+                    return Self { first: Some(Arc::new(first)), ..Self::new(topic, of_records) };
+                }
+                // Consumers get past the strays of an ordered topic, so it only has to take no more.
+                if topic.settings.ordered { Spread::Fixed(KeyHash::Narad) } else { SCATTERED }
+            }
+            Spread::Chosen => SCATTERED,
+            keys => keys,
         };
-        if first.len() <= first_keys && records.iter().all(agrees) {
-            let keys =
-                if records.is_empty() { Some(Spread::Unused(KeyHash::Narad)) } else { explained(&records) };
-            return Self { first, ..Self::new(topic, keys.unwrap_or(Spread::Chosen)) };
-        }
-        // Consumers get past the strays of an ordered topic, so it only has to take no more.
-        let is_fixed = topic.settings.ordered || found.iter().all(is_own);
-        Self::new(topic, if is_fixed { Spread::Fixed(KeyHash::Narad) } else { scattered })
+        Self::new(topic, keys)
     }
+}
+
+/// Returns the partitions of the keys of `messages`, if they are few and `records` have none of them elsewhere. Earlier
+/// releases let the broker's hash and a producer's share a topic.
+fn beside(messages: &[&Found], records: &[&Found]) -> Option<BTreeMap<u64, u32>> {
+    let place = |one: &&Found| (partitioner::hash(&one.key), one.partition.0);
+    let first: BTreeMap<u64, u32> = messages.iter().map(place).collect();
+    let agrees = |(key, partition): (u64, u32)| first.get(&key).is_none_or(|&home| home == partition);
+    let is_apart = records.iter().map(place).all(agrees);
+    (first.len() <= FEW && is_apart).then_some(first)
 }

@@ -19,10 +19,13 @@ pub(crate) enum KeyHash {
 }
 
 impl KeyHash {
-    /// All hashes, the likeliest first, for keys that came as messages.
-    pub(super) const OF_MESSAGES: [Self; 4] = [Self::Narad, Self::Murmur2, Self::Crc32, Self::Fnv1a];
-    /// All hashes, the likeliest first, for keys that came in batches of records.
-    pub(super) const OF_RECORDS: [Self; 4] = [Self::Murmur2, Self::Crc32, Self::Fnv1a, Self::Narad];
+    /// All hashes, Java's first.
+    pub(super) const ALL: [Self; 4] = [Self::Murmur2, Self::Crc32, Self::Fnv1a, Self::Narad];
+
+    /// Returns all hashes, this one first.
+    pub(super) fn and_others(self) -> impl Iterator<Item = Self> {
+        [self].into_iter().chain(Self::ALL.into_iter().filter(move |&other| other != self))
+    }
 
     /// Returns the partition of `key` among `partitions`.
     #[inline]
@@ -36,13 +39,25 @@ impl KeyHash {
         PartitionId(hash.checked_rem(partitions).unwrap_or(0))
     }
 
-    /// Returns the partitioner by which Kafka's clients get this hash, if they have one.
-    pub(super) fn advice(self) -> Option<&'static str> {
+    /// Returns the name that users see.
+    pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Narad => None,
-            Self::Murmur2 => Some("of Java's client (murmur2_random in librdkafka)"),
-            Self::Crc32 => Some("of librdkafka (CRC32)"),
-            Self::Fnv1a => Some("of sarama (fnv1a_random in librdkafka)"),
+            Self::Narad => "narad",
+            Self::Murmur2 => "murmur2",
+            Self::Crc32 => "crc32",
+            Self::Fnv1a => "fnv1a",
+        }
+    }
+
+    /// Returns how a producer of Kafka gets this hash.
+    pub(super) fn advice(self) -> &'static str {
+        match self {
+            Self::Narad => "no client of Kafka has that hash, so purge the topic or use a new one",
+            Self::Murmur2 => {
+                "set partitioner=murmur2_random in librdkafka, or use the default of Java's client"
+            }
+            Self::Crc32 => "use librdkafka with partitioner=consistent_random, its default",
+            Self::Fnv1a => "set partitioner=fnv1a_random in librdkafka, or use the default of sarama",
         }
     }
 }

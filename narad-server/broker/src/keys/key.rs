@@ -10,8 +10,8 @@ pub(crate) struct Key<B> {
     /// `None` if the broker is to pick it.
     pub(crate) partition: Option<PartitionId>,
     pub(crate) is_tombstone: bool,
-    /// True if it comes in a batch of records, whose producer always picks the partition.
-    pub(crate) is_record: bool,
+    /// True for a dead letter or a redrive. The broker has accepted the message before.
+    pub(crate) is_copy: bool,
 }
 
 /// A message in any form.
@@ -22,11 +22,11 @@ pub(crate) trait Keyed: Sync {
 impl<B: AsRef<[u8]>> Key<B> {
     /// Returns the key of a copy that the broker makes.
     pub(crate) fn of_copy(bytes: B, partition: Option<PartitionId>) -> Self {
-        Self { bytes, partition, is_tombstone: false, is_record: false }
+        Self { bytes, partition, is_tombstone: false, is_copy: true }
     }
 
     pub(crate) fn with<C>(&self, bytes: C) -> Key<C> {
-        Key { bytes, partition: self.partition, is_tombstone: self.is_tombstone, is_record: self.is_record }
+        Key { bytes, partition: self.partition, is_tombstone: self.is_tombstone, is_copy: self.is_copy }
     }
 }
 

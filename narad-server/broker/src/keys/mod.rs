@@ -1,8 +1,8 @@
-//! Keeps each key of a topic in one partition. Does no I/O: `topics/placement/` reads and stores.
+//! Says which partition a key has. Does no I/O: `topics/placement/` reads and stores.
 //!
 //! The broker picks the partition of a key by a hash, but a producer can name the partition, and Kafka's producers always
-//! do. So a topic remembers which hashes explain where its keys lie, and the broker uses one of them. Once the broker relies
-//! on a hash, it refuses the records of a producer that has another.
+//! do. So a topic remembers which of the known hashes explain all its keys, and the broker uses the first of them. Only an
+//! ordered topic refuses a producer, for a key that would leave no hash.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -24,6 +24,5 @@ pub(crate) use self::{
     explain::Found,
     hash::KeyHash,
     key::{Key, Keyed},
-    placement::{Homes, PLACEMENT, Placement, Spread},
-    rule::{FIRST_KEYS, is_strict},
+    placement::{Homes, Placement, Spread},
 };

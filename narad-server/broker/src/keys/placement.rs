@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use narad_core::identity::PartitionId;
-use narad_meta::Topic;
+use narad_meta::{PLACEMENT, Topic};
 use narad_queue::partitioner;
 use serde::{Deserialize, Serialize};
 
 use super::KeyHash;
 
-/// The key of the placement in a topic's table.
-pub(crate) const PLACEMENT: &str = "narad.placement";
+/// The partitions of single keys, by [`partitioner::hash`].
+type Exceptions = Option<Arc<BTreeMap<u64, u32>>>;
 
 /// Where the keys of a topic lie.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,43 +19,58 @@ pub(crate) struct Placement {
     pub(super) partitions: u32,
     /// Where the keys lie that are not in `first`.
     pub(crate) keys: Spread,
-    /// The partitions of the first keys that the broker has placed, by [`partitioner::hash`]. They do not bind the topic to
-    /// a hash, so a few trial messages lock no producer out.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) first: BTreeMap<u64, u32>,
+    /// Up to ten keys that an earlier release has put beside the hash of an ordered or compacted topic. No write adds one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) first: Exceptions,
+    /// The random mark of a purge. The next key removes it, and so keeps that purge from resetting the placement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) purge: Option<u32>,
 }
 
-/// How keys are spread over partitions.
+/// Which hashes explain the keys of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Spread {
-    /// There are none yet. The broker would use this hash.
+    /// All do, because there are no keys yet. The broker would use this one.
     Unused(KeyHash),
-    /// Producers have put each key where each of these hashes would, perhaps by chance. The broker uses the first.
+    /// These do. The broker uses the first.
     Likely(Vec<KeyHash>),
-    /// The topic relies on this hash.
+    /// Only this one does.
     Fixed(KeyHash),
-    /// Producers have picked all partitions, and no known hash explains them.
+    /// None does, because producers have chosen other partitions.
     Chosen,
-    /// A key may lie in several partitions. The broker goes on with this hash.
+    /// None does, but the broker goes on with this hash: the topic has grown, or gets copies from a parent.
     Scattered(KeyHash),
+}
+
+impl Spread {
+    /// Returns the spread of keys that only `hashes` explain.
+    pub(super) fn left(hashes: impl Iterator<Item = KeyHash>) -> Self {
+        let hashes: Vec<_> = hashes.collect();
+        match *hashes {
+            [] => Self::Chosen,
+            [hash] => Self::Fixed(hash),
+            _ => Self::Likely(hashes),
+        }
+    }
 }
 
 impl Placement {
     pub(crate) fn new(topic: &Topic, keys: Spread) -> Self {
-        Self { partitions: topic.settings.partitions, keys, first: BTreeMap::new() }
+        Self { partitions: topic.settings.partitions, keys, first: None, purge: None }
     }
 
     /// Returns the placement that `topic` has stored, as it is after a growth or a new parent.
-    fn of(topic: &Topic) -> Option<Self> {
+    pub(crate) fn of(topic: &Topic) -> Option<Self> {
         let mut stored: Self = serde_json::from_str(topic.table.get(PLACEMENT)?).ok()?;
         if stored.partitions != topic.settings.partitions {
-            // Kafka's producers hear of new partitions minutes later, so no hash may refuse their records any more.
-            let has_moved =
-                !stored.first.is_empty() || !matches!(stored.keys, Spread::Unused(_) | Spread::Chosen);
-            stored = Self::new(topic, if has_moved { Spread::Scattered(stored.hash()) } else { stored.keys });
+            stored.partitions = topic.settings.partitions;
+            stored.first = None;
+            if let Spread::Likely(_) | Spread::Fixed(_) = stored.keys {
+                stored.keys = Spread::Scattered(stored.hash());
+            }
         }
-        Some(if topic.parent.is_some() { stored.relied_on() } else { stored })
+        Some(if topic.parent.is_some() { stored.of_child() } else { stored })
     }
 
     /// Returns the value of [`PLACEMENT`].
@@ -63,17 +78,21 @@ impl Placement {
         serde_json::to_string(self).ok()
     }
 
-    /// Returns the placement once the broker places any number of keys by its hash.
-    pub(crate) fn relied_on(mut self) -> Self {
-        if let Spread::Unused(_) = self.keys {
-            // This hash has placed them.
-            self.first.clear();
-        }
-        self.keys = match self.keys {
+    /// Returns the placement once copies from a parent bring any number of keys.
+    pub(crate) fn of_child(self) -> Self {
+        let keys = match self.keys {
             Spread::Chosen | Spread::Scattered(_) => Spread::Scattered(self.hash()),
             _ => Spread::Fixed(self.hash()),
         };
-        self
+        Self { keys, ..self }
+    }
+
+    /// Returns the placement once `topic` has no messages. A child keeps its hash, because copies can come at any time.
+    pub(crate) fn purged(&self, topic: &Topic) -> Self {
+        match topic.parent {
+            Some(_) => Self { keys: Spread::Fixed(self.hash()), purge: None, ..self.clone() },
+            None => Self::new(topic, Spread::Unused(KeyHash::Murmur2)),
+        }
     }
 
     /// Returns the hash by which the broker places keys.
@@ -85,43 +104,36 @@ impl Placement {
             Spread::Chosen => KeyHash::Murmur2,
         }
     }
-
-    /// Returns the partition of `key` if it is one of the first keys.
-    #[inline]
-    pub(super) fn of_first(&self, key: &[u8]) -> Option<PartitionId> {
-        if self.first.is_empty() {
-            return None;
-        }
-        self.first.get(&partitioner::hash(key)).copied().map(PartitionId)
-    }
 }
 
-/// Gives keys their partitions. A topic without a stored placement has the broker's own hash.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Homes(Option<Arc<Placement>>);
+/// Returns the partition of `key` if it is one of `exceptions`.
+#[inline]
+pub(super) fn excepted(exceptions: &Exceptions, key: &[u8]) -> Option<PartitionId> {
+    exceptions.as_ref()?.get(&partitioner::hash(key)).copied().map(PartitionId)
+}
+
+/// Gives the keys of a write their partitions. Keep it until the write has ended.
+#[derive(Debug)]
+pub(crate) struct Homes {
+    hash: KeyHash,
+    first: Exceptions,
+    _writing: Option<Arc<()>>,
+}
 
 impl Homes {
-    pub(crate) fn of(topic: &Topic) -> Self {
-        Self(Placement::of(topic).map(Arc::new))
-    }
-
+    /// A topic without a placement has the broker's own hash. `writing` shows a purge that the write runs.
     #[inline]
-    pub(crate) fn placement(&self) -> Option<&Placement> {
-        self.0.as_deref()
+    pub(crate) fn new(placement: Option<&Placement>, writing: Option<Arc<()>>) -> Self {
+        Self {
+            hash: placement.map_or(KeyHash::Narad, Placement::hash),
+            first: placement.and_then(|placement| placement.first.clone()),
+            _writing: writing,
+        }
     }
 
     /// Returns the partition of `key` among `partitions`.
     #[inline]
     pub(crate) fn partition(&self, key: &[u8], partitions: u32) -> PartitionId {
-        match self.placement() {
-            None => KeyHash::Narad.partition(key, partitions),
-            Some(known) => known.of_first(key).unwrap_or_else(|| known.hash().partition(key, partitions)),
-        }
-    }
-}
-
-impl From<Placement> for Homes {
-    fn from(placement: Placement) -> Self {
-        Self(Some(Arc::new(placement)))
+        excepted(&self.first, key).unwrap_or_else(|| self.hash.partition(key, partitions))
     }
 }

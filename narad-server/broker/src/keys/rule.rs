@@ -1,131 +1,123 @@
 //! How a write changes the placement of a topic.
 //!
-//! A placement only moves one way: it gains first keys, loses hashes, becomes fixed, or ends without a hash. So a write that
-//! needs no change of an old placement also fits each later one, and a node may use its copy without asking the leader.
+//! Until a purge, a placement only loses hashes. So a write that needs no change of an old placement also fits each later
+//! one, and a node may use its copy without asking the leader.
 
 use std::borrow::Cow;
 
 use narad_core::identity::PartitionId;
 use narad_meta::Topic;
-use narad_queue::partitioner;
 
-use super::{Key, KeyHash, Keyed, Placement, Spread};
+use super::{Key, KeyHash, Keyed, Placement, Spread, placement::excepted};
 use crate::BrokerError;
 
-/// How many keys the broker places before it relies on a hash. Each can cost a change of the metadata.
-pub(crate) const FIRST_KEYS: usize = 10;
-
-/// Returns true if a key in a second partition would break a promise of the topic, even if its producer wants it there.
-pub(crate) fn is_strict(topic: &Topic) -> bool {
-    topic.settings.ordered || topic.is_compacted()
-}
-
 impl Placement {
-    /// Returns the placement after `messages` are written. It is borrowed if they change nothing. It gets at most
-    /// `first_keys` first keys.
+    /// Returns the placement after `messages` are written. It is borrowed if they change nothing.
     ///
     /// # Errors
     /// `Message` names the first one that is refused.
-    pub(crate) fn after(
-        &self,
-        topic: &Topic,
-        messages: &[impl Keyed],
-        first_keys: usize,
-    ) -> Result<Cow<'_, Self>, BrokerError> {
+    pub(crate) fn after(&self, topic: &Topic, messages: &[impl Keyed]) -> Result<Cow<'_, Self>, BrokerError> {
         let mut placement = Cow::Borrowed(self);
         for (index, key) in messages.iter().map(Keyed::key).enumerate() {
+            // A partition that the topic lacks is refused later.
+            if key.bytes.is_empty() || key.partition.is_some_and(|named| named.0 >= self.partitions) {
+                continue;
+            }
             let next = match key.partition {
-                _ if key.bytes.is_empty() => continue,
-                None => placement.after_picking(topic, key, first_keys),
-                // A partition that the topic lacks is refused later.
-                Some(named) if named.0 >= self.partitions => continue,
+                None => placement.after_picking(topic, key),
                 Some(named) => placement.after_naming(topic, key, named),
             };
-            if let Some(next) = next.map_err(|why| BrokerError::invalid("key", why).at(index))? {
-                placement = Cow::Owned(next);
+            if let Some(keys) = next.map_err(|why| BrokerError::invalid("key", why).at(index))? {
+                placement.to_mut().keys = keys;
             }
+            if placement.purge.is_some() {
+                placement.to_mut().purge = None;
+            }
+        }
+        if let Cow::Owned(last) = &placement {
+            // The last placement places all keys. A later message may have taken the hash of an earlier one.
+            last.after(topic, messages)?;
         }
         Ok(placement)
     }
 
-    /// Returns the placement after the broker has picked the partition of a key, if that changes it.
-    fn after_picking(
-        &self,
-        topic: &Topic,
-        key: Key<&[u8]>,
-        first_keys: usize,
-    ) -> Result<Option<Self>, String> {
-        let hashed = || self.hash().partition(key.bytes, self.partitions);
+    /// Returns the hashes that are left after the broker has picked the partition of a key, if they are fewer.
+    fn after_picking(&self, topic: &Topic, key: Key<&[u8]>) -> Result<Option<Spread>, String> {
+        let home = || self.hash().partition(key.bytes, self.partitions);
         match self.keys {
+            Spread::Fixed(_) => Ok(None),
             Spread::Scattered(_) if key.is_tombstone && topic.is_compacted() => {
-                Err(scattered(topic, self.of_first(key.bytes).unwrap_or_else(hashed)))
+                Err(scattered(topic, excepted(&self.first, key.bytes).unwrap_or_else(home)))
             }
-            Spread::Fixed(_) | Spread::Scattered(_) => Ok(None),
-            _ if self.of_first(key.bytes).is_some() => Ok(None),
-            Spread::Chosen if is_strict(topic) => Err(unknown(topic)),
-            Spread::Unused(_) | Spread::Likely(_) if self.first.len() < first_keys => {
-                let mut next = self.clone();
-                next.first.insert(partitioner::hash(key.bytes), hashed().0);
-                Ok(Some(next))
+            _ if excepted(&self.first, key.bytes).is_some() => Ok(None),
+            // A dead letter replaces no value, and nobody could name its partition.
+            Spread::Chosen if topic.settings.ordered || (!key.is_copy && topic.is_compacted()) => {
+                Err(unknown(topic))
             }
-            _ => Ok(Some(self.clone().relied_on())),
+            Spread::Chosen | Spread::Scattered(_) => Ok(None),
+            Spread::Unused(_) | Spread::Likely(_) => Ok(self.narrowed(self.hash(), key.bytes, home())),
         }
     }
 
-    /// Returns the placement after a producer has named the partition of a key, if that changes it.
+    /// Returns the hashes that are left after a producer has named the partition of a key, if they are fewer.
     fn after_naming(
         &self,
         topic: &Topic,
         key: Key<&[u8]>,
         named: PartitionId,
-    ) -> Result<Option<Self>, String> {
-        let fits = |hash: &KeyHash| hash.partition(key.bytes, self.partitions) == named;
-        let narrowed = |hashes: &[KeyHash]| {
-            let left: Vec<_> = hashes.iter().copied().filter(fits).collect();
-            if left.is_empty() { Spread::Chosen } else { Spread::Likely(left) }
+    ) -> Result<Option<Spread>, String> {
+        let left = match excepted(&self.first, key.bytes) {
+            Some(home) => (home != named).then_some(Spread::Chosen),
+            None => self.narrowed(KeyHash::Murmur2, key.bytes, named),
         };
-        // The caller of a message has asked for its partition. That of a record has only got it from a library.
-        let strayed = |home: PartitionId| {
-            if key.is_record || is_strict(topic) {
-                return Err(self.elsewhere(topic, key.bytes, home, named));
+        match left {
+            // A redrive then lets the broker pick.
+            Some(Spread::Chosen) if topic.settings.ordered || key.is_copy => {
+                Err(self.elsewhere(topic, key.bytes, named))
             }
-            Ok(Spread::Scattered(self.hash()))
-        };
-        let keys = match (&self.keys, self.of_first(key.bytes)) {
-            (Spread::Scattered(_), _) => return Ok(None),
-            (_, Some(home)) if home != named => strayed(home)?,
-            (Spread::Fixed(hash), None) if !fits(hash) => {
-                strayed(hash.partition(key.bytes, self.partitions))?
+            Some(Spread::Chosen) if topic.parent.is_some() => {
+                Ok(Some(Spread::Scattered(self.hash())).filter(|keys| *keys != self.keys))
             }
-            (Spread::Unused(KeyHash::Narad), None) if !key.is_record => narrowed(&KeyHash::OF_MESSAGES),
-            (Spread::Unused(_), None) => narrowed(&KeyHash::OF_RECORDS),
-            (Spread::Likely(hashes), None) if !hashes.iter().all(fits) => narrowed(hashes),
-            _ => return Ok(None),
-        };
-        Ok(Some(Self { keys, ..self.clone() }))
+            left => Ok(left.filter(|keys| *keys != self.keys)),
+        }
     }
 
-    fn elsewhere(&self, topic: &Topic, key: &[u8], home: PartitionId, named: PartitionId) -> String {
-        // The hash of the time may have placed a first key.
-        let hash = match self.of_first(key) {
-            Some(_) => KeyHash::Murmur2,
-            None => self.hash(),
-        };
-        let way_out = match hash.advice().filter(|_| hash.partition(key, self.partitions) == home) {
-            Some(partitioner) => format!("give the producer the partitioner {partitioner}"),
-            None => "use a new topic".to_owned(),
-        };
+    /// Returns the hashes that also explain `key` in `partition`, unless all do. Of a first key, `preferred` leads them.
+    fn narrowed(&self, preferred: KeyHash, key: &[u8], partition: PartitionId) -> Option<Spread> {
+        let fits = |hash: &KeyHash| hash.partition(key, self.partitions) == partition;
+        match &self.keys {
+            Spread::Unused(_) => Some(Spread::left(preferred.and_others().filter(fits))),
+            Spread::Likely(hashes) if !hashes.iter().all(fits) => {
+                Some(Spread::left(hashes.iter().copied().filter(fits)))
+            }
+            Spread::Fixed(hash) if !fits(hash) => Some(Spread::Chosen),
+            _ => None,
+        }
+    }
+
+    fn elsewhere(&self, topic: &Topic, key: &[u8], named: PartitionId) -> String {
+        let name = &topic.name;
+        if let Some(home) = excepted(&self.first, key) {
+            return format!(
+                "in the ordered topic {name}, this key belongs in partition {home}, not {named}: name that partition, or \
+                 purge the topic"
+            );
+        }
+        let hash = self.hash();
         format!(
-            "in topic {}, this key belongs in partition {home}, not {named}: {way_out}, or send it over /v1 without a partition",
-            topic.name
+            "in the ordered topic {name}, this key belongs in partition {}, not {named}, by the hash {}: {}. In /v1, leave \
+             the partition out",
+            hash.partition(key, self.partitions),
+            hash.name(),
+            hash.advice()
         )
     }
 }
 
 fn unknown(topic: &Topic) -> String {
     format!(
-        "the producers of the {} topic {} pick partitions in a way that the broker does not know, \
-         so it cannot find that of this key: name the partition",
+        "no known hash explains where the producers of the {} topic {} have put its keys, so the broker cannot find the \
+         partition of this one: name the partition",
         if topic.is_compacted() { "compacted" } else { "ordered" },
         topic.name
     )

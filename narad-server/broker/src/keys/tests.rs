@@ -1,9 +1,11 @@
 //! Tests of the hashes and the rules.
 
-use narad_core::identity::{Incarnation, PartitionId};
-use narad_meta::{Topic, TopicName, TopicSettings};
+use std::borrow::Cow;
 
-use super::{FIRST_KEYS, Found, Homes, Key, KeyHash, Placement, Spread};
+use narad_core::identity::{Incarnation, PartitionId};
+use narad_meta::{PLACEMENT, TableChange, Topic, TopicName, TopicSettings};
+
+use super::{Found, Homes, Key, KeyHash, Placement, Spread};
 
 const PARTITIONS: u32 = 3;
 
@@ -32,73 +34,123 @@ fn the_hashes_are_those_of_kafkas_clients() {
     assert_eq!(of(KeyHash::Fnv1a, "foobar"), 0x4063_0698);
 }
 
-#[test]
-fn no_order_of_writes_gives_a_key_that_the_broker_has_placed_a_second_partition() {
-    let keys: Vec<_> = (0..4).map(|number| format!("key-{number}").into_bytes()).collect();
-    let named = [None, Some(0), Some(1), Some(2)].map(|partition| partition.map(PartitionId));
-    for (is_ordered, first_keys) in [(true, 0), (true, 1), (false, 2)] {
-        let topic = topic(is_ordered);
-        for history in 0..16_usize.pow(4) {
-            let mut placement = Placement::new(&topic, Spread::Unused(KeyHash::Murmur2));
-            let mut accepted = Vec::new();
-            for choice in [0, 4, 8, 12].map(|shift| (history >> shift) % 16) {
-                let key = Key { is_record: true, ..Key::of_copy(&keys[choice / 4], named[choice % 4]) };
-                let Ok(next) = placement.after(&topic, &[key], first_keys) else { continue };
-                placement = next.into_owned();
-                let home = Homes::from(placement.clone()).partition(key.bytes, PARTITIONS);
-                accepted.push((key, key.partition.unwrap_or(home)));
-            }
-            // Only a topic without promises takes a key after its producers have ruled out each hash.
-            if matches!(placement.keys, Spread::Scattered(_)) {
-                assert!(!is_ordered, "{accepted:?}");
-                continue;
-            }
+fn compacted() -> Topic {
+    let mut topic = topic(false);
+    let policy = "latest".into();
+    topic.table = TableChange::default().set_compaction(Some(&policy)).applied_to(&topic.table).unwrap();
+    topic
+}
 
-            for (key, home) in accepted.iter().filter(|(key, _)| key.partition.is_none()) {
-                let is_at_home =
-                    |(other, partition): &(Key<_>, _)| other.bytes != key.bytes || partition == home;
-                assert!(accepted.iter().all(is_at_home), "{accepted:?}");
+fn key(bytes: &[u8], partition: Option<u32>) -> Key<&[u8]> {
+    Key { is_copy: false, ..Key::of_copy(bytes, partition.map(PartitionId)) }
+}
+
+fn home(placement: &Placement, key: &[u8]) -> PartitionId {
+    Homes::new(Some(placement), None).partition(key, PARTITIONS)
+}
+
+#[test]
+fn each_order_of_writes_is_answered_as_the_kind_of_its_topic_says() {
+    let names: Vec<_> = (0..4).map(|number| format!("key-{number}").into_bytes()).collect();
+    for topic in [topic(false), compacted(), topic(true)] {
+        for history in 0..16_usize.pow(3) {
+            let mut placement = Placement::new(&topic, Spread::Unused(KeyHash::Murmur2));
+            let mut left = Vec::from(KeyHash::ALL);
+            for choice in [0, 4, 8].map(|shift| (history >> shift) % 16) {
+                let key = key(&names[choice / 4], [None, Some(0), Some(1), Some(2)][choice % 4]);
+                let hash = left.first().copied().unwrap_or(KeyHash::Murmur2);
+                let partition = key.partition.unwrap_or(hash.partition(key.bytes, PARTITIONS));
+                let fits = |hash: &KeyHash| hash.partition(key.bytes, PARTITIONS) == partition;
+                let is_refused = match key.partition {
+                    Some(_) => topic.settings.ordered && !left.iter().any(fits),
+                    None => topic.is_compacted() && left.is_empty(),
+                };
+
+                let next = placement.after(&topic, &[key]).map(Cow::into_owned);
+
+                assert_eq!(next.is_err(), is_refused, "{key:?} after {placement:?}");
+                let Ok(next) = next else { continue };
+                left.retain(fits);
+                placement = next;
+                assert_eq!(placement.keys, Spread::left(left.iter().copied()));
+                assert_eq!(key.partition.unwrap_or(home(&placement, key.bytes)), partition);
             }
         }
     }
 }
 
 #[test]
+fn a_compacted_topic_picks_no_partition_in_a_batch_that_rules_out_its_last_hash() {
+    let topic = compacted();
+    let placement = Placement::new(&topic, Spread::Fixed(KeyHash::Crc32));
+    let stray = (home(&placement, b"b").0 + 1) % PARTITIONS;
+
+    assert!(placement.after(&topic, &[key(b"a", None), key(b"b", Some(stray))]).is_err());
+}
+
+#[test]
+fn copies_rule_out_no_last_hash_and_a_compacted_topic_takes_each_dead_letter() {
+    let plain = topic(false);
+    let fixed = Placement::new(&plain, Spread::Fixed(KeyHash::Crc32));
+    let stray = PartitionId((home(&fixed, b"a").0 + 1) % PARTITIONS);
+    let chosen = Placement::new(&plain, Spread::Chosen);
+
+    assert!(fixed.after(&plain, &[Key::of_copy("a", Some(stray))]).is_err());
+    assert!(chosen.after(&compacted(), &[Key::of_copy("a", None)]).is_ok());
+}
+
+#[test]
+fn only_an_accepted_key_removes_the_mark_of_a_purge() {
+    let topic = topic(true);
+    let marked = Placement { purge: Some(7), ..Placement::new(&topic, Spread::Fixed(KeyHash::Crc32)) };
+    let own = home(&marked, b"a").0;
+    let mark_after = |key: Key<&[u8]>| marked.after(&topic, &[key]).ok().map(|next| next.purge);
+
+    assert_eq!(mark_after(key(b"a", None)), Some(None));
+    assert_eq!(mark_after(key(b"a", Some(own))), Some(None));
+    assert_eq!(mark_after(key(b"a", Some((own + 1) % PARTITIONS))), None);
+    assert_eq!(mark_after(key(b"", None)), Some(Some(7)));
+}
+
+#[test]
 fn the_messages_of_a_topic_show_its_placement() {
     let explained = |ordered, parts: &[(KeyHash, bool)]| {
         let all: Vec<_> = parts.iter().flat_map(|&(hash, is_record)| found(hash, is_record)).collect();
-        Placement::explaining(&topic(ordered), &all, FIRST_KEYS).keys
+        Placement::explaining(&topic(ordered), &all).keys
     };
     let of_v1 = (KeyHash::Narad, false);
     let of_java = (KeyHash::Murmur2, true);
 
     assert_eq!(explained(false, &[]), Spread::Unused(KeyHash::Narad));
     assert_eq!(explained(false, &[of_v1]), Spread::Fixed(KeyHash::Narad));
-    assert_eq!(explained(false, &[of_java]), Spread::Likely(vec![KeyHash::Murmur2]));
+    assert_eq!(explained(false, &[of_java]), Spread::Fixed(KeyHash::Murmur2));
     assert_eq!(explained(false, &[of_java, (KeyHash::Crc32, true)]), Spread::Chosen);
     assert_eq!(explained(false, &[of_java, of_v1]), Spread::Scattered(KeyHash::Narad));
     assert_eq!(explained(true, &[of_java, of_v1]), Spread::Fixed(KeyHash::Narad));
 }
 
 #[test]
-fn a_few_keys_of_the_broker_keep_their_partitions_beside_the_hash_of_a_producer() {
-    let of_v1 = found(KeyHash::Narad, false).take(FIRST_KEYS);
-    let all: Vec<_> = of_v1.chain(found(KeyHash::Crc32, true).skip(FIRST_KEYS)).collect();
+fn only_a_topic_with_a_promise_keeps_a_few_older_keys_beside_the_hash_of_a_producer() {
+    let of_v1 = found(KeyHash::Narad, false).take(10);
+    let all: Vec<_> = of_v1.chain(found(KeyHash::Crc32, true).skip(10)).collect();
 
-    let homes = Homes::from(Placement::explaining(&topic(false), &all, FIRST_KEYS));
+    let placement = Placement::explaining(&compacted(), &all);
 
-    assert!(all.iter().all(|one| homes.partition(&one.key, PARTITIONS) == one.partition));
+    assert!(all.iter().all(|one| home(&placement, &one.key) == one.partition));
+    assert_eq!(placement.purged(&compacted()).first, None);
+    assert_eq!(Placement::explaining(&topic(false), &all).first, None);
 }
 
 #[test]
 fn a_stored_placement_keeps_its_meaning() {
-    let mut topic = topic(false);
+    let mut topic = topic(true);
     let stored = r#"{"partitions":3,"keys":{"likely":["crc32"]},"first":{"9625390261332436968":0}}"#;
-    topic.table = std::sync::Arc::new([(super::PLACEMENT.to_owned(), stored.to_owned())].into());
+    topic.table = std::sync::Arc::new([(PLACEMENT.to_owned(), stored.to_owned())].into());
 
-    let homes = Homes::of(&topic);
+    let placement = Placement::of(&topic).unwrap();
 
-    assert_eq!(homes.partition(b"foobar", PARTITIONS), PartitionId(0));
-    assert!(found(KeyHash::Crc32, true).all(|one| homes.partition(&one.key, PARTITIONS) == one.partition));
-    assert_eq!(homes.placement().unwrap().stored().unwrap(), stored);
+    assert_eq!(home(&placement, b"foobar"), PartitionId(0));
+    assert!(placement.after(&topic, &[key(b"foobar", Some(1))]).is_err());
+    assert!(found(KeyHash::Crc32, true).all(|one| home(&placement, &one.key) == one.partition));
+    assert_eq!(placement.stored().unwrap(), stored);
 }

@@ -80,16 +80,18 @@ impl Messages {
         entry: Arc<TopicEntry>,
         is_dry_run: bool,
     ) -> Result<u64, BrokerError> {
+        let marked = if is_dry_run { Ok(None) } else { self.topics.mark_placement(&entry.topic).await };
         let purged = calls::seek::purge_topic(&self.shards, &entry.hosted, is_dry_run).await;
         // After a partial purge, the name of a purged message would keep its repeat out too.
         if is_dry_run || !matches!(purged, Ok(_) | Err(BrokerError::InDoubt(_))) {
             return purged;
         }
-        let forgotten = self.forget_names(entry).await;
+        let reset = if purged.is_ok() { self.topics.reset_placement(marked).await } else { Ok(()) };
+        let forgotten = self.forget_names(entry).await.and(reset);
         let deleted = purged?;
         forgotten.map(|()| deleted).map_err(|error| {
             BrokerError::InDoubt(format!(
-                "the purge has deleted {}, but their deduplication ids may still count: {error}",
+                "the purge has deleted {}, but their deduplication ids and the hash of their keys may still count: {error}",
                 counted(deleted, "message")
             ))
         })

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    keys::{Key, Keyed},
+    keys::{Homes, Key, Keyed},
     routing::Here,
     shard::{Appended, Offered, Placed, Sequence, Staged, Transaction},
     topics::TopicEntry,
@@ -97,6 +97,7 @@ pub(crate) struct Answer {
     entry: Arc<TopicEntry>,
     flow: Flow,
     span: Span,
+    _homes: Option<Homes>,
 }
 
 impl Answer {
@@ -131,12 +132,13 @@ impl Messages {
         let entry = self.topics.get(topic).await?;
         let headers = batch.records.iter().map(|record| &record.headers);
         let span = traced::sending(&entry.topic.name, headers, Lead::Sender);
+        let mut homes = None;
         let placed = {
-            let place = pin!(self.place(&entry, batch, payer, &span));
+            let place = pin!(self.place(&entry, batch, payer, &span, &mut homes));
             Scope::of_request(span.clone()).run(place).await
         };
         let (placed, flow, throttled) = placed.inspect_err(|error| traced::failed(&span, error))?;
-        Ok((Answer { placed, entry, flow, span }, throttled))
+        Ok((Answer { placed, entry, flow, span, _homes: homes }, throttled))
     }
 
     async fn place(
@@ -145,6 +147,7 @@ impl Messages {
         batch: RecordBatch,
         payer: &Payer,
         span: &Span,
+        homes: &mut Option<Homes>,
     ) -> Result<(Placed, Flow, Duration), BrokerError> {
         let RecordBatch { partition, records, sequence, transaction, max_throttle, compression } = batch;
         if let Some(Transaction { producer, epoch, .. }) = transaction
@@ -168,7 +171,7 @@ impl Messages {
         spans::messages(span, staged.iter().map(|one| (partition.0, one.payload.len())));
         let bytes = staged.iter().map(|one| one.payload.len() as u64).sum();
 
-        let mut admitted = self.admit_here(entry, &here, &mut staged, payer).await;
+        let mut admitted = self.admit_here(entry, &here, &mut staged, payer, homes).await;
         let mut throttled = Duration::ZERO;
         while let Err(BrokerError::Quota(Exceeded::Rate { wait, .. })) = admitted
             && throttled.saturating_add(wait) <= max_throttle
@@ -214,6 +217,7 @@ impl Messages {
         here: &Here,
         staged: &mut [Staged],
         payer: &Payer,
+        homes: &mut Option<Homes>,
     ) -> Result<(), BrokerError> {
         check_takes_produce(entry, staged.len())?;
         if entry.hosted.keeps_latest
@@ -222,7 +226,7 @@ impl Messages {
             return Err(needs_key(entry).at(index));
         }
         here.shard.check_room_to_wait(&here.hosted, staged)?;
-        self.topics.place_keys(entry, &*staged).await?;
+        *homes = Some(self.topics.place_keys(entry, &*staged).await?);
         self.try_admit(entry, staged, payer, Some(fits_record)).await
     }
 }
@@ -235,7 +239,7 @@ impl Keyed for Staged {
             bytes: &self.key,
             partition: Some(self.partition),
             is_tombstone: self.null_payload,
-            is_record: true,
+            is_copy: false,
         }
     }
 }

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     BrokerError,
-    keys::Key,
+    keys::{Homes, Key},
     routing::calls::{leases::Pick, reads::EndOf, settle},
     shard::{Hosted, LeaseChange, Staged},
     tasks::for_partitions,
@@ -66,6 +66,8 @@ struct Running<'a> {
     to: Option<Arc<TopicEntry>>,
     request: &'a Redrive,
     moved: usize,
+    /// What has placed the keys of the current batch.
+    homes: Vec<Homes>,
     /// See [`Redriven::next`].
     next: Vec<Offset>,
     /// The origins that could not be found. A second lookup would read the metastore again.
@@ -136,6 +138,7 @@ impl Messages {
                 to,
                 request,
                 moved: 0,
+                homes: Vec::new(),
                 next,
                 missing: BTreeSet::new(),
                 refusal: None,
@@ -243,6 +246,7 @@ impl Messages {
             }
             staying.extend(load.leases);
         }
+        redrive.homes.clear();
         self.settle_all(&redrive.from.hosted, staying, Settle::Undelivered).await;
         outcome
     }
@@ -267,7 +271,10 @@ impl Messages {
             return None;
         }
         let partition = match self.partition_for(&topic, &record.key, partition).await {
-            Ok(partition) => partition,
+            Ok((partition, homes)) => {
+                redrive.homes.push(homes);
+                partition
+            }
             Err(refusal) => {
                 redrive.refuse(&topic, refusal.without_index());
                 return None;
@@ -298,21 +305,21 @@ impl Messages {
         Some((topic, staged))
     }
 
-    /// Returns the partition `origin`, if the topic takes the key there. A later topic of the same name may not.
+    /// Returns the partition `origin`, if a hash of the topic puts the key there. After a purge, none may.
     async fn partition_for(
         &self,
         topic: &TopicEntry,
         key: &[u8],
         origin: Option<PartitionId>,
-    ) -> Result<PartitionId, BrokerError> {
+    ) -> Result<(PartitionId, Homes), BrokerError> {
         if let Some(origin) = origin.filter(|&origin| topic.hosted.check_partition(origin).is_ok()) {
             match self.topics.place_keys(topic, &[Key::of_copy(key, Some(origin))]).await {
                 Err(BrokerError::Message { .. }) => {}
-                placed => return placed.map(|_| origin),
+                placed => return placed.map(|homes| (origin, homes)),
             }
         }
         let homes = self.topics.place_keys(topic, &[Key::of_copy(key, None)]).await?;
-        Ok(partition_in(topic, &homes, key))
+        Ok((partition_in(topic, &homes, key), homes))
     }
 
     /// Moves messages in their order, as far as their topic has room. The leases of the others stay in `load`.

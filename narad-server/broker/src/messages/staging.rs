@@ -38,7 +38,7 @@ pub struct Message {
     /// The content: 1 byte to 1 MiB. Only a [tombstone](Self::is_tombstone) has none.
     pub payload: Bytes,
     /// The partition, which takes precedence over the key. The message is never rerouted: it is refused while this
-    /// partition accepts no messages. A compacted or ordered topic refuses another partition than that of the key.
+    /// partition accepts no messages. An ordered topic refuses a partition that its hash does not give the key.
     pub partition: Option<PartitionId>,
     /// When consumers may get it; at once if `None`. At most a year ahead.
     pub deliver: Option<DeliverTime>,
@@ -76,7 +76,7 @@ impl Keyed for Message {
             bytes: &self.key,
             partition: self.partition,
             is_tombstone: self.payload.is_empty(),
-            is_record: false,
+            is_copy: false,
         }
     }
 }

@@ -50,6 +50,8 @@ impl Session {
         let target = to.to_owned();
         self.audited(Change::new("backup.begin", &masked_url(to)), |session| async move {
             session.check_admin_at_leader().await?;
+            // A `topic.json` of an earlier release can have hashes of keys.
+            Box::pin(session.parts.shards.home.update_records()).await;
             session.parts.backups.begin(&target)
         })
         .await

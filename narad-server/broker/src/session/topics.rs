@@ -45,6 +45,13 @@ impl Session {
         Ok(page)
     }
 
+    /// Returns the hash by which the broker picks the partition of a key in `topic`: `murmur2`, `crc32`, `fnv1a` or
+    /// `narad`. Returns `none` if no known hash explains its keys. Returns `None` for a single partition, and for an older
+    /// topic until its next key.
+    pub fn key_hash(&self, topic: &Topic) -> Option<&'static str> {
+        self.parts.topics.key_hash(topic)
+    }
+
     /// Returns up to an hour of activity after `since` (Unix milliseconds) for the topics that the caller may see.
     pub async fn activity(&self, since: i64) -> Activity {
         self.parts.observer.activity(&self.caller, since).await

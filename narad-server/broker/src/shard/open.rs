@@ -415,6 +415,7 @@ fn open_files(
             None => {
                 let own = Arc::new(RedbMetaStore::open(Arc::clone(runtime.disk()), &store.meta_dir())?);
                 reached.check_metadata(&own, &store.meta_dir())?;
+                drop_first_keys(&own);
                 seal_scram_keys(&own, common);
                 (Arc::clone(&own) as Arc<dyn MetaStore>, Some(own))
             }
@@ -427,6 +428,13 @@ fn open_files(
     };
     // Close explicitly: a dropped store keeps hold of the directory until its threads notice.
     start().inspect_err(|_| warn_if_unclean(store.close()))
+}
+
+/// Removes the hashes of message keys that release 0.5.0 has stored. A full disk must not stop the start. Blocks.
+fn drop_first_keys(metastore: &RedbMetaStore) {
+    if let Err(error) = metastore.drop_first_keys() {
+        tracing::error!(%error, "backups may still get hashes of message keys; the next start tries again");
+    }
 }
 
 /// Seals the keys that release 0.5.0 has stored, or a broker without the secret. A full disk must not stop the start. Blocks.

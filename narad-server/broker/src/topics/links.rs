@@ -60,7 +60,7 @@ impl Topics {
     pub(super) async fn create_child(
         self: &Arc<Self>,
         caller: &Caller,
-        mut child: Topic,
+        child: Topic,
         schema: Option<Arc<str>>,
         of: ChildOf,
         route: RoutesLock,
@@ -76,7 +76,6 @@ impl Topics {
         check_delay("fanout_delay_ms", of.delay_ms)?;
         let (parent, delay_ms) = (self.same(&of.parent).await?, of.delay_ms);
         check_parent_of(&child, &parent.topic)?;
-        self.place_new_child(&mut child, &parent)?;
         self.change(|topics| async move {
             let _route = route;
             topics.prepare(&child).await?;

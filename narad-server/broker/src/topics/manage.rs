@@ -142,6 +142,7 @@ impl Topics {
             .await?;
         let mut topic = self.new_topic(caller, Incarnation::new(rand::random()), &new.name, settings).await?;
         topic.table = table;
+        self.place_new(&mut topic, new.parent.as_ref().map(|of| &of.parent))?;
         if let Some(of) = &new.parent {
             let parent = self.after(planned, &of.parent.name).await?;
             self.inherit_encryption(&mut topic, &parent).await;

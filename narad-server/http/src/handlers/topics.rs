@@ -293,6 +293,11 @@ pub(crate) struct DescribedTopic<'a> {
     /// Present if older releases cannot read all messages. This is the case once a message has headers.
     #[serde(skip_serializing_if = "Option::is_none")]
     record_version: Option<u32>,
+    /// The hash by which the broker picks the partition of a key, or `none` if no known hash explains the topic's keys.
+    /// Absent with one partition, and in an older topic until its next key.
+    #[schemars(extend("enum" = ["murmur2", "crc32", "fnv1a", "narad", "none"]))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_hash: Option<&'static str>,
     schema_version: u32,
     /// Absent if there is none.
     #[schemars(with = "Option<Value>", extend("type" = ["object", "boolean"]))]
@@ -339,6 +344,7 @@ pub(crate) async fn describe(
     let described = DescribedTopic {
         topic: TopicObject::new(&topic),
         record_version: Some(topic.record_version).filter(|version| *version > 0),
+        key_hash: session.key_hash(&topic),
         schema_version: topic.schema_version,
         schema: schema.as_deref().map(schemas::raw).transpose()?,
         partition_stats,

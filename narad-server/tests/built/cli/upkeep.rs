@@ -5,6 +5,27 @@ use test_support::http_support::Narad;
 use super::stub::narad;
 
 #[tokio::test(flavor = "multi_thread")]
+async fn topic_info_shows_the_hash_of_the_keys_until_a_purge() {
+    let broker = Narad::start().await;
+    let address = broker.server.addr().to_string();
+    let run = async |line: &str| {
+        let ran = narad(&address, &Vec::from_iter(line.split(' ')), b"").await;
+        assert_eq!(ran.status, 0, "{ran:?}");
+        String::from_utf8(ran.stdout).unwrap()
+    };
+    run("topic add t --ordered --partitions 3").await;
+    // Java's client has this key in partition 1.
+    run("pub t x --key key-0 --partition 0").await;
+
+    let before = run("topic info t").await;
+    run("topic purge t --force").await;
+    let after = run("topic info t").await;
+
+    assert!(before.contains("key hash            crc32\n"), "{before}");
+    assert!(after.contains("key hash            murmur2\n"), "{after}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn seek_and_purge_say_how_many_messages_they_affect() {
     let broker = Narad::start().await;
     broker.create("t").await;

@@ -6,7 +6,7 @@ use narad_core::{
     internal::testkit::{CallKind, Failure, Fault, seed},
     testkit::{ManualClock, SimDisk},
 };
-use narad_server::broker::{BrokerError, Consume, GroupStart, NewTopic, Topic, TopicEdit};
+use narad_server::broker::{BrokerError, Consume, GroupStart, Message, NewTopic, Topic, TopicEdit};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -62,6 +62,25 @@ async fn a_moved_topic_keeps_its_order_and_its_partitions() {
         assert_eq!((topic.settings.partitions, topic.settings.ordered), (partitions, true));
         assert!(new.partitions("t").await.iter().any(|partition| partition.end().get() == 2));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_crash_the_record_has_no_hash_that_a_key_has_ruled_out() {
+    let old = Simulated::start().await;
+    old.create("t", json!({"partitions": 3, "ordered": true})).await;
+    for partition in 0..3 {
+        old.put("t", to(partition, "no key")).await;
+    }
+    let old = old.restart().await;
+    edit(&old, json!({"max_in_flight_per_partition": 7})).await;
+    // Java's client has this key in partition 1.
+    old.put("t", Message { key: "key-0".into(), ..to(0, "open") }).await;
+
+    let (disk, _) = old.cut_power();
+
+    let record: Value = serde_json::from_slice(&disk.contents(RECORD).unwrap()).unwrap();
+    let placement = record["table"]["narad.placement"].as_str().unwrap();
+    assert!(placement.contains("crc32") && !placement.contains("murmur2"), "{placement}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

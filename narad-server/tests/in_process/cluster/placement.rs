@@ -57,6 +57,32 @@ fn first_writes_of_a_key_at_different_nodes_agree_on_its_partition() {
 }
 
 #[test]
+fn a_purge_keeps_the_hash_while_any_node_runs_a_write_of_keys() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        for node in NODES {
+            let admin = cluster.session("b");
+            let topic = create(&admin, node, json!({"ordered": true, "partitions": 3})).await;
+            // Java's client has this key in partition 1.
+            append(&cluster, node, PartitionId(0), "key-0", None).await.unwrap();
+            let hash = async || admin.key_hash(&admin.topic(node).await.unwrap());
+            let owner = cluster.session(cluster.owners()[topic.shard_of(PartitionId(0)) as usize]);
+            let batch = RecordBatch::new(PartitionId(0), vec![NewRecord::new(Some("key-0".into()), None)]);
+            let appender = owner.appender().unwrap();
+            let running = appender.begin(node, batch).await.unwrap();
+
+            admin.purge_topic(&topic, false).await.unwrap();
+            let meanwhile = hash().await;
+            running.stored().await.unwrap();
+            admin.purge_topic(&topic, false).await.unwrap();
+
+            assert_eq!((meanwhile, hash().await), (Some("crc32"), Some("murmur2")));
+            append(&cluster, node, PartitionId(1), "key-0", None).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn in_05_neither_a_copy_nor_the_restored_topic_takes_a_new_batch_for_a_repeat() {
     simulate(async {
         let mut cluster = start(calm()).await;

@@ -7,7 +7,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use narad_core::internal::testkit::scaled;
-use narad_queue::partitioner;
 use narad_server::broker::{
     BrokerError, Consume, Consumer, GroupStart, IdempotencyKey, Message, NewTopic, Offset, PartitionId,
     ReadRun, Receipt, Record, Session, Settle, TableChange, Topic, internal::backup::BackupState,
@@ -20,6 +19,7 @@ use crate::histories::{
     history::Patience,
     machine::{Machine, Shape},
     nodes::NODES,
+    records::as_in_java,
 };
 
 const TABLE: &str = "table";
@@ -89,7 +89,7 @@ impl View {
 }
 
 fn home(key: &[u8]) -> PartitionId {
-    partitioner::of_key(key, PARTITIONS)
+    as_in_java(key, PARTITIONS)
 }
 
 fn key_of(record: &Record) -> String {

@@ -21,12 +21,25 @@ pub(crate) struct StoredBatch {
     at_ms: i64,
 }
 
+/// Returns the partition that Java's client picks for `key`, as an ordered or compacted topic does.
+pub(crate) fn as_in_java(key: &[u8], partitions: u32) -> PartitionId {
+    let mix = |number: u32| number.wrapping_mul(0x5BD1_E995);
+    let mut hash = 0x9747_B28C ^ key.len() as u32;
+    for bytes in key.chunks(4) {
+        let word = bytes.iter().rfold(0, |word: u32, &byte| (word << 8) | u32::from(byte));
+        hash =
+            if bytes.len() == 4 { mix(hash) ^ mix(mix(word) ^ (mix(word) >> 24)) } else { mix(hash ^ word) };
+    }
+    hash = mix(hash ^ (hash >> 13));
+    PartitionId(((hash ^ (hash >> 15)) & 0x7FFF_FFFF) % partitions)
+}
+
 impl History {
     /// Returns true if these messages go to their partition as a batch of records.
     pub(crate) fn is_turn_of_records(&self, messages: &[Message]) -> bool {
         let is_like_first =
             |one: &Message| one.key == messages[0].key && one.partition == messages[0].partition;
-        // The first key decides the topic's hash, and the model expects the broker's own.
+        // The first key decides the topic's hash, and the model expects the one that the broker picks.
         let has_keys = self.model.topics[ORDERS].records.values().any(|one| !one.record.key.is_empty());
         self.sent.len() % 3 == 1
             && (has_keys || messages[0].key.is_empty())
@@ -41,9 +54,11 @@ impl History {
         messages: &[Message],
     ) -> Result<(), BrokerError> {
         let at_ms = self.machine.now_ms();
-        let partitions = self.machine.session().topic(ORDERS).await?.settings.partitions;
+        let settings = self.machine.session().topic(ORDERS).await?.settings;
+        let partitions = settings.partitions;
         let partition = messages[0].partition.unwrap_or_else(|| match &*messages[0].key {
             [] => PartitionId(producer as u32 % partitions),
+            key if settings.ordered => as_in_java(key, partitions),
             key => partitioner::of_key(key, partitions),
         });
         let record = |message: &Message| {

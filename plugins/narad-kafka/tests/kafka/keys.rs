@@ -91,6 +91,22 @@ async fn places(bed: &Bed, client: &mut Client) -> BTreeSet<(String, i32)> {
     places
 }
 
+/// Creates the topic `t`: `plain`, `ordered` or `compacted`.
+async fn create(bed: &Bed, kind: &str) {
+    match kind {
+        "compacted" => create_compacted(bed, "t").await,
+        _ => bed.create_topic_with("t", json!({"ordered": kind == "ordered"})).await,
+    }
+}
+
+async fn hash_of(bed: &Bed) -> &'static str {
+    bed.session.key_hash(&bed.session.topic("t").await.unwrap()).unwrap()
+}
+
+async fn purge(bed: &Bed, is_dry_run: bool) {
+    bed.session.purge_topic(&bed.session.topic("t").await.unwrap(), is_dry_run).await.unwrap();
+}
+
 fn assert_refused(outcome: Result<(), BrokerError>, words: &str) {
     let refusal = outcome.unwrap_err().to_string();
     assert!(refusal.contains(words), "{refusal}");
@@ -123,44 +139,58 @@ async fn messages_follow_a_kafka_producer_in_a_topic_without_a_policy() {
 }
 
 #[tokio::test]
-async fn a_producer_that_comes_second_cannot_give_a_key_another_partition() {
+async fn only_an_ordered_topic_refuses_a_producer_that_comes_second() {
     for kind in ["plain", "ordered", "compacted"] {
         let bed = Bed::start().await;
-        match kind {
-            "compacted" => create_compacted(&bed, "t").await,
-            _ => bed.create_topic_with("t", json!({"ordered": kind == "ordered"})).await,
-        }
+        create(&bed, kind).await;
         let mut client = bed.client().await;
         send_all(&bed, value).await;
 
         let of_java = produce(&mut client, JAVA).await;
         let refusals = produce(&mut client, LIBRDKAFKA).await;
+        let named = send(&bed, Message { partition: Some(PartitionId(0)), ..value("key-0") }).await;
 
         assert_eq!(of_java, [""; 0], "a new topic has the hash of Java's client");
-        assert_eq!(refusals.len(), differences(JAVA, LIBRDKAFKA));
-        assert!(
-            refusals[0].contains("belongs in partition 1") && refusals[0].contains("murmur2_random"),
-            "{refusals:?}"
-        );
-        assert_eq!(places(&bed, &mut client).await, keys(JAVA).collect());
-        let named = send(&bed, Message { partition: Some(PartitionId(0)), ..value("key-0") }).await;
-        assert_eq!(named.is_ok(), kind == "plain", "{named:?}");
+        if kind == "ordered" {
+            assert_eq!(refusals.len(), differences(JAVA, LIBRDKAFKA));
+            assert_refused(named, "belongs in partition 1, not 0");
+            assert_eq!(places(&bed, &mut client).await, keys(JAVA).collect());
+        } else {
+            assert_eq!((refusals.len(), named.ok(), hash_of(&bed).await), (0, Some(()), "none"));
+        }
     }
 }
 
 #[tokio::test]
-async fn a_few_keys_of_other_protocols_lock_no_producer_out() {
+async fn a_plain_topic_without_a_hash_goes_on_with_that_of_java() {
     let bed = Bed::start().await;
-    bed.create_topic("t", 3).await;
-    send(&bed, value("key-0")).await.unwrap();
-    let bed = bed.crash().await;
+    create(&bed, "plain").await;
     let mut client = bed.client().await;
+    produce(&mut client, LIBRDKAFKA).await;
+    produce(&mut client, CHOSEN).await;
 
-    let refusals = produce(&mut client, LIBRDKAFKA).await;
     send_all(&bed, value).await;
 
-    assert!(refusals.len() == 1 && refusals[0].contains("belongs in partition 1, not 0"), "{refusals:?}");
-    assert_eq!(places(&bed, &mut client).await, keys(JAVA).take(1).chain(keys(LIBRDKAFKA).skip(1)).collect());
+    let expected = [LIBRDKAFKA, CHOSEN, JAVA].into_iter().flat_map(keys).collect();
+    assert_eq!(places(&bed, &mut client).await, expected);
+}
+
+#[tokio::test]
+async fn a_purge_lets_a_topic_take_another_hash_also_after_a_crash() {
+    for kind in ["plain", "ordered", "compacted"] {
+        let bed = Bed::start().await;
+        create(&bed, kind).await;
+        produce(&mut bed.client().await, SARAMA).await;
+        purge(&bed, true).await;
+        assert_eq!(hash_of(&bed).await, "fnv1a");
+
+        purge(&bed, false).await;
+
+        let bed = bed.crash().await;
+        assert_eq!(hash_of(&bed).await, "murmur2");
+        assert_eq!(produce(&mut bed.client().await, LIBRDKAFKA).await, [""; 0]);
+        assert_eq!(hash_of(&bed).await, "crc32");
+    }
 }
 
 #[tokio::test]
@@ -176,16 +206,22 @@ async fn a_grown_topic_refuses_no_producer_that_still_has_the_old_partitions() {
 }
 
 #[tokio::test]
-async fn an_ordered_topic_refuses_the_second_of_two_hashes() {
-    let bed = Bed::start().await;
-    bed.create_topic_with("t", json!({"ordered": true})).await;
-    let mut client = bed.client().await;
-    produce(&mut client, JAVA).await;
+async fn an_ordered_topic_with_few_keys_refuses_a_second_hash_and_names_the_setting_of_its_own() {
+    for (own, other, setting) in [
+        (JAVA, LIBRDKAFKA, "partitioner=murmur2_random"),
+        (LIBRDKAFKA, JAVA, "partitioner=consistent_random"),
+        (SARAMA, JAVA, "partitioner=fnv1a_random"),
+    ] {
+        let bed = Bed::start().await;
+        create(&bed, "ordered").await;
+        let mut client = bed.client().await;
+        produce(&mut client, &own[..8]).await;
 
-    let refusals = produce(&mut client, LIBRDKAFKA).await;
+        let refusals = produce(&mut client, &other[..8]).await;
 
-    assert!(refusals[0].contains("Java"), "{refusals:?}");
-    assert_eq!(places(&bed, &mut client).await, keys(JAVA).collect());
+        assert!(refusals[0].contains(setting), "{refusals:?}");
+        assert_eq!(places(&bed, &mut client).await, keys(&own[..8]).collect());
+    }
 }
 
 #[tokio::test]
@@ -270,16 +306,20 @@ async fn copies_follow_the_hash_of_their_child() {
                 1
             );
         }
-        assert_eq!(produce(&mut client, other).await.len(), differences(own, other));
         assert_eq!(places(&bed, &mut client).await, keys(own).collect());
+        let hash = hash_of(&bed).await;
+        assert_eq!(produce(&mut client, other).await, [""; 0]);
+        assert_eq!(hash_of(&bed).await, hash, "later copies go where the earlier ones are");
+        purge(&bed, false).await;
+        assert_eq!(hash_of(&bed).await, hash);
     }
 }
 
 #[tokio::test]
-async fn an_ordered_topic_with_an_unknown_hash_cannot_become_a_child() {
+async fn a_compacted_topic_with_an_unknown_hash_cannot_become_a_child() {
     let bed = Bed::start().await;
     bed.create_topic("parent", 3).await;
-    bed.create_topic_with("t", json!({"ordered": true})).await;
+    create(&bed, "compacted").await;
     produce(&mut bed.client().await, CHOSEN).await;
     let parent = bed.session.topic("parent").await.unwrap();
 

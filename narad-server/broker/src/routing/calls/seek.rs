@@ -13,7 +13,7 @@ use super::{default_group, offset_groups::is_offset_group};
 use crate::{
     BrokerError, ErrorKind,
     routing::{
-        At, HAND_OVER, Routed, Shards, TopicRef, answered,
+        At, Call, HAND_OVER, Routed, Shards, TopicRef, answered,
         calls::offset_groups::moves::seek_offset_group,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
@@ -69,6 +69,15 @@ pub(crate) async fn purge_topic(
         counts = at_all_shards(shards, &hosted.topic, call(false), false).await?;
     }
     Ok(counts.into_iter().fold(0, u64::saturating_add))
+}
+
+/// Returns false if each node has this version of `topic`, and runs no write of keys to it.
+pub(crate) async fn may_write_keys(shards: &Arc<Shards>, topic: &Topic) -> bool {
+    let call = WritesKeys { topic: TopicRef::of(topic), version: topic.version };
+    let is_busy_here = call.ask(shards).await.unwrap_or(true);
+    let members = shards.other_members().len();
+    let answers = shards.call_members(call, HAND_OVER).await;
+    is_busy_here || answers.iter().filter(|(_, answer)| matches!(answer, Ok(false))).count() < members
 }
 
 /// Runs a call at each shard of `topic`. Only a dry run begins again if a partition moves meanwhile.
@@ -165,4 +174,28 @@ impl PartitionCall for Trim {
     }
 }
 
-answered!(ForTopic<SeekGroup>, ForTopic<PurgeTopic>, ForPartition<Trim>);
+#[derive(Serialize, Deserialize)]
+pub(super) struct WritesKeys {
+    topic: TopicRef,
+    version: u64,
+}
+
+impl WritesKeys {
+    async fn ask(&self, shards: &Arc<Shards>) -> Result<bool, BrokerError> {
+        shards.reach(self.version, HAND_OVER).await?;
+        let hosted = shards.home.topic(&self.topic.name).await?;
+        Ok(hosted.is_none_or(|hosted| Arc::strong_count(&hosted.uses().keyed_writes) > 1))
+    }
+}
+
+impl Call for WritesKeys {
+    const NAME: &'static str = "writes_keys";
+    const NEEDS_PARTITIONS: bool = false;
+    type Answer = bool;
+
+    async fn run(self, at: &At) -> Result<bool, BrokerError> {
+        self.ask(&at.shards).await
+    }
+}
+
+answered!(WritesKeys, ForTopic<SeekGroup>, ForTopic<PurgeTopic>, ForPartition<Trim>);

@@ -1,8 +1,8 @@
 //! Keeps a copy of each topic's record in its directory, so that an adoption knows what the topic is.
 //!
-//! No produce waits for it. A change of the settings writes it before its answer. A sweep and the close write all else.
-//! The shard itself never goes by this copy. A missing copy is safe, because an adoption then asks. An outdated one is
-//! not, so a failed write removes it.
+//! A change of the settings writes it before its answer, and so does a key that rules out a hash. A sweep, a backup and
+//! the close write all else. The shard itself never goes by this copy. A missing copy is safe, because an adoption then
+//! asks. An outdated one is not, so a failed write removes it.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -146,8 +146,8 @@ impl Shard {
         }
     }
 
-    /// Updates all copies. Call it before the metastore closes.
-    pub(in crate::shard) async fn update_records(&self) {
+    /// Updates all copies. Call it before a backup, and before the metastore closes.
+    pub(crate) async fn update_records(&self) {
         if self.keeps_records.load(Ordering::Acquire) {
             _ = timeout(WAIT, update_all(self, true)).await;
         }

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::{room::Wish, waiting::Delayed};
 use crate::{
     BrokerError,
-    keys::Homes,
+    keys::Placement,
     shard::{
         Role, Staged,
         appends::{Line, Sequences},
@@ -44,8 +44,8 @@ pub(crate) struct Hosted {
     pub(crate) is_compacted: bool,
     /// True if that policy is `latest`.
     pub(crate) keeps_latest: bool,
-    /// Where its keys lie.
-    pub(crate) homes: Homes,
+    /// Where its keys lie, if it stores that.
+    pub(crate) placement: Option<Placement>,
     role: Role,
     /// The version of the metadata at which `topic` was last known to be current. `u64::MAX` once the topic has
     /// got new keys, so that all who keep this one look it up again.
@@ -87,13 +87,15 @@ pub(in crate::shard) struct TopicState {
     uses: Uses,
 }
 
-/// What a process remembers of the consumes that it has passed to the shards of a topic.
+/// What a process remembers of the requests that it has passed to the shards of a topic.
 #[derive(Debug, Default)]
 pub(crate) struct Uses {
     /// Set once the shards were told that the default group is in use.
     pub(crate) default_group: tokio::sync::OnceCell<()>,
     /// True if one shard has filled the last consume.
     pub(crate) has_backlog: AtomicBool,
+    /// Each running write of keys to an ordered or compacted topic has a clone.
+    pub(crate) keyed_writes: Arc<()>,
 }
 
 /// The state of a partition that survives a change of its topic's record.
@@ -156,7 +158,7 @@ impl Hosted {
         Self {
             is_compacted: topic.is_compacted(),
             keeps_latest: keeps_latest(&topic.table),
-            homes: Homes::of(&topic),
+            placement: Placement::of(&topic),
             topic,
             role,
             checked: version.into(),

@@ -1,6 +1,7 @@
 //! Finds the placement of a topic from its oldest and newest messages.
 //!
-//! A topic stores none until that matters: it may be new, come from an earlier release, or get its policy late.
+//! A topic stores none until that matters: it may come from an earlier release, get its policy late, or be older than
+//! the broker's listener for Kafka.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::{
     BrokerError,
     keys::{Found, KeyHash, Placement, Spread},
     routing::calls,
-    shard::{Hosted, PartitionReport, ReadRun},
+    shard::{Hosted, PURGE, PartitionReport, ReadRun},
     topics::{TopicEntry, Topics},
 };
 
@@ -27,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Keys of a topic, or of one partition.
 struct Sample {
     found: Vec<Found>,
-    /// True if it has never had others.
+    /// True if it has no others, and only a purge has deleted any.
     is_all: bool,
 }
 
@@ -37,24 +38,23 @@ impl Topics {
     /// # Errors
     /// `Away` if no key was found, and a partition that cannot be read may have records.
     pub(super) async fn placement_of(&self, entry: &TopicEntry) -> Result<Placement, BrokerError> {
-        if let Some(placement) = entry.hosted.homes.placement() {
+        if let Some(placement) = &entry.hosted.placement {
             return Ok(placement.clone());
         }
         let topic = &entry.topic;
         let Sample { found, is_all } = self.sample(&entry.hosted).await?;
         // Each client of Kafka can be given this hash, and none the broker's own.
-        if found.is_empty() && is_all && topic.parent.is_none() && self.expects_records() {
+        if found.is_empty() && is_all && topic.parent.is_none() {
             return Ok(Placement::new(topic, Spread::Unused(KeyHash::Murmur2)));
         }
-        let placement = Placement::explaining(topic, &found, self.first_keys());
-        let is_proven = entry.life.placing.proves(topic, &placement, found.iter().map(|one| &*one.key));
-        Ok(if is_proven { placement.relied_on() } else { placement })
+        Ok(Placement::explaining(topic, &found))
     }
 
     async fn sample(&self, hosted: &Hosted) -> Result<Sample, BrokerError> {
         let reports = calls::reports::stats(&self.shards, hosted, None, None).await?;
         let mut is_readable = reports.iter().all(|report| report.stats.is_some());
-        let mut is_all = reports.iter().all(|report| report.oldest() == Offset::ZERO);
+        let was_purged = hosted.topic.table.contains_key(PURGE);
+        let mut is_all = was_purged || reports.iter().all(|report| report.oldest() == Offset::ZERO);
         let mut reads = Vec::new();
         for report in &reports {
             if report.stats.as_ref().is_some_and(|stats| stats.next != Some(stats.oldest)) {

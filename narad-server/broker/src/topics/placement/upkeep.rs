@@ -5,20 +5,18 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use futures_util::future::BoxFuture;
-use narad_meta::{TableChange, TableRefusal, Topic};
-use narad_queue::partitioner;
+use narad_meta::{PLACEMENT, TableChange, TableRefusal, Topic};
 use parking_lot::{Mutex, Once};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     BrokerError,
-    keys::{FIRST_KEYS, Homes, Key, Keyed, PLACEMENT, Placement, Spread, is_strict},
+    keys::{Homes, Key, KeyHash, Keyed, Placement, Spread},
     routing::{RETRY, TAKEOVER},
     tasks::run_to_completion,
     topics::{TopicEntry, Topics},
@@ -28,48 +26,43 @@ use crate::{
 const BRIEFLY: Duration = Duration::from_secs(3);
 /// For how long such writes try no change after one has failed.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Keys prove a hash if they would agree with it by chance once in so many topics.
-const PROOF: u64 = 1 << 20;
 
 /// What a process needs to change the placement of a topic.
 #[derive(Debug, Default)]
 pub(in crate::topics) struct Placing {
     turn: tokio::sync::Mutex<()>,
     failed_at: Mutex<Option<Instant>>,
-    /// Hashes of the first keys of an ordered topic.
-    seen: Mutex<BTreeSet<u64>>,
     logged: Once,
 }
 
-impl Placing {
-    /// Notes keys of an ordered topic that agree with its likely hashes. Returns true once there are too many for that to
-    /// be chance, so that producers with different hashes cannot share the topic. A changelog must not get this: its
-    /// program may put a key anywhere at any time.
-    pub(super) fn proves<'k>(
+impl TopicEntry {
+    /// Like [`Topic::needs_one_partition_per_key`], without a search of the table.
+    #[inline]
+    fn is_strict(&self) -> bool {
+        self.topic.settings.ordered || self.hosted.is_compacted
+    }
+
+    /// Like [`Placement::after`]. Also logs the first refusal, because some of Kafka's clients show only its code.
+    #[inline]
+    fn placement_after<'p>(
         &self,
-        topic: &Topic,
-        placement: &Placement,
-        mut keys: impl Iterator<Item = &'k [u8]>,
-    ) -> bool {
-        if !topic.settings.ordered || !matches!(placement.keys, Spread::Likely(_)) {
-            return false;
-        }
-        let needed = PROOF.checked_ilog(topic.settings.partitions.into()).unwrap_or_default() as usize + 1;
-        let mut seen = self.seen.lock();
-        while seen.len() < needed
-            && let Some(key) = keys.find(|key| !key.is_empty())
-        {
-            seen.insert(partitioner::hash(key));
-        }
-        seen.len() >= needed
+        placement: &'p Placement,
+        messages: &[impl Keyed],
+    ) -> Result<Cow<'p, Placement>, BrokerError> {
+        placement.after(&self.topic, messages).inspect_err(|refusal| {
+            self.life.placing.logged.call_once(|| {
+                tracing::warn!(topic = %self.topic.name, %refusal, "a key is refused; later ones are not logged");
+            });
+        })
     }
 }
 
 impl Topics {
-    /// Returns the partitions for those of `messages` that name none. Call it before they are written.
+    /// Returns the partitions for those of `messages` that name none. Call it before they are written, and keep
+    /// the result until they are.
     ///
     /// # Errors
-    /// `Message` names the first one whose key could get a second partition. In a compacted or ordered topic also `Away`,
+    /// `Message` names the first one that the rule for keys refuses. In a compacted or ordered topic also `Away`,
     /// or a failure of the metastore, if the placement had to change and could not.
     #[inline]
     pub(crate) async fn place_keys(
@@ -77,68 +70,52 @@ impl Topics {
         entry: &TopicEntry,
         messages: &[impl Keyed],
     ) -> Result<Homes, BrokerError> {
-        if !self.needs_change(entry, messages)? {
-            return Ok(entry.hosted.homes.clone());
+        let placement = entry.hosted.placement.as_ref();
+        let is_untracked = placement.is_none() && !self.tracks_keys(&entry.topic, entry.is_strict());
+        if is_untracked || messages.iter().all(|one| one.key().bytes.is_empty()) {
+            return Ok(Homes::new(placement, None));
+        }
+        let is_settled = match placement {
+            Some(placement) => matches!(entry.placement_after(placement, messages)?, Cow::Borrowed(_)),
+            None => false,
+        };
+        // In this order, a purge sees the write, or the write sees the mark of the purge.
+        let writing = entry.is_strict().then(|| Arc::clone(&entry.hosted.uses().keyed_writes));
+        if is_settled && (writing.is_none() || self.shards.home.is_current(&entry.hosted)) {
+            return Ok(Homes::new(placement, writing));
         }
         let keys = messages.iter().map(Keyed::key).map(|key| key.with(key.bytes.to_vec())).collect();
-        self.place_anew(entry, keys).await
+        let changed = self.place_anew(entry, keys).await?;
+        Ok(Homes::new(changed.as_ref().or(placement), writing))
     }
 
-    /// Returns true if a front end serves producers that pick the partitions of their keys.
-    pub(super) fn expects_records(&self) -> bool {
-        self.expects_records.load(Ordering::Relaxed)
-    }
-
-    /// Returns how many keys the broker places before it relies on a hash.
-    pub(super) fn first_keys(&self) -> usize {
-        if self.expects_records() { FIRST_KEYS } else { 0 }
-    }
-
-    /// Returns true if the topic needs a stored placement as soon as it gets keys.
-    #[inline]
-    pub(super) fn tracks_keys(&self, entry: &TopicEntry) -> bool {
-        let settings = &entry.topic.settings;
-        (self.expects_records() || settings.ordered || entry.hosted.is_compacted) && settings.partitions > 1
-    }
-
-    /// Returns true if the placement must be found or changed before `messages` are written.
-    #[inline]
-    fn needs_change(&self, entry: &TopicEntry, messages: &[impl Keyed]) -> Result<bool, BrokerError> {
-        Ok(match entry.hosted.homes.placement() {
-            Some(placement) => matches!(self.placement_after(entry, placement, messages)?, Cow::Owned(_)),
-            None => self.tracks_keys(entry) && messages.iter().any(|one| !one.key().bytes.is_empty()),
-        })
-    }
-
-    /// Like [`Placement::after`]. Also fixes a hash that is proven.
-    fn placement_after<'p>(
-        &self,
-        entry: &TopicEntry,
-        placement: &'p Placement,
-        messages: &[impl Keyed],
-    ) -> Result<Cow<'p, Placement>, BrokerError> {
-        let placing = &entry.life.placing;
-        let next = placement.after(&entry.topic, messages, self.first_keys()).inspect_err(|refusal| {
-            // Some of Kafka's clients show only the code of an error.
-            placing.logged.call_once(|| {
-                tracing::warn!(topic = %entry.topic.name, %refusal, "a key is refused; later ones are not logged");
-            });
-        })?;
-        if placing.proves(&entry.topic, &next, messages.iter().map(|one| one.key().bytes)) {
-            return Ok(Cow::Owned(next.into_owned().relied_on()));
+    /// See [`Session::key_hash`](crate::Session::key_hash).
+    pub(crate) fn key_hash(&self, topic: &Topic) -> Option<&'static str> {
+        match Placement::of(topic) {
+            _ if topic.settings.partitions == 1 => None,
+            Some(placement) if placement.keys == Spread::Chosen => Some("none"),
+            Some(placement) => Some(placement.hash().name()),
+            None if self.tracks_keys(topic, topic.needs_one_partition_per_key()) => None,
+            None => Some(KeyHash::Narad.name()),
         }
-        Ok(next)
     }
 
+    /// Returns true if `topic` needs a stored placement: it `is_strict`, or Kafka's producers can write to it.
+    #[inline]
+    pub(super) fn tracks_keys(&self, topic: &Topic, is_strict: bool) -> bool {
+        (is_strict || self.expects_records.load(Ordering::Relaxed)) && topic.settings.partitions > 1
+    }
+
+    /// Returns the placement that explains `keys`, once it is stored. `None` if the write goes on without that.
     fn place_anew<'a>(
         self: &'a Arc<Self>,
         entry: &'a TopicEntry,
         keys: Vec<Key<Vec<u8>>>,
-    ) -> BoxFuture<'a, Result<Homes, BrokerError>> {
+    ) -> BoxFuture<'a, Result<Option<Placement>, BrokerError>> {
         Box::pin(async move {
             // The write itself refuses them, and counts that.
             if entry.hosted.check_served().is_err() {
-                return Ok(entry.hosted.homes.clone());
+                return Ok(None);
             }
             let topics = Arc::clone(self);
             let topic = Arc::clone(&entry.topic);
@@ -156,10 +133,10 @@ impl Topics {
                             topic.name
                         )))
                     }
-                    Ok(outcome) => outcome,
+                    Ok(outcome) => outcome.map(Some),
                 }
             });
-            if is_strict(&entry.topic) {
+            if entry.is_strict() {
                 return change.await;
             }
             let failed_at = &entry.life.placing.failed_at;
@@ -170,35 +147,42 @@ impl Topics {
                     _ => *failed_at.lock() = Some(Instant::now()),
                 }
             }
-            Ok(entry.hosted.homes.clone())
+            Ok(None)
         })
     }
 
-    async fn change_placement(&self, topic: &Topic, keys: &[Key<Vec<u8>>]) -> Result<Homes, BrokerError> {
+    async fn change_placement(&self, topic: &Topic, keys: &[Key<Vec<u8>>]) -> Result<Placement, BrokerError> {
         loop {
             let entry = self.same(topic).await?;
             let before = self.placement_of(&entry).await?;
-            let next = self.placement_after(&entry, &before, keys);
+            let next = entry.placement_after(&before, keys);
             // What a sample has shown is stored after a refusal too, or each retry would read it again.
             let new = next.as_deref().unwrap_or(&before);
-            if entry.hosted.homes.placement() == Some(new) || self.store_placement(&entry.topic, new).await? {
-                return next.map(|next| next.into_owned().into());
+            if entry.hosted.placement.as_ref() == Some(new) {
+                return next.map(Cow::into_owned);
+            }
+            if self.store_placement(&entry.topic, new).await?.is_some() {
+                if entry.is_strict() && !self.shards.is_node() {
+                    // This updates `topic.json`. After a crash, an adoption must find no hash there that a key has ruled out.
+                    self.try_to_catch_up(&entry).await;
+                }
+                return next.map(Cow::into_owned);
             }
             sleep(RETRY).await;
         }
     }
 
-    /// Returns false if another node has changed the placement since `topic` was read.
+    /// Returns the changed topic, or `None` if its placement has changed since `topic` was read.
     pub(super) async fn store_placement(
         &self,
         topic: &Topic,
         placement: &Placement,
-    ) -> Result<bool, BrokerError> {
+    ) -> Result<Option<Topic>, BrokerError> {
         let mut table = TableChange::default();
         table.only_if(PLACEMENT, topic.table.get(PLACEMENT).cloned()).set(PLACEMENT, placement.stored());
         match self.shards.note_in_table(topic, table).await {
-            Err(BrokerError::Table(TableRefusal::Changed(_))) => Ok(false),
-            stored => stored.map(|_| true),
+            Err(BrokerError::Table(TableRefusal::Changed(_))) => Ok(None),
+            stored => stored.map(Some),
         }
     }
 }

@@ -91,8 +91,8 @@ impl Run {
             run.oracle.join(reader, BTreeSet::new());
             run.read(reader, 1).await;
         }
-        // A plain topic refuses no partition that a producer picks, so Kafka's producer must write first.
-        for key in (0..KEYS).filter(|_| kind == Kind::Plain) {
+        // Only an ordered topic refuses a partition that a producer picks. In the others, Kafka's must write first.
+        for key in (0..KEYS).filter(|_| kind != Kind::Ordered) {
             run.write(Writer::Kafka, key).await;
         }
         run
@@ -161,7 +161,9 @@ impl Run {
             Err(refusal) => {
                 let is_fifo = writer == Writer::Sqs && self.oracle.kind == Kind::Ordered;
                 let takes_no_delay = is_fifo || self.oracle.kind == Kind::Compacted;
-                assert!(delay_s > 0 && takes_no_delay || refusal.contains("partition"), "{refusal}");
+                let may_stray = writer == Writer::Kafka && self.oracle.kind == Kind::Ordered;
+                let is_stray = may_stray && refusal.contains("partitioner=murmur2_random");
+                assert!(delay_s > 0 && takes_no_delay || is_stray, "{refusal}");
             }
         }
         self.stored().await;

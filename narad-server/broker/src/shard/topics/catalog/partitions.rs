@@ -15,6 +15,7 @@ use narad_queue::partitions::{Lookup, Partitions};
 use super::{Catalog, unavailable};
 use crate::{
     BrokerError,
+    keys::Homes,
     shard::{Parcel, create_times::Times, repeats::note_logs},
 };
 
@@ -76,7 +77,7 @@ impl Partitions for Catalog {
 
     fn of_key(&self, topic: &TopicSpec, key: &[u8], partitions: u32) -> PartitionId {
         match self.entries.get(&*topic.name) {
-            Some(cached) => cached.homes.partition(key, partitions),
+            Some(cached) => Homes::new(cached.placement.as_ref(), None).partition(key, partitions),
             // It is deleted, and takes no copy.
             None => PartitionId(0),
         }
