@@ -18,7 +18,7 @@ async fn topic_info_shows_the_hash_of_the_keys_until_a_purge() {
     run("pub t x --key key-0 --partition 0").await;
 
     let before = run("topic info t").await;
-    run("topic purge t --force").await;
+    run("topic purge t").await;
     let after = run("topic info t").await;
 
     assert!(before.contains("key hash            crc32\n"), "{before}");
