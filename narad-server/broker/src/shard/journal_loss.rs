@@ -2,16 +2,13 @@
 //!
 //! The store counts their partitions as missing. So `files/loss.rs` refuses their requests, and takes the acceptance.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 
 use narad_core::{Error, log::Journal, store::Store};
-use tokio::time::timeout;
 
 use super::{Hosted, Shard, repeats::note_logs};
 use crate::{BrokerError, tasks::blocking};
 
-/// How long readiness waits for the files of a journal to be removed.
-const CLEARING: Duration = Duration::from_secs(1);
 /// How many topics the entry of `/readyz` lists. Each partition has an entry of its own.
 const MOST_LISTED: usize = 20;
 
@@ -27,8 +24,7 @@ fn missing_topics(store: &Store) -> BTreeSet<Arc<str>> {
 
 impl Shard {
     /// Describes each journal that is not whole. Call it after trying the missing partitions again.
-    pub(super) async fn journal_losses(&self) -> Vec<String> {
-        _ = timeout(CLEARING, self.clear_journal_loss()).await;
+    pub(super) fn journal_losses(&self) -> Vec<String> {
         let describe = |loss: Error| {
             let topics = missing_topics(&self.store);
             let listed: Vec<&str> = topics.iter().take(MOST_LISTED).map(|name| &**name).collect();
@@ -59,15 +55,19 @@ impl Shard {
     }
 
     /// Deletes what is left of a former journal, if no topic waits for it. Call it only after all partitions were tried.
-    pub(in crate::shard) async fn clear_journal_loss(&self) {
-        let has_work = self.store.has_former_journal() || !self.store.missing().is_empty();
-        if !has_work || !missing_topics(&self.store).is_empty() {
-            return;
+    /// Returns true if a topic may still wait.
+    pub(in crate::shard) async fn clear_journal_loss(&self) -> bool {
+        if !missing_topics(&self.store).is_empty() {
+            return true;
+        }
+        if !self.store.has_former_journal() && self.store.missing().is_empty() {
+            return false;
         }
         let store = self.store.clone();
         let clear = move || note_logs::accept_loss(&store).and_then(|()| store.clear_loss());
         if let Ok(Err(error)) = blocking(clear).await {
             tracing::warn!(%error, "the files of a former journal could not be removed");
         }
+        false
     }
 }

@@ -25,9 +25,9 @@ use crate::{
     tasks::{blocking, for_partitions, within},
 };
 
-/// The pause between two passes while messages wait for a partition.
+/// The pause between two passes while messages wait for a partition, or a partition for its files.
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause while none do. Also how often a pass looks at messages that wait for an adoption.
+/// The pause otherwise. Also how often a pass looks at messages that wait for an adoption.
 const RARELY: Duration = Duration::from_secs(60);
 /// How many partitions a pass opens at a time.
 const AT_ONCE: usize = 8;
@@ -200,8 +200,9 @@ impl Passes {
         if let Err(error) = shard.catalog.old.remove_if_done().await {
             tracing::warn!(%error, "the old produce log could not be removed");
         }
-        shard.clear_journal_loss().await;
-        let has_work = shard.waiting_messages().iter().any(|(log, _)| !self.orphans.contains(log));
+        let may_wait_for_journal = shard.clear_journal_loss().await;
+        let has_work = may_wait_for_journal
+            || shard.waiting_messages().iter().any(|(log, _)| !self.orphans.contains(log));
         Some(if has_work { RETRY } else { RARELY })
     }
 }

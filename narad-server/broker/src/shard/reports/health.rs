@@ -76,7 +76,7 @@ impl Shard {
         };
         let mut degraded = still_failing(self, failures).await;
         degraded.extend(still_missing(self).await);
-        degraded.extend(self.journal_losses().await);
+        degraded.extend(self.journal_losses());
         degraded.extend(self.catalog.unserved().await.iter().map(ToString::to_string));
         let is_full = self.is_disk_full().await;
         degraded.extend(self.journal_failure(is_full).map(|error| format!("journal: {error}")));
