@@ -6,9 +6,16 @@ use super::{Inner, Store, TopicSpec, files, layout};
 use crate::{
     Error, Result,
     disk::{FileKind, with_reserve},
-    identity::PartitionId,
+    format::Record,
+    identity::{LogIdentity, PartitionId},
     log::{Journal, JournalId, may_name, named_journal},
 };
+
+/// Returns the records of `log` in the journals that were replaced after a loss, also if the log has given them up. Leaves
+/// out encrypted ones. Touches no file: it knows the files that were there when a log last asked for such a journal.
+pub fn former_records(store: &Store, log: &LogIdentity) -> Vec<Record> {
+    store.inner.journals.iter().flat_map(|journal| journal.former_records(log)).collect()
+}
 
 impl Store {
     /// Returns the partitions that were not closed, and whose journal is not an open one. Blocking.

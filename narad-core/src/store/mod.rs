@@ -88,6 +88,7 @@ pub(crate) mod internal {
         followers::{Expired, Followed, Followers},
         history::{PartitionHistory, TopicHistory},
         incarnation::mark_directory,
+        journal_loss::former_records,
         layout::{RESTORING, check_topic_name},
         origin::{mark_origin, origin_of},
         quarantine::TopicDirectory,

@@ -9,6 +9,7 @@ use std::{
 
 use super::{
     Journal,
+    entry::Entry,
     folders::{Folder, Found, Places},
     stamp::{JournalId, Kind, Stamp, StampFile},
 };
@@ -18,9 +19,11 @@ use crate::{
         files::{list_if_there, stat, sync_dir, unlink, unusable},
     },
     error::{Error, Result},
+    format::Record,
     identity::LogIdentity,
     log::files::{HWM, UNSYNCED},
     runtime::Runtime,
+    segment::DecodedFrame,
     sync::Mutex,
 };
 
@@ -171,6 +174,19 @@ impl Journal {
     /// Returns true if [`clear_loss`](Self::clear_loss) may have work to do.
     pub(crate) fn has_former(&self) -> bool {
         !self.shared().lineage.former.known().is_empty()
+    }
+
+    /// Returns the plain records of `log` that the replaced journals had when they were last read. Touches no file.
+    pub(crate) fn former_records(&self, log: &LogIdentity) -> Vec<Record> {
+        let known = self.shared().lineage.former.known();
+        let own = known.found.folders.iter().filter(|folder| !folder.is_foreign);
+        let entries = own.flat_map(|folder| folder.remains.entries_of(log));
+        let mut records = Vec::new();
+        for Entry { first, count, stored, .. } in entries.filter(|entry| !entry.is_encrypted) {
+            let frame = DecodedFrame::of_batch(*first, *count, stored.clone());
+            records.extend(frame.entries().filter_map(|(offset, _)| frame.record(offset).ok()));
+        }
+        records
     }
 
     /// Returns true if a log whose `hwm` has `named` gets its entries from the journal that is open.

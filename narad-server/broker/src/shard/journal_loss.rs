@@ -6,7 +6,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use narad_core::{Error, log::Journal, store::Store};
 
-use super::{Hosted, Shard, repeats::note_logs};
+use super::{
+    Hosted, Shard,
+    repeats::{lost_notes, note_logs},
+};
 use crate::{BrokerError, tasks::blocking};
 
 /// How many topics the entry of `/readyz` lists. Each partition has an entry of its own.
@@ -49,9 +52,7 @@ impl Shard {
         if blocking(move || store.lacking_journal(&spec)).await??.is_empty() {
             return Ok(());
         }
-        self.catalog.end_keys(&hosted.topic).await?;
-        let store = self.store.clone();
-        Ok(blocking(move || note_logs::accept_loss(&store)).await??)
+        self.catalog.end_keys(&hosted.topic).await
     }
 
     /// Deletes what is left of a former journal, if no topic waits for it. Call it only after all partitions were tried.
@@ -63,11 +64,15 @@ impl Shard {
         if !self.store.has_former_journal() && self.store.missing().is_empty() {
             return false;
         }
-        let store = self.store.clone();
-        let clear = move || note_logs::accept_loss(&store).and_then(|()| store.clear_loss());
-        if let Ok(Err(error)) = blocking(clear).await {
+        if let Err(error) = Box::pin(self.delete_former_journal()).await {
             tracing::warn!(%error, "the files of a former journal could not be removed");
         }
         false
+    }
+
+    async fn delete_former_journal(&self) -> Result<(), BrokerError> {
+        lost_notes::take_back(self).await?;
+        let store = self.store.clone();
+        Ok(blocking(move || note_logs::accept_loss(&store).and_then(|()| store.clear_loss())).await??)
     }
 }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use narad_core::{disk::Disk, testkit::SimDisk};
-use narad_server::broker::BrokerError;
+use narad_server::broker::{BrokerError, IdempotencyKey};
 use serde_json::json;
 
 use crate::broker::{
     journal::has,
-    simulated::{Simulated, message},
+    simulated::{Simulated, message, until},
 };
 
 type Files = Vec<(PathBuf, Vec<u8>)>;
@@ -31,7 +31,7 @@ async fn without_journal() -> (Simulated, Files) {
     let narad = Simulated::start().await;
     for topic in ["hit", "quiet"] {
         narad.create(topic, json!({"partitions": 1, "codec": "none"})).await;
-        narad.put(topic, message("stored")).await;
+        narad.put_once(topic, "old", message("stored")).await;
     }
     let narad = narad.restart().await;
     narad.put_once("hit", "key", message("newest")).await;
@@ -95,5 +95,43 @@ async fn jn_38_an_empty_journal_that_no_topic_needs_is_no_trouble() {
 
         assert_eq!(narad.degraded().await, "");
         assert_eq!(narad.replayed("t").await, ["=stored"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jn_38_only_the_topics_that_need_a_missing_journal_refuse_idempotency_keys() {
+    let (mut narad, _) = without_journal().await;
+
+    for _ in 0..2 {
+        narad.put_once("quiet", "old", message("stored")).await;
+        narad.put_once("quiet", "new", message("meanwhile")).await;
+        narad.put_once("quiet", "new", message("meanwhile")).await;
+        // Its note is not lost, but a repeat must not be answered for a partition that cannot show its messages.
+        let key = IdempotencyKey::new("old", [b"stored".as_slice()]).unwrap();
+        let refused = narad.session.producer("hit").unwrap().idempotent(key).produce(message("stored")).await;
+
+        assert!(matches!(refused, Err(BrokerError::Missing(_))));
+        assert_eq!(narad.replayed("quiet").await, ["=stored", "=meanwhile"]);
+        narad = narad.lose_power().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jn_38_the_idempotency_keys_of_a_journal_come_back_with_it_and_outlast_it() {
+    for repeats_at_once in [true, false] {
+        let (narad, files) = without_journal().await;
+        narad.put_once("quiet", "new", message("meanwhile")).await;
+        files.into_iter().for_each(|(path, bytes)| narad.disk.plant(path, bytes));
+
+        if repeats_at_once {
+            narad.put_once("hit", "key", message("newest")).await;
+        } else {
+            assert_eq!(narad.degraded().await, "");
+        }
+        until(async || !has(&narad.disk, "/data/journal", "newest")).await;
+        let narad = narad.lose_power().await;
+        narad.put_once("hit", "key", message("newest")).await;
+
+        assert_eq!(narad.replayed("hit").await, ["=stored", "=newest"]);
     }
 }

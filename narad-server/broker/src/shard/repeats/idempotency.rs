@@ -26,6 +26,7 @@ use tokio::sync::{OnceCell, watch};
 
 use super::{
     key::IdempotencyKey,
+    lost_notes::TakenBack,
     note::{Note, Starts},
     note_logs::{end_lost_keys, load},
     places::{self, Whereabouts},
@@ -48,6 +49,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 pub(in crate::shard) struct Requests {
     pub(super) known: Mutex<Known>,
     pub(super) loaded: OnceCell<Reached>,
+    pub(super) taken_back: TakenBack,
 }
 
 /// Forgets old requests even if no new ones come, until the shard is dropped.
@@ -210,7 +212,8 @@ impl Shard {
     /// Claims an idempotency key for a write of `count` messages. Waits while the same request runs.
     ///
     /// # Errors
-    /// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet.
+    /// `KeyReused` if another request had this key; `Waiting` if the notes cannot be read yet; `Missing` while a partition
+    /// of the topic waits for its journal.
     pub(crate) async fn first_run(
         &self,
         entry: &Hosted,

@@ -2,6 +2,7 @@
 
 pub(super) mod idempotency;
 pub(super) mod key;
+pub(super) mod lost_notes;
 mod note;
 pub(super) mod note_logs;
 pub(super) mod once;

@@ -12,7 +12,7 @@ use narad_core::{
 };
 use narad_meta::Durability;
 
-use super::{idempotency::KEPT, note::Note, places::Whereabouts, reach::Reached};
+use super::{idempotency::KEPT, lost_notes, note::Note, places::Whereabouts, reach::Reached};
 use crate::{
     BrokerError,
     shard::{Hosted, Shard, anchor::is_gone, files::durability, topics::catalog::Catalog},
@@ -28,7 +28,9 @@ pub(in crate::shard) const ID: Incarnation = Incarnation::new(0x6964_656D_706F_7
 
 /// Reads the notes, and ends the keys of a topic that has lost messages. Does each only once.
 pub(super) async fn end_lost_keys(shard: &Shard, entry: &Hosted) -> Result<(), BrokerError> {
-    shard.requests.loaded.get_or_try_init(|| load(shard)).await?.check(shard, entry).await
+    let reached = shard.requests.loaded.get_or_try_init(|| load(shard)).await?;
+    lost_notes::check(shard, entry).await?;
+    reached.check(shard, entry).await
 }
 
 /// Ends the keys of all topics that have lost messages. Call it at a start, before new messages hide the loss. After an
@@ -56,6 +58,8 @@ pub(super) async fn load(shard: &Shard) -> Result<Reached, BrokerError> {
             Err(error) => return Err(error),
         }
     }
+    let store = shard.store.clone();
+    blocking(move || accept_loss(&store)).await??;
     let mut notes = Vec::new();
     for is_local in [false, true] {
         let name = directory(is_local);
@@ -94,7 +98,7 @@ pub(in crate::shard) async fn for_commit(catalog: &Catalog, is_local: bool) -> R
     old.deliver(&spec, PartitionId(0), &log).await.map(|()| log)
 }
 
-/// Opens the logs of the notes, without those notes that a journal has lost. Their requests count as new. Blocks.
+/// Opens the logs of the notes, without those notes that a journal has lost: see [`lost_notes`]. Blocks.
 pub(in crate::shard) fn accept_loss(store: &Store) -> Result<(), Error> {
     for spec in [false, true].map(spec) {
         if store.has_files(&spec.name)? && !store.lacking_journal(&spec)?.is_empty() {
@@ -110,7 +114,7 @@ pub(in crate::shard) fn is_directory(name: &str) -> bool {
     name == NOTES || name == LOCAL_NOTES
 }
 
-fn directory(is_local: bool) -> &'static str {
+pub(super) fn directory(is_local: bool) -> &'static str {
     if is_local { LOCAL_NOTES } else { NOTES }
 }
 
@@ -132,14 +136,18 @@ pub(super) async fn read_one(shard: &Shard, is_local: bool, offset: Offset) -> O
 fn read_notes(log: &Log, is_local: bool) -> Result<Vec<(Note, Whereabouts)>, Error> {
     let mut notes = Vec::new();
     for record in log.records(log.oldest_offset()).filter(|record| !record.as_ref().is_err_and(is_gone)) {
-        let record = record?;
-        let Ok(note) = serde_json::from_slice::<Note>(&record.payload) else { continue };
-        let whereabouts = if record.headers.is_empty() {
-            Whereabouts::of(note.first)
-        } else {
-            Whereabouts::Noted { is_local, offset: record.offset }
-        };
-        notes.push((note, whereabouts));
+        notes.extend(note_in(&record?, is_local));
     }
     Ok(notes)
+}
+
+/// Returns the note in a record of a log of notes, or `None` if it cannot be read.
+pub(super) fn note_in(record: &Record, is_local: bool) -> Option<(Note, Whereabouts)> {
+    let note = serde_json::from_slice::<Note>(&record.payload).ok()?;
+    let whereabouts = if record.headers.is_empty() {
+        Whereabouts::of(note.first)
+    } else {
+        Whereabouts::Noted { is_local, offset: record.offset }
+    };
+    Some((note, whereabouts))
 }

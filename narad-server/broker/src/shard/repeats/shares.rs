@@ -174,6 +174,7 @@ impl Shard {
     ) -> Result<Travelling, BrokerError> {
         self.load_keys().await?;
         let hosted = self.catalog.cached(name, id).ok_or_else(|| BrokerError::NoTopic(name.to_owned()))?;
+        super::lost_notes::check(self, &hosted).await?;
         let now_ms = millis(self.runtime.clock().monotonic());
         let known = self.requests.known.lock();
         let Shares { recent, first } = &known.shares;
