@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dashmap::DashMap;
 use futures_util::future::BoxFuture;
 use narad_core::{format::Record, internal::trace::Scope};
-use narad_security::quotas::Identity;
+use narad_security::{quotas::Identity, refusals};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
@@ -125,8 +125,10 @@ impl Memory {
         if more == 0 {
             return Ok(());
         }
-        let permits =
-            timeout(PATIENCE, self.0.kib.take(more, caller)).await.ok().flatten().ok_or(NoMemory)?;
+        let Ok(Some(permits)) = timeout(PATIENCE, self.0.kib.take(more, caller)).await else {
+            refusals::log(Some(caller), None, "memory", &NoMemory);
+            return Err(NoMemory);
+        };
         held.add(permits);
         Ok(())
     }

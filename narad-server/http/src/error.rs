@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
-use narad_broker::{BrokerError, ErrorKind, front_end::NoMemory, internal::ApplyError};
+use narad_broker::{BrokerError, ErrorKind, Session, front_end::NoMemory, internal::ApplyError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -33,6 +33,23 @@ pub struct ApiError {
     /// True if the connection must be closed after this answer.
     pub(crate) close: bool,
     next_offset: Option<u64>,
+    /// The name of the right or the limit of this front end that refuses the request. The session logs the broker's.
+    refusal: Option<&'static str>,
+}
+
+/// A response extension with the name and the cause of such a refusal. The code that makes it does not know the caller.
+#[derive(Clone)]
+struct Refused(&'static str, String);
+
+/// Returns `response`, and logs it if it is a [refusal](ApiError::refused_by).
+pub(crate) fn logged(response: impl IntoResponse, session: &Session) -> Response {
+    let mut response = response.into_response();
+    if !response.status().is_success()
+        && let Some(Refused(refusal, cause)) = response.extensions_mut().remove::<Refused>()
+    {
+        session.log_refusal(refusal, cause);
+    }
+    response
 }
 
 impl ApiError {
@@ -47,7 +64,14 @@ impl ApiError {
     }
 
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), retry_after: None, close: false, next_offset: None }
+        Self {
+            status,
+            message: message.into(),
+            retry_after: None,
+            close: false,
+            next_offset: None,
+            refusal: None,
+        }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -60,6 +84,11 @@ impl ApiError {
 
     pub(crate) fn retry_after(self, seconds: u32) -> Self {
         Self { retry_after: Some(seconds), ..self }
+    }
+
+    /// Says that the right or the limit of this name refuses the request. The message must have no secret.
+    pub(crate) fn refused_by(self, refusal: &'static str) -> Self {
+        Self { refusal: Some(refusal), ..self }
     }
 
     pub(crate) fn closing(self) -> Self {
@@ -78,7 +107,14 @@ impl From<BrokerError> for ApiError {
         let close = matches!(error, BrokerError::TooManyInFlight { .. });
         let next_offset =
             if let BrokerError::WrongOffset { next, .. } = error { Some(next.get()) } else { None };
-        Self { status: status_of(kind), message: error.to_string(), retry_after, close, next_offset }
+        Self {
+            status: status_of(kind),
+            message: error.to_string(),
+            retry_after,
+            close,
+            next_offset,
+            refusal: None,
+        }
     }
 }
 
@@ -114,10 +150,14 @@ fn status_of(kind: ErrorKind) -> StatusCode {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        let refused = self.refusal.map(|refusal| Refused(refusal, self.message.clone()));
         let body = ErrorObject { error: shortened(self.message), next_offset: self.next_offset };
         let mut response = (self.status, Json(body)).into_response();
         if let Some(seconds) = self.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+        }
+        if let Some(refused) = refused {
+            response.extensions_mut().insert(refused);
         }
         if self.close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

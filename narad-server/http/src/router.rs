@@ -20,6 +20,7 @@ use tower_service::Service;
 
 use crate::{
     ACK, ApiError, App, CONSUME, Link, PRODUCE, Peer,
+    error::logged,
     gate::{Admitted, admit::is_open, counting::Counted, prepare, unsent},
     handlers::{messages, settle},
     protocol::Protocol,
@@ -147,7 +148,7 @@ async fn pass(State((app, access)): State<(App, Access)>, mut request: Request, 
             prepare(&app, access, path, peer, &mut request).await?;
         request.extensions_mut().insert(session.clone());
         let is_read = request.method() == Method::GET;
-        let response = next.run(request.map(|_| Body::from(body))).await;
+        let response = logged(next.run(request.map(|_| Body::from(body))).await, &session);
         // The routes of a custom broker may stream. Those without a login have short or static answers.
         let is_counted = |_: &usize| path.is_some_and(|path| path != CONSUME && !is_open(path));
         Ok(match unsent::large_size(&response).filter(is_counted) {

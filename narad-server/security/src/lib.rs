@@ -16,6 +16,7 @@ mod hasher;
 pub mod login;
 mod password_file;
 pub mod quotas;
+pub mod refusals;
 pub mod scram;
 pub mod seal;
 pub mod secrets;

@@ -6,6 +6,7 @@ use kafka_protocol::ResponseError;
 use narad_broker::{
     Identity,
     front_end::{Held, Memory},
+    security::refusals,
 };
 
 /// The error for a member that finds no room. Clients try again after it.
@@ -46,8 +47,7 @@ impl Payer {
             return Ok(Charge::default());
         };
         let Ok(held) = budget.hold(bytes + Memory::FREE, caller) else {
-            // The answers of classic groups have no message.
-            tracing::warn!(?caller, bytes, "a Kafka client is refused: {FULL_REASON}");
+            refusals::log(Some(caller), None, "members", &FULL_REASON);
             return Err(FULL);
         };
         Ok(Charge { bytes, held: vec![held] })

@@ -155,6 +155,20 @@ impl Connection {
 }
 
 impl Context {
+    /// Returns this request with a [quiet](Session::quiet) session, for a list.
+    pub(crate) fn quiet(&self) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            connection: Arc::clone(&self.connection),
+            session: self.session.quiet(),
+            version: self.version,
+            client_id: self.client_id.clone(),
+            held: Arc::clone(&self.held),
+            is_starved: false.into(),
+            uncounted: 0.into(),
+        }
+    }
+
     /// Returns the caller's access to the budget of members.
     pub(crate) fn payer(&self) -> Payer {
         self.shared.payer_of(self.session.identity())

@@ -34,6 +34,7 @@ mod login;
 mod metrics;
 mod partitions;
 mod produce;
+mod refusals;
 mod scram;
 mod share;
 mod table;

@@ -57,6 +57,7 @@ macro_rules! in_turn {
                 let request = decode(&mut body, head.version)?;
                 Ok(Box::pin(async move {
                     let answer = Answer::encode(&$handler(&context, request).await, head);
+                    crate::refusals::log_answer(&context.session, ApiKey::$key, answer.code);
                     answer.counted(ApiKey::$key, &context.session)
                 }))
             })
@@ -75,7 +76,12 @@ macro_rules! pipelined {
                 Box::pin(async move {
                     let request = decode(&mut body, head.version)?;
                     let later: crate::wire::Later<_> = $handler(&context, request).await;
-                    Ok(Box::pin(async move { Answer::of(&later.await, head) }) as Running)
+                    let session = context.session;
+                    Ok(Box::pin(async move {
+                        let answer = Answer::of(&later.await, head);
+                        crate::refusals::log_answer(&session, ApiKey::$key, answer.code);
+                        answer
+                    }) as Running)
                 })
             })
         )

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use narad_broker::{BrokerError, ErrorKind};
+use narad_broker::{BrokerError, ErrorKind, Session};
 use narad_http::{ApiError, shortened};
 
 /// A kind of error.
@@ -59,13 +59,29 @@ codes! {
 pub(crate) struct Fault {
     pub(crate) code: Code,
     pub(crate) message: String,
+    /// The name of the right or the limit of this front end that refuses it. The session logs the broker's.
+    refusal: Option<&'static str>,
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Fault>;
 
+impl Fault {
+    /// Says that the right or the limit of this name refuses the request. The message must have no secret.
+    pub(crate) fn refused_by(self, refusal: &'static str) -> Self {
+        Self { refusal: Some(refusal), ..self }
+    }
+
+    /// Logs the fault if it is such a refusal.
+    pub(crate) fn log(&self, session: &Session) {
+        if let Some(refusal) = self.refusal {
+            session.log_refusal(refusal, &self.message);
+        }
+    }
+}
+
 impl Code {
     pub(crate) fn says(self, message: impl Into<String>) -> Fault {
-        Fault { code: self, message: shortened(message.into()) }
+        Fault { code: self, message: shortened(message.into()), refusal: None }
     }
 
     /// Returns true if the client has caused the error.
@@ -123,8 +139,8 @@ impl From<BrokerError> for Fault {
 impl From<ApiError> for Fault {
     fn from(error: ApiError) -> Self {
         match error.status().as_u16() {
-            403 => ACCESS_DENIED.says(error.message()),
-            408 => TIMEOUT.says(error.message()),
+            403 => ACCESS_DENIED.says(error.message()).refused_by("origin"),
+            408 => TIMEOUT.says(error.message()).refused_by("timeout"),
             413 => crate::message::too_long(crate::message::MAX_BYTES),
             503 => UNAVAILABLE.says(error.message()),
             _ => MALFORMED.says(error.message()),

@@ -161,7 +161,9 @@ async fn run(
 fn unread(error: ApiError, request: &Parts) -> Fault {
     let is_batch = request.headers.get(wire::TARGET).is_some_and(|name| name == "AmazonSQS.SendMessageBatch");
     if is_batch && error.status() == StatusCode::PAYLOAD_TOO_LARGE {
-        return BATCH_TOO_LONG.says(format!("Batch requests cannot be longer than {MAX_BYTES} bytes."));
+        return BATCH_TOO_LONG
+            .says(format!("Batch requests cannot be longer than {MAX_BYTES} bytes."))
+            .refused_by("size");
     }
     error.into()
 }
@@ -204,6 +206,8 @@ impl Protocol for Service {
             .await;
         if let Err(fault) = &outcome {
             refusals::log(fault, &parts, peer.0);
+            let stranger = || self.state.broker.session(Caller::anybody()).at(peer.0);
+            fault.log(&session.clone().unwrap_or_else(stranger));
         }
         let action = action.map_or("none", Action::name);
         let code = outcome.as_ref().map_or_else(|fault| fault.code.query, |_| "OK");

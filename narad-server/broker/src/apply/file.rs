@@ -87,7 +87,7 @@ pub fn check_may_apply(session: &Session) -> Result<(), BrokerError> {
     if actions.into_iter().any(|action| session.caller().may_some(action)) {
         return Ok(());
     }
-    Err(BrokerError::forbidden("a user without any grant cannot apply a file"))
+    Err(session.forbid("grant", "a user without any grant cannot apply a file"))
 }
 
 fn malformed(text: &str, span: Range<usize>, reason: &str) -> ApplyError {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use narad_core::internal::time;
-use narad_meta::Topic;
+use narad_meta::{MetaError, TableRefusal, Topic};
 
-use super::BrokerError;
+use super::{BrokerError, ErrorKind};
 
 impl BrokerError {
     pub(crate) fn invalid(name: &'static str, reason: impl Into<String>) -> Self {
@@ -23,6 +23,34 @@ impl BrokerError {
     /// Makes this the error of a batch whose message `index` is refused.
     pub(crate) fn at(self, index: usize) -> Self {
         Self::Message { index, source: Box::new(self) }
+    }
+
+    /// If a limit has refused the request, returns its name and the cause for the log.
+    pub(crate) fn limit(&self) -> Option<(&'static str, String)> {
+        let limit = match self {
+            Self::Message { source, .. } => return source.limit(),
+            // The reason may quote the key.
+            Self::Invalid { name: "key", .. } => {
+                return Some(("message", "its key is too long, or the topic cannot take it".to_owned()));
+            }
+            Self::Invalid { name: "headers" | "messages" | "records", .. } => "message",
+            Self::Table(TableRefusal::TooLarge(_)) | Self::Invalid { name: "table", .. } => "table",
+            Self::Quota(exceeded) => exceeded.reason(),
+            Self::TooManyInFlight { .. } => "in_flight",
+            Self::NoMemory => "memory",
+            Self::Overloaded => "queue_full",
+            Self::Throttled { .. } | Self::TooManyLogins => "logins",
+            Self::TooManyTokens { .. } => "tokens",
+            Self::TooManyOffsetGroups(_) | Self::Meta(MetaError::TooManyGroups { .. }) => "groups",
+            Self::TooManyRanges => "transaction_size",
+            other => match other.kind() {
+                ErrorKind::TooLarge => "size",
+                // Another node has refused it.
+                ErrorKind::TooMany => "quota",
+                _ => return None,
+            },
+        };
+        Some((limit, self.to_string()))
     }
 
     /// Drops the index of the message, for a caller that has sent no batch.

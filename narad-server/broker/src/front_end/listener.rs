@@ -8,6 +8,7 @@ use std::{
 };
 
 use narad_core::error::is_out_of_descriptors;
+use narad_security::refusals;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -75,6 +76,9 @@ impl Listener {
                 deadline = &mut begun => break deadline,
                 (stream, peer) = self.accept(), if open.len() < self.max_connections => {
                     start(&mut open, stream, peer);
+                    if open.len() == self.max_connections {
+                        self.log_full();
+                    }
                 }
                 // A panic in a task was reported by its hook, and ends only that connection.
                 Some(_) = open.join_next() => {}
@@ -95,6 +99,13 @@ impl Listener {
         };
         _ = timeout_at(deadline, finish).await;
         tokio::join!(open.shutdown(), late.shutdown());
+    }
+
+    fn log_full(&self) {
+        let addr = self.addr().map(|addr| addr.to_string()).unwrap_or_default();
+        let cause =
+            format!("the listener at {addr} has {} connections, so further ones wait", self.max_connections);
+        refusals::log(None, None, "connections", &cause);
     }
 
     async fn accept(&self) -> (TcpStream, SocketAddr) {

@@ -10,7 +10,7 @@ use narad_core::format::Record;
 use narad_meta::{Action, Topic};
 use narad_security::{
     Caller,
-    quotas::{Identity, InFlightLimit},
+    quotas::{Identity, InFlightLimit, Slot},
 };
 
 use crate::{
@@ -34,11 +34,13 @@ pub struct Session {
     pub(super) address: IpAddr,
     /// The front end's own limit of consumes in flight.
     pub(super) consumes: Option<Arc<InFlightLimit>>,
+    /// True if its refusals leave no line in the log.
+    pub(super) is_quiet: bool,
 }
 
 impl Session {
     pub(crate) fn new(parts: Arc<Parts>, caller: Caller, consumes: Option<Arc<InFlightLimit>>) -> Self {
-        Self { parts, caller, address: Ipv4Addr::UNSPECIFIED.into(), consumes }
+        Self { parts, caller, address: Ipv4Addr::UNSPECIFIED.into(), consumes, is_quiet: false }
     }
 
     /// Sets the caller's address. While security is off, requests in flight are counted by address.
@@ -74,7 +76,14 @@ impl Session {
     /// # Errors
     /// It has more than 1 MiB, and the caller's unsent responses have used up their memory.
     pub fn check_response(&self, bytes: usize) -> Result<(), NoMemory> {
-        if bytes <= MAX_PAYLOAD_BYTES || self.response_room() > Memory::FREE { Ok(()) } else { Err(NoMemory) }
+        if bytes <= MAX_PAYLOAD_BYTES || self.response_room() > Memory::FREE {
+            return Ok(());
+        }
+        self.log_refusal(
+            "memory",
+            "unsent answers leave no room for a large one (http.max_body_memory_bytes)",
+        );
+        Err(NoMemory)
     }
 
     /// Checks that the caller may get `records` now. A read returns its first record however large that is, so many
@@ -89,13 +98,18 @@ impl Session {
         if largest <= USUAL_RECORD_BYTES || self.response_room() as u64 >= needed {
             Ok(())
         } else {
-            Err(BrokerError::NoMemory)
+            Err(self.logged(BrokerError::NoMemory))
         }
     }
 
     /// Counts `body` as an unsent response until the result is dropped.
     pub fn count_response(&self, body: Vec<u8>) -> Bytes {
         self.parts.response_memory.count(body, &self.identity())
+    }
+
+    /// Counts a request of the caller against `limit`, until the result is dropped.
+    pub(super) fn take_slot(&self, limit: &InFlightLimit) -> Result<Slot, BrokerError> {
+        limit.take(self.identity()).map_err(|error| self.logged(error))
     }
 
     /// Returns whose quotas the caller's produces count against.
@@ -116,29 +130,25 @@ impl Session {
         if self.caller.may_see(topic) {
             return Ok(());
         }
-        Err(BrokerError::forbidden(format!("no grant for topic {}", topic.name)))
+        Err(self.forbid("grant", format!("no grant for topic {}", topic.name)))
     }
 
     pub(crate) fn check_owns(&self, topic: &Topic) -> Result<(), BrokerError> {
         if self.caller.owns(topic) {
             return Ok(());
         }
-        Err(BrokerError::forbidden(format!("topic {} belongs to another user", topic.name)))
+        Err(self.forbid("owner", format!("topic {} belongs to another user", topic.name)))
     }
 
     pub(crate) fn check(&self, action: Action, topic: &str) -> Result<(), BrokerError> {
         if self.caller.may(action, topic) {
             Ok(())
         } else {
-            Err(BrokerError::forbidden(self.caller.lacks(action, topic)))
+            Err(self.forbid("grant", self.caller.lacks(action, topic)))
         }
     }
 
     pub(super) fn check_admin(&self) -> Result<(), BrokerError> {
-        if self.caller.is_admin() {
-            Ok(())
-        } else {
-            Err(BrokerError::forbidden("this needs the grant admin"))
-        }
+        if self.caller.is_admin() { Ok(()) } else { Err(self.forbid("admin", "this needs the grant admin")) }
     }
 }

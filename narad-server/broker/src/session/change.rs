@@ -36,7 +36,7 @@ impl Session {
 
     /// Like [`change`](Self::change), without a record.
     pub(super) async fn submit<T: FromAnswer>(&self, request: Request) -> Result<T, BrokerError> {
-        T::from_answer(self.route(request).await?)
+        T::from_answer(self.route(request).await.map_err(|error| self.logged(error))?)
     }
 
     /// Fails unless the leader knows the caller as an admin. Call it before work that this node does itself, because
@@ -64,7 +64,9 @@ impl Session {
     }
 
     fn submit_audited(&self, audit: Change, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {
-        Box::pin(self.audited(audit, |session| async move { session.route(request).await }))
+        Box::pin(self.audited(audit, |session| async move {
+            session.route(request).await.map_err(|error| session.logged(error))
+        }))
     }
 
     fn route(&self, request: Request) -> BoxFuture<'_, Result<Answer, BrokerError>> {

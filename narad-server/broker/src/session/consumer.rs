@@ -324,7 +324,7 @@ impl<'a> Consumer<'a> {
         let Some(UserRates { consumed, .. }) = parts.users.quotas.rates_of(&self.session.caller) else {
             return read.await;
         };
-        consumed.check(parts.runtime.clock().monotonic())?;
+        consumed.check(parts.runtime.clock().monotonic()).map_err(|error| self.session.logged(error))?;
         let found = read.await?;
         consumed.take(amount(&found), parts.runtime.clock().monotonic());
         Ok(found)
@@ -333,9 +333,10 @@ impl<'a> Consumer<'a> {
     /// Counts this as a consume in flight, unless it is counted already.
     pub(super) fn take_slot(&self) -> Result<(), BrokerError> {
         if self.slot.get().is_none() {
-            let slot = self.session.parts.users.consumes.take(self.session.identity())?;
-            let of_front_end = match &self.session.consumes {
-                Some(limit) => Some(Box::new(limit.take(self.session.identity())?)),
+            let session = self.session;
+            let slot = session.take_slot(&session.parts.users.consumes)?;
+            let of_front_end = match &session.consumes {
+                Some(limit) => Some(Box::new(session.take_slot(limit)?)),
                 None => None,
             };
             // Another call may have set a slot meanwhile; this one is then released.

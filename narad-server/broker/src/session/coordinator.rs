@@ -137,7 +137,7 @@ impl Session {
 
     /// Returns true if the topic of a table still exists, and the caller may read the table.
     async fn may_read(&self, scope: &Scope) -> Result<bool, BrokerError> {
-        match self.scope(scope.topic()).await {
+        match self.quiet().scope(scope.topic()).await {
             Err(BrokerError::Forbidden(_) | BrokerError::NoTopic(_)) => Ok(false),
             current => Ok(current? == *scope),
         }
@@ -169,7 +169,7 @@ impl Coordinator {
         }
         let scope = self.session.scope(topic).await?;
         self.check()?;
-        self.tables.change(&self.name, scope, change).await
+        self.tables.change(&self.name, scope, change).await.map_err(|error| self.session.logged(error))
     }
 
     /// Returns the topics for which the name has a table that the caller may read, and that is not empty.

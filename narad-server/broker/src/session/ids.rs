@@ -17,7 +17,7 @@ impl Session {
             let Some(name) = self.parts.shards.summary(|all| all.name_of(id)).await? else { return Ok(None) };
             match self.parts.topics.with_id(&name, id).await {
                 Ok(entry) if self.caller.may_see(&entry.topic) => Ok(Some(entry.record())),
-                Ok(_) => Err(BrokerError::forbidden(format!("no grant for the topic with the id {id}"))),
+                Ok(_) => Err(self.forbid("grant", format!("no grant for the topic with the id {id}"))),
                 Err(BrokerError::NoTopic(_)) => Ok(None),
                 Err(error) => Err(error),
             }

@@ -20,6 +20,7 @@ mod pending_positions;
 mod producer;
 mod queues;
 mod records;
+mod refusals;
 mod rehearsal;
 mod reports;
 mod requests;

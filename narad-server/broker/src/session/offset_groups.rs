@@ -35,7 +35,7 @@ impl Coordinator {
         topic: &str,
         positions: Vec<(PartitionId, Option<Position>)>,
     ) -> Result<(), BrokerError> {
-        self.queue_positions(topic, positions).await?.await
+        self.queue_positions(topic, positions).await?.await.map_err(|error| self.session.logged(error))
     }
 
     /// Like [`store_positions`](Self::store_positions), but returns once the change has its place behind earlier ones.
@@ -67,9 +67,14 @@ impl Coordinator {
         }
         self.check()?;
         if positions.iter().any(|(_, position)| position.is_some()) {
-            check_offset_group(&parts.shards, &self.tables, &self.name).await?;
+            self.check_room_for_group().await?;
         }
         Ok((!positions.is_empty()).then(|| Scope::of(&entry.topic)))
+    }
+
+    async fn check_room_for_group(&self) -> Result<(), BrokerError> {
+        let checked = check_offset_group(&self.session.parts.shards, &self.tables, &self.name).await;
+        checked.map_err(|error| self.session.logged(error))
     }
 
     /// Returns all topics in which the group has positions, in order.
@@ -84,10 +89,9 @@ impl Coordinator {
             let Some(topic) = scope.topic() else { continue };
             match self.session.parts.topics.get(topic).await {
                 Ok(entry) if Scope::of(&entry.topic) == scope => {
-                    match self.session.check(Action::Consume, topic) {
-                        Ok(()) => topics.push(topic.to_owned()),
-                        Err(refusal) if positions.is_live() => return Err(refusal),
-                        Err(_) => {}
+                    if positions.is_live() || self.session.caller.may(Action::Consume, topic) {
+                        self.session.check(Action::Consume, topic)?;
+                        topics.push(topic.to_owned());
                     }
                 }
                 Ok(_) | Err(BrokerError::NoTopic(_)) => {}
@@ -108,7 +112,7 @@ impl Coordinator {
         members: impl Fn() -> Vec<GroupMember> + Send + Sync + 'static,
     ) -> Result<Attendance, BrokerError> {
         self.check()?;
-        check_offset_group(&self.session.parts.shards, &self.tables, &self.name).await?;
+        self.check_room_for_group().await?;
         Ok(self.tables.attend(&self.name, Arc::new(members)))
     }
 

@@ -30,7 +30,7 @@ impl Session {
     /// `Forbidden`; `TooManyInFlight`.
     pub fn producer<'a>(&'a self, topic: &'a str) -> Result<Producer<'a>, BrokerError> {
         self.check(Action::Produce, topic)?;
-        let slot = self.parts.users.produces.take(self.identity())?;
+        let slot = self.take_slot(&self.parts.users.produces)?;
         Ok(Producer { session: self, topic, request: None, payer: self.payer(), _slot: slot })
     }
 }
@@ -73,10 +73,11 @@ impl<'a> Producer<'a> {
         messages: impl AsMut<[Message]> + IntoIterator<Item = Message>,
     ) -> Result<Vec<Place>, BrokerError> {
         let all = &self.session.parts.messages;
-        match &self.request {
+        let stored = match &self.request {
             None => all.produce(self.topic, messages, &self.payer, None).await,
             Some(key) => all.produce_once(self.topic, Vec::from_iter(messages), &self.payer, key).await,
-        }
+        };
+        stored.map_err(|error| self.logged(error))
     }
 
     /// Commits 1 to 1000 messages to `partition`, all or none, and returns their offsets once they are synced to disk.
@@ -99,7 +100,9 @@ impl<'a> Producer<'a> {
                 "an append takes none: use `send`, which gives a repeat its offsets",
             ));
         }
-        self.session.parts.messages.append(self.topic, partition, None, messages, &self.payer).await
+        let stored =
+            self.session.parts.messages.append(self.topic, partition, None, messages, &self.payer).await;
+        stored.map_err(|error| self.logged(error))
     }
 
     /// Like [`append`](Self::append), but only if the first message gets the offset `expected`. Of callers that expect
@@ -121,6 +124,10 @@ impl<'a> Producer<'a> {
         }
         let append =
             self.session.parts.messages.append(self.topic, partition, Some(expected), messages, &self.payer);
-        Box::pin(append).await
+        Box::pin(append).await.map_err(|error| self.logged(error))
+    }
+
+    pub(super) fn logged(&self, error: BrokerError) -> BrokerError {
+        self.session.logged_in(self.topic, error)
     }
 }

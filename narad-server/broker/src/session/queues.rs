@@ -48,7 +48,7 @@ impl Session {
     pub async fn dead_letter_senders(&self, name: &str) -> Result<Vec<Arc<Topic>>, BrokerError> {
         let mut senders = Vec::new();
         for sender in &*self.parts.topics.dead_letter_senders(&self.visible(name).await?.topic.name).await? {
-            senders.extend(self.shared_topic(sender).await.ok());
+            senders.extend(self.quiet().shared_topic(sender).await.ok());
         }
         Ok(senders)
     }
@@ -67,7 +67,8 @@ impl Producer<'_> {
         if self.request.is_some() {
             return Err(BrokerError::invalid("Idempotency-Key", "name each message instead"));
         }
-        self.session.parts.messages.publish(self.topic, messages, &self.payer).await
+        let stored = self.session.parts.messages.publish(self.topic, messages, &self.payer).await;
+        stored.map_err(|error| self.logged(error))
     }
 }
 

@@ -10,7 +10,10 @@ use narad_core::{
     identity::PartitionId,
 };
 use narad_meta::Action;
-use narad_security::quotas::{Amount, Slot};
+use narad_security::{
+    quotas::{Amount, Slot},
+    refusals,
+};
 
 use super::Session;
 use crate::{
@@ -34,7 +37,7 @@ pub struct Appender<'a> {
 pub struct Appending {
     answer: Answer,
     throttled: Duration,
-    _slot: Arc<Slot>,
+    slot: Arc<Slot>,
 }
 
 impl fmt::Debug for Appending {
@@ -62,8 +65,9 @@ impl Appender<'_> {
         Box::pin(async move {
             let session = self.session;
             session.check(Action::Produce, topic)?;
-            let (answer, throttled) = session.parts.messages.begin_append(topic, batch, &self.payer).await?;
-            Ok(Appending { answer, throttled, _slot: Arc::clone(&self.slot) })
+            let begun = session.parts.messages.begin_append(topic, batch, &self.payer).await;
+            let (answer, throttled) = begun.map_err(|error| session.logged_in(topic, error))?;
+            Ok(Appending { answer, throttled, slot: Arc::clone(&self.slot) })
         })
     }
 }
@@ -81,7 +85,11 @@ impl Appending {
     /// `OutOfSequence`; `OldEpoch`; `TransactionEnded`; `TooManyRanges`; the refusals of [`Appender::begin`]; a failure of the disk or the bucket. After
     /// `Unconfirmed` and `InDoubt` the batch may be stored. With a sequence, a repeat is always safe.
     pub async fn stored(mut self) -> Result<Appended, BrokerError> {
-        self.answer.stored().await
+        let stored = self.answer.stored().await;
+        if let Some((limit, cause)) = stored.as_ref().err().and_then(BrokerError::limit) {
+            refusals::log(Some(self.slot.identity()), None, limit, &cause);
+        }
+        stored
     }
 }
 
@@ -91,7 +99,7 @@ impl Session {
     /// # Errors
     /// `TooManyInFlight`.
     pub fn appender(&self) -> Result<Appender<'_>, BrokerError> {
-        let slot = Arc::new(self.parts.users.produces.take(self.identity())?);
+        let slot = Arc::new(self.take_slot(&self.parts.users.produces)?);
         Ok(Appender { session: self, payer: self.payer(), slot })
     }
 
@@ -127,9 +135,11 @@ impl Session {
                 Ok(runs)
             });
             let read = request_scope("read").run(read);
-            let Some(consumer) = partitions.iter().find_map(|one| self.consumer(one.topic).ok()) else {
+            let Some(allowed) = partitions.iter().find(|one| self.caller.may(Action::Consume, one.topic))
+            else {
                 return read.await;
             };
+            let consumer = self.consumer(allowed.topic)?;
             consumer.take_slot()?;
             let amount = |runs: &Vec<Result<PartitionRun, BrokerError>>| {
                 Amount::of(runs.iter().flatten().flat_map(|run| &run.records).map(Record::size))

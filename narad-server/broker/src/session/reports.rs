@@ -53,7 +53,7 @@ impl Session {
             let all = self.parts.topics.dead_letter_senders(&topic.name).await.unwrap_or_default();
             let mut names = Vec::new();
             for name in &*all {
-                if self.visible(name).await.is_ok() {
+                if self.quiet().visible(name).await.is_ok() {
                     names.push(name.to_string());
                 }
             }
@@ -72,17 +72,17 @@ impl Session {
         }
         if let Some(name) = &topic.settings.dead_letter
             && !self.caller.has_grant_for(name)
-            && self.visible(name).await.is_err()
+            && self.quiet().visible(name).await.is_err()
         {
             topic.settings.dead_letter = Some(MASK.into());
         }
         if let Some(link) = &topic.parent
-            && self.visible(&link.name).await.is_err()
+            && self.quiet().visible(&link.name).await.is_err()
         {
             topic.parent = None;
         }
         for link in std::mem::take(&mut topic.children) {
-            if self.visible(&link.name).await.is_ok() {
+            if self.quiet().visible(&link.name).await.is_ok() {
                 topic.children.push(link);
             }
         }

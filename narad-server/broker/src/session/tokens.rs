@@ -87,7 +87,8 @@ impl Session {
     pub(super) async fn token_owner(&self, name: &str) -> Result<User, BrokerError> {
         self.check_self_or_admin(name)?;
         let user = self.parts.users.get(name).await?;
-        forbid_if(user.root && !self.caller.is_root(), "only root manages its tokens")?;
+        forbid_if(user.root && !self.caller.is_root(), "only root manages its tokens")
+            .inspect_err(|error| self.log_refusal("admin", error))?;
         Ok(user)
     }
 }

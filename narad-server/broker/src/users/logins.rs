@@ -8,6 +8,8 @@ use narad_meta::external_user;
 use narad_security::{
     Caller, check_grants,
     login::{Shown, external_caller, is_stored_token, is_stored_user, shown_by},
+    quotas::Identity,
+    refusals,
 };
 use tokio::time::timeout;
 use tracing::Instrument;
@@ -49,7 +51,8 @@ impl Users {
         if self.external.get().is_some() && !Box::pin(is_stored_user(&self.authenticator, name)).await? {
             return self.ask_external(Some(name), password).await;
         }
-        Ok(self.authenticator.verify(name, password).await?.map(Caller::user))
+        let verified = self.authenticator.verify(name, password).await.map_err(BrokerError::from);
+        Ok(verified.inspect_err(log_limit)?.map(Caller::user))
     }
 
     pub(crate) async fn log_in_with_token(&self, token: &Secret) -> Result<Option<Caller>, BrokerError> {
@@ -97,6 +100,16 @@ impl Users {
             })
         })
     }
+}
+
+/// Logs a login that a limit has refused. Only a stored user is throttled, so that name is no secret.
+fn log_limit(error: &BrokerError) {
+    let Some((limit, cause)) = error.limit() else { return };
+    let user = match error {
+        BrokerError::Throttled { name, .. } => Some(Identity::User(name.as_str().into())),
+        _ => None,
+    };
+    refusals::log(user.as_ref(), None, limit, &cause);
 }
 
 fn caller_of(found: ExternalUser, shown: Shown) -> Result<Caller, PluginError> {

@@ -127,7 +127,7 @@ async fn caller(app: &App, shown: Option<Credentials>) -> Result<Caller, ApiErro
             (found, "the token is wrong, was deleted, or has expired")
         }
     };
-    found.ok_or_else(|| unauthorized(refusal))
+    found.ok_or_else(|| unauthorized(refusal).refused_by("login"))
 }
 
 fn unauthorized(message: &str) -> ApiError {

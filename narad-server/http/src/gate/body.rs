@@ -80,7 +80,7 @@ pub(crate) async fn whole<B: Body<Data = Bytes> + Unpin>(
     }
     let reading = read(first, body, limit, announced, memory, session);
     let why = "the body did not arrive in time; send less at once, or raise http.read_timeout";
-    let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, why).closing();
+    let late = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, why).refused_by("timeout").closing();
     Box::pin(tokio::time::timeout(time, reading)).await.map_err(late)?
 }
 
@@ -178,7 +178,9 @@ fn ended_early() -> ApiError {
 }
 
 pub(crate) fn too_large(limit: usize) -> ApiError {
-    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {limit} bytes")).closing()
+    ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {limit} bytes"))
+        .refused_by("size")
+        .closing()
 }
 
 #[cfg(test)]

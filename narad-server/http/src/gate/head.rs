@@ -15,7 +15,9 @@ pub(crate) fn check<B>(app: &App, request: &Request<B>) -> Result<(), ApiError> 
     let limit = app.0.settings.max_header_bytes as usize;
     if size(request) > limit {
         let message = format!("the head has more than {limit} bytes");
-        return Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, message).closing());
+        return Err(ApiError::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, message)
+            .refused_by("size")
+            .closing());
     }
     Ok(())
 }

@@ -197,7 +197,7 @@ impl Parsed {
 }
 
 fn too_many(count: usize) -> ApiError {
-    ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}"))
+    ApiError::bad_request(format!("messages: 1 to {MAX_BATCH_MESSAGES}, not {count}")).refused_by("message")
 }
 
 impl<'a> Deserialize<'a> for Checked<'a> {

@@ -76,7 +76,7 @@ pub(crate) async fn members(
     query: Query,
 ) -> Result<Response, ApiError> {
     let is_detailed = query.is_true("detail")?;
-    let ClusterReport { view, partitions, local, .. } = match session.cluster().await {
+    let ClusterReport { view, partitions, local, .. } = match session.quiet().cluster().await {
         Err(BrokerError::NoCluster | BrokerError::Forbidden(_)) => {
             let (id, version) = (app.broker().node_id(), env!("CARGO_PKG_VERSION"));
             return Ok(Json(Members { members: vec![Member { id, status: "alive", version, node: None }] })

@@ -83,6 +83,7 @@ pub(crate) async fn settle(
         (None, Some(handles)) => {
             if !(1..=MAX_HANDLES).contains(&handles.len()) {
                 let message = format!("receipt_handles: 1 to {MAX_HANDLES}, not {}", handles.len());
+                session.log_refusal("size", &message);
                 return Err(ApiError::bad_request(message));
             }
             // If the topic does not exist, the request fails as a whole, and not each handle.

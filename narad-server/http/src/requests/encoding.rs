@@ -56,7 +56,8 @@ impl Encoding {
             Self::Zstd => ("zstd", decompress::zstd(&body, limit, MAX_BLOCKS)),
             Self::Gzip => ("gzip", decompress::gzip(&body, limit, MAX_BLOCKS)),
         };
-        let too_large = |message: String| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message);
+        let too_large =
+            |message: String| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message).refused_by("size");
         decoded.map(Bytes::from).map_err(|failure| match failure {
             Failure::AboveLimit => too_large(format!("the decoded body has more than {limit} bytes")),
             Failure::TooManyBlocks => too_large(format!(
@@ -98,7 +99,9 @@ pub(crate) async fn read_decoded<T: Send + 'static>(
         let held = match encoding {
             Encoding::Plain => Held::default(),
             // Waiting for memory here would delay the other bodies.
-            Encoding::Zstd | Encoding::Gzip => budget.hold(decoded.len(), &payer)?,
+            Encoding::Zstd | Encoding::Gzip => budget
+                .hold(decoded.len(), &payer)
+                .map_err(|error| ApiError::from(error).refused_by("memory"))?,
         };
         Ok((parse(&decoded)?, held))
     };

@@ -198,7 +198,7 @@ pub(crate) fn json_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError>
 }
 
 fn checked_object<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    check_json(body).map_err(|error| ApiError::bad_request(format!("body: {error}")))?;
+    check_json(body).map_err(|error| ApiError::bad_request(format!("body: {error}")).refused_by("size"))?;
     json_object(body)
 }
 

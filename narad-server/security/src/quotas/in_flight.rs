@@ -1,6 +1,6 @@
 //! Limits the requests that one caller has in flight: by user, or by address while security is off.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{fmt, net::IpAddr, sync::Arc};
 
 use dashmap::DashMap;
 use foldhash::fast::RandomState;
@@ -23,6 +23,15 @@ impl Identity {
     }
 }
 
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(name) => f.write_str(name),
+            Self::Address(address) => write!(f, "{address}"),
+        }
+    }
+}
+
 /// The caller has as many requests in flight as it may.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{count} requests in flight already")]
@@ -41,8 +50,16 @@ pub struct InFlightLimit {
 /// A request in flight. It ends when this is dropped.
 #[derive(Debug)]
 pub struct Slot {
+    identity: Identity,
     /// `None` if there is no limit.
-    counted: Option<(Identity, InFlightLimit)>,
+    limit: Option<InFlightLimit>,
+}
+
+impl Slot {
+    /// Returns whose request it is.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
 }
 
 impl InFlightLimit {
@@ -57,21 +74,21 @@ impl InFlightLimit {
     /// The caller has too many in flight.
     pub fn take(&self, identity: Identity) -> Result<Slot, TooManyInFlight> {
         if self.limit == 0 {
-            return Ok(Slot { counted: None });
+            return Ok(Slot { identity, limit: None });
         }
         let mut count = self.taken.entry(identity.clone()).or_insert(0);
         if *count >= self.limit {
             return Err(TooManyInFlight { count: *count });
         }
         *count = count.saturating_add(1);
-        Ok(Slot { counted: Some((identity, self.clone())) })
+        Ok(Slot { identity, limit: Some(self.clone()) })
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let Some((identity, limit)) = &self.counted else { return };
-        limit.taken.remove_if_mut(identity, |_, count| {
+        let Some(limit) = &self.limit else { return };
+        limit.taken.remove_if_mut(&self.identity, |_, count| {
             *count -= 1;
             *count == 0
         });

@@ -1,5 +1,7 @@
 //! Keeps a recurring fault from flooding the log. Warnings and errors from one place in the code, about one log or
 //! topic, are written at most once a minute, with the number of suppressed repeats.
+//!
+//! An event with the field `refusal` is about that and its `user`. A few different causes of it are written each minute.
 
 use std::{
     collections::HashMap,
@@ -25,7 +27,10 @@ const MAX_PLACES: usize = 4096;
 /// How many characters of a suppressed message are kept for the report.
 const MAX_MESSAGE_CHARS: usize = 200;
 /// The fields that say what an event is about, so that one failing partition does not hide another.
-const SUBJECT_FIELDS: [&str; 8] = ["log", "topic", "partition", "parent", "child", "path", "dir", "plugin"];
+const SUBJECT_FIELDS: [&str; 10] =
+    ["log", "topic", "partition", "parent", "child", "path", "dir", "plugin", "user", "refusal"];
+/// How many causes of one refusal are written in a period. A user can make up any number, such as names of topics.
+const MAX_CAUSES: usize = 10;
 
 /// The recent warnings and errors, by place.
 #[derive(Debug, Default)]
@@ -39,6 +44,8 @@ struct Repeats {
     seen: Instant,
     /// How often it was suppressed since it was last written.
     suppressed: u64,
+    /// The hashes of the causes that were written in this period.
+    causes: Vec<u64>,
     metadata: &'static Metadata<'static>,
     message: String,
 }
@@ -70,6 +77,7 @@ impl Steady {
         }
         let mut about = About::default();
         event.record(&mut about);
+        let cause = about.cause();
         let mut places = self.0.lock();
         let mut place = (metadata.callsite(), about.hasher.finish());
         if places.len() >= MAX_PLACES && !places.contains_key(&place) {
@@ -83,16 +91,25 @@ impl Steady {
         match places.get_mut(&place) {
             Some(repeats) if now.saturating_duration_since(repeats.written) < PERIOD => {
                 repeats.seen = now;
+                if repeats.causes.len() < MAX_CAUSES && !repeats.causes.contains(&cause) {
+                    repeats.causes.push(cause);
+                    return Verdict::Write(0);
+                }
                 repeats.suppressed = repeats.suppressed.saturating_add(1);
                 Verdict::Suppress
             }
             Some(repeats) => {
                 (repeats.written, repeats.seen) = (now, now);
+                repeats.causes = vec![cause];
                 Verdict::Write(std::mem::take(&mut repeats.suppressed))
             }
             None => {
-                let message = about.message;
-                places.insert(place, Repeats { written: now, seen: now, suppressed: 0, metadata, message });
+                let message = about.summary();
+                let causes = vec![cause];
+                places.insert(
+                    place,
+                    Repeats { written: now, seen: now, suppressed: 0, causes, metadata, message },
+                );
                 Verdict::Write(0)
             }
         }
@@ -110,6 +127,7 @@ impl Steady {
         });
         due.map(|repeats| {
             repeats.written = now;
+            repeats.causes.truncate(1);
             Suppressed {
                 times: std::mem::take(&mut repeats.suppressed),
                 target: repeats.metadata.target(),
@@ -126,14 +144,46 @@ impl Steady {
 struct About {
     hasher: DefaultHasher,
     message: String,
+    refusal: Option<String>,
+    user: Option<String>,
+    address: String,
+    cause: String,
+}
+
+impl About {
+    /// Returns the hash of a refusal's cause, and 0 for any other event. Without a user, the address tells clients apart.
+    fn cause(&self) -> u64 {
+        if self.refusal.is_none() {
+            return 0;
+        }
+        let mut hasher = DefaultHasher::new();
+        (&self.cause, self.user.as_ref().unwrap_or(&self.address)).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Returns the text that reports suppressed repeats.
+    fn summary(self) -> String {
+        match (self.refusal, self.user) {
+            (Some(refusal), Some(user)) => format!("{}: {refusal} for user {user}", self.message),
+            (Some(refusal), None) => format!("{}: {refusal}", self.message),
+            (None, _) => self.message,
+        }
+    }
 }
 
 impl Visit for About {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        if field.name() == "message" {
-            self.message = format!("{value:?}").chars().take(MAX_MESSAGE_CHARS).collect();
-        } else if SUBJECT_FIELDS.contains(&field.name()) {
-            (field.name(), format!("{value:?}")).hash(&mut self.hasher);
+        let text = || format!("{value:?}");
+        match field.name() {
+            "message" => self.message = text().chars().take(MAX_MESSAGE_CHARS).collect(),
+            "refusal" => self.refusal = Some(text()),
+            "user" => self.user = Some(text()),
+            "address" => self.address = text(),
+            "cause" => self.cause = text(),
+            _ => {}
+        }
+        if SUBJECT_FIELDS.contains(&field.name()) {
+            (field.name(), text()).hash(&mut self.hasher);
         }
     }
 }
@@ -211,6 +261,32 @@ mod tests {
         }
         let write = Verdict::Write(0);
         assert_eq!(seen.lock().1, [write, Verdict::Suppress, Verdict::Write(1), write, write]);
+    }
+
+    #[test]
+    fn a_noisy_user_hides_no_other_user_or_refusal_and_takes_one_place() {
+        let (steady, seen) = (Arc::<Steady>::default(), Arc::new(Mutex::new((Instant::now(), Vec::new()))));
+        let subscriber = tracing_subscriber::registry().with(Judge(Arc::clone(&steady), Arc::clone(&seen)));
+        let _default = tracing::subscriber::set_default(subscriber);
+        let is_written = |user: Option<&str>, address: usize, refusal: &str, cause: usize| {
+            tracing::warn!(user, address, refusal, cause, "refused");
+            seen.lock().1.pop() != Some(Verdict::Suppress)
+        };
+        let many = 2 * MAX_PLACES;
+
+        let repeats = (0..many).filter(|&address| is_written(Some("ann"), address, "grant", 0)).count();
+        let causes = (1..many).filter(|&cause| is_written(Some("ann"), 0, "grant", cause)).count();
+        let strangers = (0..many).filter(|&address| is_written(None, address, "login", 0)).count();
+
+        assert_eq!([repeats, causes, strangers], [1, MAX_CAUSES - 1, MAX_CAUSES]);
+        assert!(is_written(Some("bob"), 0, "grant", 0) && is_written(Some("ann"), 0, "size", 0));
+        assert_eq!(steady.0.lock().len(), 4);
+        let later = seen.lock().0 + PERIOD;
+        let mut left =
+            Vec::from_iter(steady.take_ended(later).into_iter().map(|one| (one.message, one.times)));
+        left.sort();
+        let of_ann = (r#"refused: "grant" for user "ann""#.to_owned(), (2 * many - 1 - MAX_CAUSES) as u64);
+        assert_eq!(left, [of_ann, (r#"refused: "login""#.to_owned(), (many - MAX_CAUSES) as u64)]);
     }
 
     #[test]

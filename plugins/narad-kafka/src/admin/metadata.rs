@@ -128,8 +128,11 @@ async fn find(context: &Context, wanted: Wanted<'_>, may_create: bool, created: 
     if !caller.may(Action::Create, name) {
         // A client with a grant waits for the topic. One without would wait in vain.
         let has_grant = caller.may(Action::Produce, name) || caller.may(Action::Consume, name);
-        let forbidden = || Fault::new(ResponseError::TopicAuthorizationFailed, "no grant for the topic");
-        return Err(if has_grant { missing.into() } else { forbidden() });
+        if has_grant {
+            return Err(missing.into());
+        }
+        session.log_refusal("grant", format_args!("no grant for topic {name}"));
+        return Err(Fault::new(ResponseError::TopicAuthorizationFailed, "no grant for the topic"));
     }
     if !may_create || !context.shared.settings.auto_create_topics || INTERNAL.contains(&name) {
         return Err(missing.into());

@@ -4,7 +4,10 @@ use std::{future::ready, pin::pin, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader};
-use narad_broker::front_end::{Held, Memory, Section};
+use narad_broker::{
+    Identity,
+    front_end::{Held, Memory, Section},
+};
 use narad_http::spans::CallSpan;
 use tokio::{
     io::AsyncRead,
@@ -51,8 +54,16 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
         Self { shared, connection, frames, started, login, turns }
     }
 
+    /// Returns the user that has logged in, if there is one.
+    pub(super) fn user(&self) -> Option<Arc<str>> {
+        match self.login.identity() {
+            Identity::User(name) => Some(name),
+            Identity::Address(_) => None,
+        }
+    }
+
     /// Starts requests until the connection must close.
-    pub(super) async fn run(mut self) -> Closed {
+    pub(super) async fn run(&mut self) -> Closed {
         let shared = self.shared;
         let mut shutdown = pin!(shared.stop.begun());
         loop {

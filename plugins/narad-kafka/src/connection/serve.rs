@@ -36,14 +36,16 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAd
         // A health check connects and leaves.
         Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => return,
         Err(error) => {
-            return closing::log(peer, &Closed::Because(format!("its TLS handshake failed: {error}")));
+            return closing::log(peer, None, &Closed::Because(format!("its TLS handshake failed: {error}")));
         }
     };
     let connection = Arc::new(Connection::new(peer, local, tls_name));
     let mut frames = Frames::new(read_half);
     let (started, to_answer) = mpsc::unbounded_channel();
     let reading = async {
-        closing::log(peer, &Reader::new(&shared, &connection, &mut frames, started).run().await);
+        let mut reader = Reader::new(&shared, &connection, &mut frames, started);
+        let closed = reader.run().await;
+        closing::log(peer, reader.user().as_deref(), &closed);
         connection.end();
     };
     tokio::join!(reading, writer::run(&shared, &connection, &mut write_half, to_answer));

@@ -76,7 +76,7 @@ pub(super) async fn run(
         }
         if is_open && let Err(closed) = write(&mut out, name, &answer, timeout).await {
             is_open = false;
-            closing::log(connection.peer, &closed);
+            closing::log(connection.peer, None, &closed);
             started.close();
             connection.end();
         }

@@ -168,13 +168,17 @@ impl Request {
         transaction: Option<Transaction>,
     ) -> Result<Placed, Refusal> {
         let appender = appender.as_ref().map_err(|fault| Refusal { fault: fault.clone(), record: None })?;
-        let mut read = batch::read(context, rules.max_batch_bytes, sent.records.unwrap_or_default()).await?;
+        let log = |refusal: &Refusal| crate::refusals::log_batch(&context.session, name, &refusal.fault);
+        let mut read = batch::read(context, rules.max_batch_bytes, sent.records.unwrap_or_default())
+            .await
+            .inspect_err(log)?;
         if read.is_transactional && transaction.is_none() {
             let reason = "the batch is transactional, and its request has no transactional id";
             let fault = Fault::new(ResponseError::TransactionalIdAuthorizationFailed, reason);
             return Err(Refusal { fault, record: None });
         }
-        let append_time = timestamps::settle(&mut read.records, rules, self.shared.broker.unix_ms())?;
+        let append_time =
+            timestamps::settle(&mut read.records, rules, self.shared.broker.unix_ms()).inspect_err(log)?;
         let mut batch = RecordBatch::new(partition_id(sent.index), read.records);
         batch.sequence = arrival.map(|arrival| arrival.sequence);
         batch.transaction = transaction;

@@ -47,15 +47,7 @@ impl Answer {
     pub(crate) fn counted(self, key: ApiKey, session: &Session) -> Self {
         // These two keep to the room themselves.
         let is_fetch = matches!(key, ApiKey::Fetch | ApiKey::ShareFetch);
-        let bytes = self.bytes.len();
-        if !is_fetch && session.check_response(bytes).is_err() {
-            let caller = session.identity();
-            tracing::warn!(
-                ?caller,
-                ?key,
-                bytes,
-                "an answer for a Kafka client finds no memory (http.max_body_memory_bytes)"
-            );
+        if !is_fetch && session.check_response(self.bytes.len()).is_err() {
             return Self::failed();
         }
         Self { bytes: session.count_response(self.bytes.into()), ..self }

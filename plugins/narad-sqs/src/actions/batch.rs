@@ -32,7 +32,7 @@ impl<E> Batch<E> {
                 let text = format!(
                     "Maximum number of entries per request are {MAX_ENTRIES}. You have sent {count}."
                 );
-                return Err(TOO_MANY_ENTRIES.says(text));
+                return Err(TOO_MANY_ENTRIES.says(text).refused_by("message"));
             }
         }
         for id in entries.iter_mut().map(|entry| id_of(entry).unwrap_or_default()) {

@@ -63,7 +63,9 @@ pub(super) async fn receive(context: &Context<'_>, request: Request) -> Result<O
     };
     // As at AWS, a long poll and a FIFO queue just find nothing.
     if deliveries.is_empty() && was_at_limit && consume.wait.is_zero() && !queue.is_fifo() {
-        return Err(OVER_LIMIT.says("The maximum number of in flight messages is reached."));
+        return Err(OVER_LIMIT
+            .says("The maximum number of in flight messages is reached.")
+            .refused_by("leases"));
     }
     // The repeat of an attempt gets the same leases, so they must stay.
     if runs.attempt.is_none() {

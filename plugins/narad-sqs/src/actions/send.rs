@@ -32,10 +32,13 @@ pub(super) async fn batch(context: &Context<'_>, batch: Batch<Draft>) -> Result<
     if bytes > MAX_BYTES {
         let text =
             format!("Batch requests cannot be longer than {MAX_BYTES} bytes. You have sent {bytes} bytes.");
-        return Err(BATCH_TOO_LONG.says(text));
+        return Err(BATCH_TOO_LONG.says(text).refused_by("size"));
     }
     let prepare = |(index, draft): (usize, Draft)| {
-        draft.prepare(&queue, context).map_err(|fault| of_entry(fault, index))
+        draft
+            .prepare(&queue, context)
+            .inspect_err(|fault| fault.log(&context.session))
+            .map_err(|fault| of_entry(fault, index))
     };
     let prepared = drafts.into_iter().enumerate().map(prepare).collect();
     // A gap in a FIFO queue would let later messages overtake the one that the client sends again.

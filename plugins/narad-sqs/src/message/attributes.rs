@@ -57,9 +57,11 @@ impl Attributes {
     pub(super) fn check(given: BTreeMap<String, Given>) -> Result<Self> {
         if given.len() > MAX_ATTRIBUTES {
             let count = given.len();
-            return Err(BAD_VALUE.says(format!(
-                "Number of message attributes [{count}] exceeds the allowed maximum [{MAX_ATTRIBUTES}]."
-            )));
+            return Err(BAD_VALUE
+                .says(format!(
+                    "Number of message attributes [{count}] exceeds the allowed maximum [{MAX_ATTRIBUTES}]."
+                ))
+                .refused_by("message"));
         }
         let checked = given.into_iter().map(|(name, given)| {
             check_name(&name).and_then(|()| check_value(&name, given)).map(|value| (name, value))

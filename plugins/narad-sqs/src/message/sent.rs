@@ -75,9 +75,11 @@ impl Sent {
 }
 
 pub(crate) fn too_long(limit: usize) -> Fault {
-    BAD_VALUE.says(format!(
-        "One or more parameters are invalid. Reason: Message must be shorter than {limit} bytes."
-    ))
+    BAD_VALUE
+        .says(format!(
+            "One or more parameters are invalid. Reason: Message must be shorter than {limit} bytes."
+        ))
+        .refused_by("size")
 }
 
 /// Checks the id of a group, of a deduplication or of an attempt.

@@ -61,7 +61,7 @@ pub(super) fn parameters(pairs: impl Iterator<Item = Result<(String, String)>>) 
 }
 
 pub(super) fn too_many() -> Fault {
-    MALFORMED.says(format!("The request has more than {MAX_PARAMETERS} parameters."))
+    MALFORMED.says(format!("The request has more than {MAX_PARAMETERS} parameters.")).refused_by("size")
 }
 
 /// The parameters whose names begin alike.

@@ -31,7 +31,7 @@ pub(crate) async fn list_groups(context: &Context, request: ListGroupsRequest) -
     let passes = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    match list(context).await {
+    match list(&context.quiet()).await {
         Ok(mut groups) => {
             groups.retain(|one| passes(&states, &one.group_state) && passes(&types, &one.group_type));
             ListGroupsResponse::default().with_groups(groups)
