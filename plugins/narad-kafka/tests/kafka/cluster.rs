@@ -42,6 +42,7 @@ pub(crate) struct Surroundings {
     etcd: SimEtcd,
     network: SimNetwork,
     pub(crate) shards: u32,
+    pub(crate) access: Access,
 }
 
 pub(crate) struct Member {
@@ -62,6 +63,7 @@ impl Surroundings {
             etcd,
             network: SimNetwork::default(),
             shards: 2,
+            access: Access::Loopback,
         }
     }
 
@@ -77,7 +79,7 @@ impl Surroundings {
         let mut runtime = RuntimeOptions::default();
         runtime.disk = disk.clone();
         let mut settings = BrokerSettings::default();
-        settings.access = Access::Loopback;
+        settings.access = self.access;
         settings.node.id = name.to_owned();
         settings.storage.data_dir = "/data".into();
         settings.storage.prepare_segments = false;

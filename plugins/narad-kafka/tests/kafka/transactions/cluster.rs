@@ -2,8 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::{ResponseError::NotCoordinator, messages::InitProducerIdRequest};
-use narad_broker::{NewTopic, Session, security::Caller};
+use kafka_protocol::{
+    ResponseError::{NotCoordinator, TransactionalIdAuthorizationFailed},
+    messages::InitProducerIdRequest,
+};
+use narad_broker::{
+    GivenUserLimits, NewTopic, NewUser, Session,
+    security::{Access, Caller},
+};
 
 use super::producer::{Producer, Step, Step::*, Version, is_retried, write};
 use crate::{
@@ -16,11 +22,23 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 
 /// Takes each step at the node that accepts it.
 async fn run(producer: &mut Producer, nodes: &[Member], steps: &[Step]) {
+    run_as(None, producer, nodes, steps).await;
+}
+
+/// Connects to a node. The password of a user is its name.
+async fn connect(user: Option<&str>, node: &Member) -> Client {
+    let mut client = Client::connect(node.kafka.addr).await;
+    if let Some(user) = user {
+        assert_eq!(client.log_in(user, user).await.error_code, 0);
+    }
+    client
+}
+
+async fn run_as(user: Option<&str>, producer: &mut Producer, nodes: &[Member], steps: &[Step]) {
     for step in producer.with_additions(steps) {
         let mut nodes = nodes.iter().cycle();
         until(async || {
-            let error =
-                producer.take(&mut Client::connect(nodes.next().unwrap().kafka.addr).await, &step).await;
+            let error = producer.take(&mut connect(user, nodes.next().unwrap()).await, &step).await;
             assert!(error.is_none() || is_retried(error), "{step:?}: {error:?}");
             error.is_none()
         })
@@ -128,4 +146,46 @@ async fn tx_41_a_request_that_waits_at_a_replaced_coordinator_fences_no_later_pr
     let answer = waiting.receive::<InitProducerIdRequest>().await.unwrap();
     assert!(is_retried(error(answer.error_code)), "{answer:?}");
     run(&mut later, &nodes, &[write(0, "later"), Commit]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tx_25_a_delete_or_a_release_at_one_node_frees_an_id_at_another() {
+    let mut cluster = Surroundings::new();
+    cluster.access = Access::Users;
+    let nodes = [cluster.join("a").await, cluster.join("b").await];
+    let session = nodes[0].broker.session(Caller::anybody());
+    spread(&session, "t", nodes.len()).await;
+    for user in ["ann", "bob", "cat"] {
+        let grants = serde_json::json!([
+            { "action": "produce", "patterns": ["t"] },
+            { "action": "consume", "patterns": ["t"] },
+        ]);
+        let grants = serde_json::from_value(grants).unwrap();
+        let new = NewUser {
+            name: user.to_owned(),
+            password: user.into(),
+            grants,
+            limits: GivenUserLimits::default(),
+        };
+        session.create_user(new).await.unwrap();
+    }
+    let name = name_at(&session, "kafka-txn.", "b").await;
+    let mut producer = Producer::new(&name, Version::Two);
+    let begin = |value: &str| [Init, write(0, value), write(1, value)];
+    run_as(Some("ann"), &mut producer, &nodes, &begin("of ann")).await;
+
+    session.delete_user("ann").await.unwrap();
+    run_as(Some("bob"), &mut producer, &nodes, &begin("of bob")).await;
+    let refusal = producer.take(&mut connect(Some("cat"), &nodes[1]).await, &Init).await;
+    assert_eq!(refusal, Some(TransactionalIdAuthorizationFailed));
+    assert!(session.release_transactional_id(&name).await.unwrap());
+    run_as(Some("cat"), &mut producer, &nodes, &begin("of cat")).await;
+    run_as(Some("cat"), &mut producer, &nodes, &[Commit]).await;
+
+    for (partition, owner) in (0..).zip(session.owners("t").await.unwrap()) {
+        let node = &nodes[usize::from(*owner.unwrap().member.id == *"b")];
+        let client = &mut connect(Some("cat"), node).await;
+        until(async || client.is_stable(partition).await).await;
+        assert_eq!(client.committed_values(partition).await, ["of cat"]);
+    }
 }

@@ -120,6 +120,14 @@ async fn until_stable(bed: &Bed, partition: i32) -> Vec<String> {
     client.committed_values(partition).await
 }
 
+/// Like [`until_stable`] for partition 0, if that is an older copy. Only a coordinator knows that it lacks just a marker.
+async fn until_stable_after_loss(bed: &Bed) -> Vec<String> {
+    let client = &mut bed.client().await;
+    soon(bed, async || client.is_stable(0).await).await;
+    bed.session.accept_loss(&bed.session.topic("t").await.unwrap()).await.unwrap();
+    client.committed_values(0).await
+}
+
 async fn decide(bed: &Bed, outcome: Outcome) -> Result<Vec<String>, BrokerError> {
     bed.session.decide_transaction("t", PartitionId(0), 0.into(), outcome).await
 }
@@ -211,7 +219,7 @@ async fn tx_09_without_the_tables_a_marker_in_another_partition_gives_the_outcom
         })
         .await;
 
-        assert_eq!(until_stable(&bed, 0).await, expected);
+        assert_eq!(until_stable_after_loss(&bed).await, expected);
     }
 }
 
@@ -268,7 +276,7 @@ async fn tx_27_an_unknown_outcome_waits_for_an_operator() {
         assert_waits(&bed, &["t/0"]).await;
         assert_eq!(decide(&bed, outcome).await.unwrap(), ["t/0"]);
 
-        assert_eq!(until_stable(&bed, 0).await, expected);
+        assert_eq!(until_stable_after_loss(&bed).await, expected);
         soon(&bed, async || undecided(&bed).await.is_empty()).await;
     }
 }
@@ -362,7 +370,7 @@ async fn tx_08_older_tables_wait_for_the_partition_that_has_the_only_marker() {
         assert_waits(&bed, &["t/0"]).await;
         let bed = restart_with(bed, |disk| disk.rename("/away".as_ref(), SECOND.as_ref()).unwrap()).await;
 
-        assert_eq!(until_stable(&bed, 0).await, ["a"]);
+        assert_eq!(until_stable_after_loss(&bed).await, ["a"]);
         assert_eq!(until_stable(&bed, 1).await, ["b"]);
     }
 }
