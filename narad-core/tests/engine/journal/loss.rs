@@ -255,6 +255,55 @@ fn jn_38_a_log_refuses_another_journal_also_without_the_marks() {
 }
 
 #[test]
+fn jn_38_a_start_without_the_journals_volume_loses_nothing_once_that_is_back() {
+    let Crashed { rig, .. } = crashed("");
+    // The volume has the marks too.
+    let unmount = || {
+        let paths =
+            rig.disk.paths().into_iter().filter(|path| path.to_string_lossy().starts_with("/d/journal"));
+        let volume = Files::from_iter(paths.map(|path| (path.clone(), rig.disk.contents(path).unwrap())));
+        for (path, _) in &volume {
+            rig.disk.remove_file(path).unwrap();
+            rig.disk.sync_dir(path.parent().unwrap()).unwrap();
+        }
+        volume
+    };
+    let volume = unmount();
+
+    let empty = rig.journal();
+    assert!(matches!(open(&rig, &empty, "a"), Err(Error::Missing { .. })));
+    empty.close().unwrap();
+    unmount();
+    volume.into_iter().for_each(|(path, bytes)| rig.disk.plant(path, bytes));
+
+    assert_eq!(rig.recovered("a"), ALL);
+}
+
+#[test]
+fn jn_38_a_damaged_commit_of_which_one_log_has_its_part_is_not_kept_in_half() {
+    let rig = Rig::new(1);
+    let (journal, a, b) = rig.used();
+    journal.commit([(&a, one("paid")), (&b, one("received"))]).unwrap();
+    a.close().unwrap();
+    let other = rig.log(&journal, "other");
+    // No time passes, so only the intact frames behind the damage show that it is no torn write.
+    for _ in 0..10 {
+        other.commit(one("later")).unwrap();
+    }
+    let rig = rig.after(Survival::Everything);
+    rig.disk.alter(segment(0), |bytes| {
+        let hit = bytes.windows(8).position(|some| some == b"received").unwrap();
+        bytes[hit] ^= 1;
+    });
+
+    let journal = rig.journal();
+
+    assert!(journal.loss().is_some());
+    assert_eq!(texts(&open(&rig, &journal, "a").unwrap()), ["a0", "paid"]);
+    assert!(matches!(open(&rig, &journal, "b"), Err(Error::Missing { .. })));
+}
+
+#[test]
 fn jn_38_a_log_whose_entries_show_that_the_damage_has_missed_it_opens() {
     let rig = Rig::new(1);
     let (_journal, a, b) = rig.used();
