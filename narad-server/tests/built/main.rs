@@ -38,6 +38,7 @@ mod otlp;
 mod own_disk;
 mod proxy;
 mod readme;
+mod refusals;
 #[cfg(all(feature = "codec-aead", feature = "cluster", feature = "kafka", feature = "sqs"))]
 mod releases;
 mod repeated_requests;

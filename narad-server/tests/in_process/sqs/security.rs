@@ -188,26 +188,67 @@ async fn a_worker_declares_its_queue_without_a_grant_for_the_dead_letter_queue()
     assert_eq!(declare(&worker, "jobs", 5).await, Ok(()));
 }
 
-#[tokio::test]
-async fn a_wrong_key_leaves_a_line_in_the_log_and_no_secret() {
-    let bed = secured().await;
-    let key = user(&bed, "ann", &[]).await;
-    let secret = key.1.expose_text().unwrap();
+/// Returns what this thread logs while `work` runs. The runtime of a test has one thread, so the front end logs here.
+async fn log_of(work: impl Future<Output = ()>) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     let log =
         tracing_subscriber::fmt().with_ansi(false).with_writer(Mutex::new(file.reopen().unwrap())).finish();
     // With only one subscriber, tracing lets another test's thread turn a line off for all threads.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    // The runtime of this test has one thread, so the front end logs here.
     let _logging = tracing::subscriber::set_default(log);
+    work.await;
+    std::fs::read_to_string(file.path()).unwrap()
+}
 
-    for id in [&*key.0, "AKIAIOSFODNN7EXAMPLE", secret] {
-        let wrong = (id.to_owned(), "wrong".into());
-        call(bed.addr, Some(&wrong), "ListQueues", json!({})).await.unwrap_err();
+#[tokio::test]
+async fn a_refusal_by_a_right_or_a_limit_leaves_a_line_in_the_log() {
+    let bed = secured().await;
+    let key = user(&bed, "ann", &[Action::Create, Action::Produce]).await;
+    let ask = async |action: &str, parameters: Value| call(bed.addr, Some(&key), action, parameters).await;
+    let queue = json!({ "QueueName": "q", "Attributes": { "MaximumMessageSize": "1024" } });
+    ask("CreateQueue", queue).await.unwrap();
+    let entry = |id: u32, bytes| json!({ "Id": id.to_string(), "MessageBody": "x".repeat(bytes) });
+    let batch = |entries: Vec<Value>| json!({ "QueueUrl": "q", "Entries": entries });
+
+    let text = log_of(Box::pin(async {
+        ask("ReceiveMessage", json!({ "QueueUrl": "q" })).await.unwrap_err();
+        ask("SendMessage", json!({ "QueueUrl": "q", "MessageBody": "x".repeat(2000) })).await.unwrap_err();
+        ask("SendMessageBatch", batch(vec![entry(0, 1), entry(1, 2000)])).await.unwrap();
+        ask("SendMessageBatch", batch((0..11).map(|id| entry(id, 1)).collect())).await.unwrap_err();
+        bed.limit_bytes("q", 1).await;
+        ask("SendMessage", json!({ "QueueUrl": "q", "MessageBody": "xx" })).await.unwrap_err();
+    }))
+    .await;
+
+    let lines = Vec::from_iter(text.lines().filter(|line| line.contains("a request was refused")));
+    let causes = [
+        "no grant to consume q",
+        "shorter than 1024",
+        "shorter than 1024",
+        "You have sent 11",
+        "max_bytes is 1",
+    ];
+    assert_eq!(lines.len(), causes.len(), "{text}");
+    for (line, cause) in lines.into_iter().zip(causes) {
+        assert!(line.contains(r#"user="ann""#) && line.contains(cause), "{line}");
     }
-    call(bed.addr, Some(&key), "ListQueues", json!({})).await.unwrap();
+}
 
-    let text = std::fs::read_to_string(file.path()).unwrap();
+#[tokio::test]
+async fn a_wrong_key_leaves_a_line_in_the_log_and_no_secret() {
+    let bed = secured().await;
+    let key = user(&bed, "ann", &[]).await;
+    let secret = key.1.expose_text().unwrap();
+
+    let text = log_of(Box::pin(async {
+        for id in [&*key.0, "AKIAIOSFODNN7EXAMPLE", secret] {
+            let wrong = (id.to_owned(), "wrong".into());
+            call(bed.addr, Some(&wrong), "ListQueues", json!({})).await.unwrap_err();
+        }
+        call(bed.addr, Some(&key), "ListQueues", json!({})).await.unwrap();
+    }))
+    .await;
+
     let lines =
         Vec::from_iter(text.lines().filter(|line| line.contains("WARN") && line.contains("an SQS request")));
     assert_eq!(lines.len(), 3, "{text}");

@@ -21,6 +21,7 @@ mod markers;
 mod memory;
 mod other_protocols;
 mod produce;
+mod refusals;
 mod rig;
 mod scram;
 mod searches;
