@@ -5,7 +5,7 @@
 
 use std::{io, path::Path};
 
-use super::{Disk, DiskExt, File, FileExt, files::stat};
+use super::{Disk, DiskExt, File, FileExt, files::stat, sparing_reserve};
 use crate::{Error, Result};
 
 const LOCK: &str = "LOCK";
@@ -39,7 +39,9 @@ pub(crate) fn check_unlocked(disk: &dyn Disk, dir: &Path) -> Result<()> {
 /// Best effort: a full disk must not prevent a start.
 fn note_pid(file: &dyn File) {
     let pid = format!("{}\n", std::process::id());
-    if file.write_all_at(pid.as_bytes(), 0).is_err() || file.set_len(pid.len() as u64).is_err() {
+    let written = sparing_reserve(|| file.write_all_at(pid.as_bytes(), 0)).map_or(0, |()| pid.len());
+    // No pid is better than that of an earlier process.
+    if sparing_reserve(|| file.set_len(written as u64)).is_err() || written == 0 {
         tracing::debug!("could not note the pid in LOCK");
     }
 }

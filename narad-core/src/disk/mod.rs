@@ -42,7 +42,7 @@ pub use traits::{Access, DirEntry, Disk, File, FileId, FileKind, Metadata, OpenM
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
     #[cfg(feature = "engine")]
-    pub use super::reserve::with_reserve;
+    pub use super::reserve::{sparing_reserve, with_reserve};
     #[cfg(feature = "engine")]
     pub use super::snapshot::{Snapshot, SnapshotAbort, SnapshotFile, SnapshotReader};
     pub use super::{

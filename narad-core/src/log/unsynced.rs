@@ -16,7 +16,7 @@ use crate::{
     disk::{
         Access, Disk, File, FileExt, OpenMode,
         files::{open_file, read_chunks},
-        if_there,
+        if_there, sparing_reserve,
     },
     error::{Error, Result},
     format::HEADER_LEN,
@@ -53,9 +53,8 @@ pub(super) fn settle(disk: &dyn Disk, dir: &Path, survey: &Survey) -> Result<boo
     let Some(frame) = survey.last_frame.as_ref().filter(|_| is_in_doubt) else { return Ok(false) };
     let path = &frame.path;
     let file = open_file(disk, path, OpenMode::ReadWrite)?;
-    let written =
-        if survey.listed.has_unsynced { write_all_again(&*file, frame) } else { write_again(&*file, frame) };
-    match written {
+    let write = if survey.listed.has_unsynced { write_all_again } else { write_again };
+    match sparing_reserve(|| write(&*file, frame)) {
         // A file system that copies on write needs space for that, and only an open log can free some.
         Err(error) if error.is_disk_full() => {
             tracing::warn!(%error, "could not write the last frames again; reading them from the device");

@@ -75,6 +75,42 @@ fn room_that_the_reserve_has_lent_is_for_no_other_work_until_it_is_whole_again()
 }
 
 #[test]
+fn the_reserve_takes_back_at_once_what_the_work_has_left_so_that_no_other_program_gets_it() {
+    let rig = Rig::new(1);
+    let _journal = start(&rig);
+    let file = rig.runtime.disk().open("/d/file".as_ref(), OpenMode::CreateNew).unwrap();
+
+    for block in 0..100 {
+        fill_up(&rig);
+        with_reserve(|| file.write_all_at(&[1; 4096], block * 4096)).unwrap();
+    }
+
+    assert_eq!(reserved(&rig), WHOLE - 100 * 4096);
+}
+
+#[test]
+fn an_open_takes_nothing_from_the_reserve_for_a_write_that_it_can_do_without() {
+    let crashed = Rig::new(1);
+    let journal = start(&crashed);
+    let log = open(&crashed, &journal, "a");
+    log.commit(one("stored")).unwrap();
+    log.flush().unwrap();
+    let rig = crashed.after(Survival::Everything);
+    // As on a full file system that copies on write.
+    for name in ["LOCK", "*.log"] {
+        rig.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named(name).onwards());
+    }
+    rig.disk.take_calls();
+
+    let journal = start(&rig);
+    let log = with_reserve(|| open(&rig, &journal, "a"));
+
+    assert_eq!(texts(&log), ["stored"]);
+    assert!(rig.disk.count_on(CallKind::Write, "a/*.log") > 0);
+    assert_eq!(rig.disk.count_on(CallKind::SetLen, "reserve"), 0);
+}
+
+#[test]
 fn a_widened_reserve_has_room_for_a_large_change() {
     let rig = Rig::new(1);
     let _journal = start(&rig);
