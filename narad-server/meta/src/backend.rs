@@ -1,15 +1,20 @@
 //! Stores redb's file through the engine's [`Disk`](narad_core::disk::Disk), so that tests can inject disk faults into
 //! the metadata.
 //!
-//! It reports a sync as done only if it was, and every error names the file.
+//! It reports a sync of a commit as done only if it was, and every error names the file.
 
 use std::{
+    collections::VecDeque,
     io,
     path::PathBuf,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use narad_core::{disk::File, internal::FileExt};
+use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
 /// The size of redb's pages in bytes.
@@ -23,12 +28,46 @@ pub(super) struct DiskBackend {
     /// True after a failed sync. The operating system may have dropped the unwritten data, and a later sync would
     /// succeed without it.
     sync_failed: AtomicBool,
+    held: Arc<HeldHeaders>,
+}
+
+/// The headers that an open on a full disk has not written yet. Until the next other change writes them in their order,
+/// the file is as if that open had not begun.
+#[derive(Debug, Default)]
+pub(super) struct HeldHeaders {
+    takes_more: AtomicBool,
+    headers: Mutex<VecDeque<Vec<u8>>>,
+}
+
+impl HeldHeaders {
+    /// Says whether writes of the header wait in memory. They must not once a transaction can begin.
+    pub(super) fn take_more(&self, takes_more: bool) {
+        self.takes_more.store(takes_more, Ordering::Release);
+    }
 }
 
 impl DiskBackend {
     /// Creates a backend over `file`. Errors name `path`.
     pub(super) fn new(file: Box<dyn File>, path: PathBuf) -> Self {
-        Self { file, path, sync_failed: AtomicBool::new(false) }
+        Self { file, path, sync_failed: AtomicBool::new(false), held: Arc::default() }
+    }
+
+    pub(super) fn held_headers(&self) -> Arc<HeldHeaders> {
+        Arc::clone(&self.held)
+    }
+
+    fn write_held(&self) -> Result<(), BackendError> {
+        let mut headers = self.held.headers.lock();
+        while let Some(header) = headers.front() {
+            self.write_now(0, header)?;
+            self.sync_data()?;
+            headers.pop_front();
+        }
+        Ok(())
+    }
+
+    fn write_now(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.file.write_all_at(data, offset).map_err(|(_, error)| self.named("write", &error))
     }
 
     /// Adds the file's name to an error and keeps its kind, so that a full disk is still recognized.
@@ -46,10 +85,19 @@ impl StorageBackend for DiskBackend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        self.file.read_exact_at(out, offset).map_err(|error| self.named("read", &error))
+        self.file.read_exact_at(out, offset).map_err(|error| self.named("read", &error))?;
+        if offset < PAGE_BYTES {
+            for header in &*self.held.headers.lock() {
+                out.iter_mut()
+                    .zip(header.iter().skip(offset as usize))
+                    .for_each(|(byte, held)| *byte = *held);
+            }
+        }
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.write_held()?;
         self.file.set_len(len).map_err(|error| self.named("resize", &error))
     }
 
@@ -67,7 +115,13 @@ impl StorageBackend for DiskBackend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.file.write_all_at(data, offset).map_err(|(_, error)| self.named("write", &error))
+        let is_header = offset == 0 && data.len() as u64 <= PAGE_BYTES;
+        if is_header && self.held.takes_more.load(Ordering::Acquire) {
+            self.held.headers.lock().push_back(data.to_vec());
+            return Ok(());
+        }
+        self.write_held()?;
+        self.write_now(offset, data)
     }
 }
 

@@ -361,7 +361,7 @@ impl Inner {
             synced.map_err(|error| Failure::from(error).of_open(&self.path))?;
             self.is_name_unsynced.store(false, Ordering::Release);
         }
-        // An open overwrites some pages, for which btrfs needs room.
+        // A repair overwrites some pages, for which btrfs needs room.
         let (database, version) =
             with_version(with_reserve(|| file::open(&*self.disk, &self.path)), &self.path)?;
         *slot = Some(database);

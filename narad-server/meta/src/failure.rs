@@ -27,6 +27,11 @@ impl Failure {
         }
     }
 
+    /// Returns true if the disk has refused a change for lack of room.
+    pub(super) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::NotBegun(redb::Error::Io(error)) | Self::Store(redb::Error::Io(error)) if is_full(error))
+    }
+
     /// Converts the failure of a read-only transaction.
     pub(super) fn of_read(self) -> Self {
         match self {

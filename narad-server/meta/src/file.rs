@@ -9,8 +9,8 @@ use std::{
 };
 
 use narad_core::{
-    disk::{Disk, FileKind, OpenMode},
-    internal::{DiskExt, parent_of},
+    disk::{Access, Disk, FileKind, OpenMode},
+    internal::{DiskExt, parent_of, sparing_reserve},
 };
 use redb::{Builder, Database, ReadableDatabase, WriteTransaction};
 
@@ -55,8 +55,16 @@ pub(super) fn open_or_create(disk: &dyn Disk, path: &Path) -> Result<Database, F
     open(disk, path)
 }
 
-/// Opens the existing file at `path`.
+/// Opens the existing file at `path`. That overwrites its header, for which btrfs needs room. On a full disk, the header
+/// waits for the next commit.
 pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Database, Failure> {
+    match sparing_reserve(|| open_as(disk, path, false)) {
+        Err(failure) if failure.is_disk_full() => open_as(disk, path, true),
+        outcome => outcome,
+    }
+}
+
+fn open_as(disk: &dyn Disk, path: &Path, holds_header: bool) -> Result<Database, Failure> {
     if disk.metadata(path)?.kind != FileKind::File {
         return Err(refused("it is not a regular file"));
     }
@@ -69,11 +77,18 @@ pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Database, Failure> {
     if file.len()? < PAGE_BYTES {
         return Err(refused("it holds no metadata, it is empty or cut short: restore it from a backup"));
     }
+    if holds_header {
+        // No write makes the header durable then, so read the one that the device has.
+        file.sync_data()?;
+        file.advise(Access::Uncached);
+    }
+    let backend = DiskBackend::new(file, path.to_owned());
+    let held = backend.held_headers();
+    held.take_more(holds_header);
     // The check reads the whole file, which is small. Without it, redb trusts a cleanly closed file, and damage appears
     // as missing topics or as a panic.
-    let database = Builder::new()
-        .set_check_integrity_on_open(true)
-        .create_with_backend(DiskBackend::new(file, path.to_owned()))?;
+    let database = Builder::new().set_check_integrity_on_open(true).create_with_backend(backend)?;
+    held.take_more(false);
     {
         let transaction = database.begin_read()?;
         transaction.open_table(TOPICS)?;

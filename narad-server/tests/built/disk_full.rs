@@ -60,7 +60,7 @@ impl SmallDisk {
     /// Uses up all remaining space.
     fn fill(&self) -> PathBuf {
         let path = self.dir.path().join("ballast");
-        fs::write(&path, []).unwrap();
+        fs::OpenOptions::new().append(true).create(true).open(&path).unwrap();
         for size in [1 << 20, 1 << 12, 1] {
             let chunk = vec![0; size];
             let append = || {
@@ -292,9 +292,21 @@ async fn a_broker_starts_on_a_full_btrfs_and_a_delete_frees_it() {
     broker.create_topic("kept").await;
     produce_all(&broker.client("full"), &mut Ledger::default(), 0..100, 202).await;
     assert!(broker.terminate().await.success());
-    // Blocks that were overwritten become free only with a sync.
-    assert!(Command::new("sync").arg("-f").arg(disk.dir.path()).status().unwrap().success());
-    disk.fill();
+    let take_all_room = || {
+        // Blocks that were overwritten become free only with a sync.
+        assert!(Command::new("sync").arg("-f").arg(disk.dir.path()).status().unwrap().success());
+        disk.fill();
+    };
+    let reserve = || fs::metadata(disk.data().join("meta/reserve")).unwrap().len();
+    for _ in 0..2 {
+        take_all_room();
+        let mut broker = Broker::start(&disk.data()).await;
+        assert_eq!(broker.client("full").consume("?wait=5s").await.status, 200);
+        take_all_room();
+        broker.kill();
+        assert!(reserve() >= 7 << 17, "{} bytes are left", reserve());
+    }
+    take_all_room();
 
     let broker = Broker::start(&disk.data()).await;
     let deleted = broker.client("full").delete().await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use narad_core::{
+    internal::testkit::{CallKind, Failure, Fault},
     runtime::Runtime,
     testkit::{ManualClock, SimDisk, Survival},
 };
@@ -129,6 +130,60 @@ async fn a_start_on_a_full_disk_reads_patches_and_deletes() {
         patch(&store, "b").await;
         store.delete_topic("a", ID).await.unwrap();
         assert!(store.topic("b").await.unwrap().is_some(), "closed {closed}");
+    }
+}
+
+#[tokio::test]
+async fn a_start_needs_no_room_and_no_reserve_where_each_write_needs_room() {
+    for is_closed in [true, false] {
+        let disk = disk(1);
+        let store = open(&disk).unwrap();
+        store.create_topic(topic("a")).await.unwrap();
+        if is_closed {
+            store.close().await;
+        }
+        disk.crash_process();
+        drop(store);
+        disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("meta.redb").onwards());
+        let whole = disk.contents(RESERVE);
+        disk.take_calls();
+
+        let store = open(&disk).unwrap();
+        let refused = store.create_topic(topic("refused")).await.unwrap_err();
+
+        assert!(matches!(refused, MetaError::DiskFull { .. }), "{refused}");
+        assert!(store.topic("a").await.unwrap().is_some());
+        assert!(disk.contents(RESERVE) == whole && disk.count_on(CallKind::SetLen, "reserve") == 0);
+        disk.clear_faults();
+        store.create_topic(topic("b")).await.unwrap();
+        disk.power_loss_keeping(Survival::Nothing);
+        drop(store);
+        assert_eq!(names(&open(&disk).unwrap()).await, ["a", "b"]);
+    }
+}
+
+#[tokio::test]
+async fn a_power_loss_in_the_first_commit_after_a_start_without_room_keeps_the_metadata() {
+    for nth in 1.. {
+        let disk = disk(nth);
+        let store = open(&disk).unwrap();
+        store.create_topic(topic("a")).await.unwrap();
+        store.close().await;
+        let full = disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("meta.redb").onwards());
+        let store = open(&disk).unwrap();
+        disk.remove_fault(full);
+        disk.inject(Fault::fail(CallKind::SyncData, Failure::Io).at(nth).onwards());
+
+        let is_created = store.create_topic(topic("b")).await.is_ok();
+        disk.power_loss_keeping(Survival::Random);
+        drop(store);
+        disk.clear_faults();
+
+        let found = names(&open(&disk).unwrap()).await;
+        assert!(found == ["a", "b"] || (!is_created && found == ["a"]), "fsync {nth}: {found:?}");
+        if is_created {
+            break;
+        }
     }
 }
 
