@@ -9,7 +9,7 @@ pub use crate::{
     plugin::internal::*,
 };
 #[cfg(feature = "engine")]
-pub use crate::{log::internal::*, segment::CacheStats, store::internal::*};
+pub use crate::{log::internal::*, runtime::internal::*, segment::CacheStats, store::internal::*};
 
 /// Counts in words.
 pub mod count {

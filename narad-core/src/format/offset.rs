@@ -56,7 +56,6 @@ impl Offset {
     }
 
     /// Returns the offset before this one. `None` for [`Offset::ZERO`].
-    #[doc(hidden)]
     pub fn previous(self) -> Option<Self> {
         self.0.checked_sub(1).map(Self)
     }

@@ -53,6 +53,22 @@ struct Common {
     metrics: Metrics,
 }
 
+/// Makes `file` the reserve for the files below `dir`: see [`with_reserve`](crate::internal::with_reserve). Touches
+/// no file. The next write outside of that function fills it.
+pub fn keep_reserve(runtime: &Runtime, dir: &Path, file: &Path) {
+    runtime.0.snapshots.reserves().keep(dir, file);
+}
+
+/// Fills the reserve of `dir` now, if it has one and the disk has room. Blocks.
+pub fn fill_reserve(runtime: &Runtime, dir: &Path) {
+    _ = runtime.0.snapshots.reserves().admit(dir, || true);
+}
+
+/// Makes the reserve of `dir` large enough for a change that needs `bytes`, beside the small ones. Touches no file.
+pub fn widen_reserve(runtime: &Runtime, dir: &Path, bytes: u64) {
+    runtime.0.snapshots.reserves().widen(dir, bytes);
+}
+
 impl Runtime {
     /// Creates a runtime with threads of its own.
     pub fn new(options: RuntimeOptions) -> Self {
@@ -121,25 +137,6 @@ impl Runtime {
     /// be on another volume.
     pub fn since_disk_was_full(&self, dir: &Path) -> Option<Duration> {
         self.0.snapshots.since_full(dir)
-    }
-
-    /// Makes `file` the reserve for the files below `dir`: see [`with_reserve`](crate::internal::with_reserve). Touches
-    /// no file. The next write outside of that function fills it.
-    #[doc(hidden)]
-    pub fn keep_reserve(&self, dir: &Path, file: &Path) {
-        self.0.snapshots.reserves().keep(dir, file);
-    }
-
-    /// Fills the reserve of `dir` now, if it has one and the disk has room. Blocks.
-    #[doc(hidden)]
-    pub fn fill_reserve(&self, dir: &Path) {
-        _ = self.0.snapshots.reserves().admit(dir, || true);
-    }
-
-    /// Makes the reserve of `dir` large enough for a change that needs `bytes`, beside the small ones. Touches no file.
-    #[doc(hidden)]
-    pub fn widen_reserve(&self, dir: &Path, bytes: u64) {
-        self.0.snapshots.reserves().widen(dir, bytes);
     }
 
     /// Returns the bytes that the reserve of `path` has left.

@@ -15,3 +15,8 @@ pub(crate) use self::{
     shares::Scan,
     timer::{Due, TimerEntry},
 };
+
+/// What [`crate::internal`] shows of this module.
+pub(crate) mod internal {
+    pub use super::handle::{fill_reserve, keep_reserve, widen_reserve};
+}

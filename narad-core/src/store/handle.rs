@@ -34,7 +34,7 @@ use crate::{
     disk::{DiskExt, File, lock_dir},
     format::Offset,
     identity::{Incarnation, PartitionId},
-    log::{Journal, Log, PartitionStats},
+    log::{Journal, Log, PartitionStats, Reached},
     plugin::PluginPlace,
     runtime::{Runtime, Scan},
 };
@@ -72,6 +72,63 @@ pub(super) struct Inner {
     lock: Mutex<Option<Box<dyn File>>>,
 }
 
+/// Gives the files of consumers the positions that only the journal has. A directory that names a deleted
+/// incarnation gets none: it may be an older copy that waits for its adoption.
+pub fn replay_positions(store: &Store, is_deleted: &dyn Fn(Incarnation) -> bool) {
+    store.inner.committer.replay(&store.inner, is_deleted);
+}
+
+/// Like [`Store::open`], for a caller whose metadata lie in the directory. Call
+/// [`replay_positions`] before you use a topic. `reached` says where each log has begun and ended.
+pub fn open_without_positions(
+    runtime: &Runtime,
+    data_dir: &Path,
+    mut options: StoreOptions,
+    reached: Option<Arc<Reached>>,
+) -> Result<Store> {
+    options.reached = reached;
+    let (disk, layout) = (&**runtime.disk(), Layout::new(data_dir));
+    let create =
+        |dir: &Path| disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error));
+    create(data_dir)?;
+    let lock = lock_dir(disk, data_dir)?;
+    for dir in [layout.topics(), layout.meta()] {
+        create(&dir)?;
+        // The lock covers what lies below this directory. A linked directory could belong to another store as well.
+        files::require_directory(disk, &dir)?;
+    }
+    // An earlier process may have died after it created these names and before they were durable.
+    files::sync_dir(disk, data_dir)?;
+    let every = |interval| Schedule::new(runtime.clock().monotonic(), interval);
+    let inner = Inner {
+        runtime: runtime.clone(),
+        journals: journals::open(runtime, &layout, &options)?,
+        layout,
+        reaper: Reaper::new(every(options.sweep_interval)),
+        cold_walk: options.cold_walk.map(every),
+        maintenance: every(options.codec_maintenance),
+        compactor: Compactor::new(every(options.sweep_interval)),
+        options,
+        topics: Topics::default(),
+        committer: Committer::default(),
+        background: Background::default(),
+        beats: Beats::default(),
+        counts: Mutex::default(),
+        followers: FollowersSeat::default(),
+        has_leftovers: AtomicBool::new(false),
+        has_missing: AtomicBool::new(false),
+        closed: AtomicBool::new(false),
+        lock: Mutex::new(Some(lock)),
+    };
+    inner.remove_leftovers()?;
+    inner.load_histories()?;
+    inner.discard_deleted()?;
+    let inner = Arc::new(inner);
+    let spares: Weak<Inner> = Arc::downgrade(&inner);
+    runtime.add_descriptor_holder(spares);
+    Ok(Store { inner })
+}
+
 impl Store {
     /// Opens the data directory, creates it if it is missing, and removes leftovers of interrupted deletes. Opens no
     /// log.
@@ -80,62 +137,9 @@ impl Store {
     /// `Locked` when another process, or another store in this process, has it open. `Unusable` when one of its own
     /// directories is not a directory, for example a symbolic link. `data_dir` itself may be a link.
     pub fn open(runtime: &Runtime, data_dir: &Path, options: StoreOptions) -> Result<Self> {
-        let store = Self::open_without_positions(runtime, data_dir, options)?;
-        store.replay_positions(&|_| false);
+        let store = open_without_positions(runtime, data_dir, options, None)?;
+        replay_positions(&store, &|_| false);
         Ok(store)
-    }
-
-    /// Gives the files of consumers the positions that only the journal has. A directory that names a deleted
-    /// incarnation gets none: it may be an older copy that waits for its adoption.
-    #[doc(hidden)]
-    pub fn replay_positions(&self, is_deleted: &dyn Fn(Incarnation) -> bool) {
-        self.inner.committer.replay(&self.inner, is_deleted);
-    }
-
-    /// Like [`open`](Self::open), for a caller whose metadata lie in the directory. Call
-    /// [`replay_positions`](Self::replay_positions) before you use a topic.
-    #[doc(hidden)]
-    pub fn open_without_positions(runtime: &Runtime, data_dir: &Path, options: StoreOptions) -> Result<Self> {
-        let (disk, layout) = (&**runtime.disk(), Layout::new(data_dir));
-        let create =
-            |dir: &Path| disk.create_dir_all_durable(dir).map_err(|error| Error::io("mkdir", dir, error));
-        create(data_dir)?;
-        let lock = lock_dir(disk, data_dir)?;
-        for dir in [layout.topics(), layout.meta()] {
-            create(&dir)?;
-            // The lock covers what lies below this directory. A linked directory could belong to another store as well.
-            files::require_directory(disk, &dir)?;
-        }
-        // An earlier process may have died after it created these names and before they were durable.
-        files::sync_dir(disk, data_dir)?;
-        let every = |interval| Schedule::new(runtime.clock().monotonic(), interval);
-        let inner = Inner {
-            runtime: runtime.clone(),
-            journals: journals::open(runtime, &layout, &options)?,
-            layout,
-            reaper: Reaper::new(every(options.sweep_interval)),
-            cold_walk: options.cold_walk.map(every),
-            maintenance: every(options.codec_maintenance),
-            compactor: Compactor::new(every(options.sweep_interval)),
-            options,
-            topics: Topics::default(),
-            committer: Committer::default(),
-            background: Background::default(),
-            beats: Beats::default(),
-            counts: Mutex::default(),
-            followers: FollowersSeat::default(),
-            has_leftovers: AtomicBool::new(false),
-            has_missing: AtomicBool::new(false),
-            closed: AtomicBool::new(false),
-            lock: Mutex::new(Some(lock)),
-        };
-        inner.remove_leftovers()?;
-        inner.load_histories()?;
-        inner.discard_deleted()?;
-        let inner = Arc::new(inner);
-        let spares: Weak<Inner> = Arc::downgrade(&inner);
-        runtime.add_descriptor_holder(spares);
-        Ok(Self { inner })
     }
 
     /// Returns the partition's log, and opens it if necessary. Cheap if it is open. The store may close it once it has

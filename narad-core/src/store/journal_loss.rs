@@ -17,26 +17,21 @@ pub fn former_records(store: &Store, log: &LogIdentity) -> Vec<Record> {
     store.inner.journals.iter().flat_map(|journal| journal.former_records(log)).collect()
 }
 
+/// Returns the partitions that were not closed, and whose journal is not an open one. Blocking.
+///
+/// # Errors
+/// `InvalidArgument` for an invalid topic name.
+pub fn lacking_journal(store: &Store, spec: &TopicSpec) -> Result<Vec<PartitionId>> {
+    let paths = store.inner.layout.topic(&spec.name)?;
+    Ok(spec.partitions_here().filter(|&one| store.inner.lacks_journal(paths.partition(one).dir())).collect())
+}
+
+/// Returns true if a journal has replaced another, of which [`clear_loss`](Store::clear_loss) has left something.
+pub fn has_former_journal(store: &Store) -> bool {
+    store.inner.journals.iter().any(Journal::has_former)
+}
+
 impl Store {
-    /// Returns the partitions that were not closed, and whose journal is not an open one. Blocking.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for an invalid topic name.
-    #[doc(hidden)]
-    pub fn lacking_journal(&self, spec: &TopicSpec) -> Result<Vec<PartitionId>> {
-        let paths = self.inner.layout.topic(&spec.name)?;
-        Ok(spec
-            .partitions_here()
-            .filter(|&one| self.inner.lacks_journal(paths.partition(one).dir()))
-            .collect())
-    }
-
-    /// Returns true if a journal has replaced another, of which [`clear_loss`](Self::clear_loss) has left something.
-    #[doc(hidden)]
-    pub fn has_former_journal(&self) -> bool {
-        self.inner.journals.iter().any(Journal::has_former)
-    }
-
     /// Calls [`Journal::clear_loss`] for each journal, unless a partition may still need it. Call it after
     /// [`open_all`](Self::open_all), and after [`accept_loss`](Self::accept_loss). Does nothing if there was no loss.
     ///
@@ -63,7 +58,7 @@ impl Store {
         let topic = store.topic(&spec.name)?;
         let accepting = TopicSpec { accepts_loss: true, ..topic.newest(spec) };
         let mut given_up = Vec::new();
-        for partition in self.lacking_journal(spec)? {
+        for partition in lacking_journal(self, spec)? {
             let mut guarded = topic.directory.lock_partition(partition);
             let paths = guarded.prepare(store, spec.incarnation)?;
             // Another thread may have opened it meanwhile.

@@ -29,6 +29,22 @@ use crate::{
 /// The default number of logs opened, or topics closed, at the same time.
 const MOST_AT_ONCE: usize = 8;
 
+/// Raises the [marks](log::Reached) of the open logs. Touches no file.
+pub fn raise_marks(store: &Store) {
+    let open = store.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
+    open.for_each(|open| open.log.raise_marks());
+}
+
+/// Returns the logs with unreadable records whose loss nobody has accepted, by topic and partition. The store keeps
+/// these logs open. Reads only memory.
+pub fn damaged_logs(store: &Store) -> Vec<Log> {
+    let open = store.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
+    let damaged = open.filter(|open| !log::pending_damage(&open.log).is_empty());
+    let mut logs: Vec<_> = damaged.map(|open| open.log.clone()).collect();
+    logs.sort_by_key(|log| (Arc::clone(&log.identity().name), log.identity().partition));
+    logs
+}
+
 impl Store {
     /// Opens every partition of `specs`, across topics, with `parallelism` threads (`None`: up to 8).
     /// Returns the failures, sorted by topic and partition. Each is logged, and tried again when the partition is used.
@@ -109,24 +125,6 @@ impl Store {
         }
         found.sort_by(|one, other| (&one.0, one.1.0).cmp(&(&other.0, other.1.0)));
         found
-    }
-
-    /// Raises the [marks](super::StoreOptions::reached) of the open logs. Touches no file.
-    #[doc(hidden)]
-    pub fn raise_marks(&self) {
-        let open = self.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
-        open.for_each(|open| open.log.raise_marks());
-    }
-
-    /// Returns the logs with unreadable records whose loss nobody has accepted, by topic and partition. The store keeps
-    /// these logs open. Reads only memory.
-    #[doc(hidden)]
-    pub fn damaged(&self) -> Vec<Log> {
-        let open = self.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());
-        let damaged = open.filter(|open| !open.log.pending_damage().is_empty());
-        let mut logs: Vec<_> = damaged.map(|open| open.log.clone()).collect();
-        logs.sort_by_key(|log| (Arc::clone(&log.identity().name), log.identity().partition));
-        logs
     }
 
     /// Checks again which incarnation owns a topic's directory. Call it when the topic's metadata have changed. Closes

@@ -6,6 +6,7 @@ use std::sync::{Arc, atomic::Ordering};
 use super::{
     Inner, Store, TopicSpec, files,
     history::TopicHistory,
+    journal_loss::lacking_journal,
     layout::{self, TopicPaths},
     presence,
     topic::Topic,
@@ -114,7 +115,7 @@ impl Store {
     /// `Io` when a partition cannot be examined.
     pub fn has_loss(&self, spec: &TopicSpec) -> Result<bool> {
         let is_missing = self.with_missing(spec, |missing| Ok(!missing.is_empty()))?;
-        Ok(is_missing || !self.lacking_journal(spec)?.is_empty())
+        Ok(is_missing || !lacking_journal(self, spec)?.is_empty())
     }
 
     fn give_up_missing(&self, spec: &TopicSpec) -> Result<Vec<PartitionId>> {

@@ -86,10 +86,12 @@ pub(crate) mod internal {
     pub use super::{
         consumer_state::{ConsumerDetails, ConsumerPosition, RecoveredPosition},
         followers::{Expired, Followed, Followers},
+        handle::{open_without_positions, replay_positions},
         history::{PartitionHistory, TopicHistory},
         incarnation::mark_directory,
-        journal_loss::former_records,
+        journal_loss::{former_records, has_former_journal, lacking_journal},
         layout::{RESTORING, check_topic_name},
+        logs::{damaged_logs, raise_marks},
         origin::{mark_origin, origin_of},
         quarantine::TopicDirectory,
         spec::{Ailment, OpenFailure, StoreCounts},

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::{
     Inner, Store, cold_partition::ColdPartition, open_log::OpenLog, schedule::Schedule, topic::Topic,
 };
-use crate::Error;
+use crate::{Error, log::pending_damage};
 
 /// How soon a poisoned log or an urgent topic is noticed.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -178,7 +178,7 @@ fn evict(store: &Inner, topic: &Topic, open: &Arc<OpenLog>, now: Duration) -> bo
         open.log.release_files();
     }
     let idle = idle.min(now.saturating_sub(*topic.wanted_at.lock()));
-    let is_needed = open.log.is_poisoned() || open.log.has_readers() || !open.log.pending_damage().is_empty();
+    let is_needed = open.log.is_poisoned() || open.log.has_readers() || !pending_damage(&open.log).is_empty();
     if store.options.idle_eviction.is_none_or(|limit| idle < limit) || is_needed {
         return true;
     }

@@ -40,8 +40,7 @@ pub struct StoreOptions {
     /// that has had one keeps it, and earlier releases refuse it.
     pub journal: Option<JournalOptions>,
     /// Where each log has begun and ended. An open compares the log's files with that, and a close raises the marks.
-    #[doc(hidden)]
-    pub reached: Option<Arc<Reached>>,
+    pub(super) reached: Option<Arc<Reached>>,
 }
 
 impl StoreOptions {

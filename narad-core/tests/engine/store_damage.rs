@@ -6,7 +6,10 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use narad_compaction::ByKey;
 use narad_core::{
     format::{Batch, Offset},
-    internal::testkit::{CallKind, Failure, Fault},
+    internal::{
+        accept_damage, behind_accepted_loss, damaged_logs, pending_damage,
+        testkit::{CallKind, Failure, Fault},
+    },
     log::Log,
     store::{Store, TopicSpec},
 };
@@ -49,7 +52,7 @@ fn open(bench: &Bench) -> (Store, Log) {
 }
 
 fn pending(store: &Store) -> Vec<Range<Offset>> {
-    store.damaged().iter().flat_map(Log::pending_damage).collect()
+    damaged_logs(store).iter().flat_map(pending_damage).collect()
 }
 
 #[test]
@@ -71,13 +74,13 @@ fn rc_10_an_acceptance_covers_the_damage_up_to_the_next_readable_record_and_no_o
     let (store, log) = open(&bench);
     log.read(at(1)).unwrap_err();
 
-    log.accept_damage().unwrap();
+    accept_damage(&log).unwrap();
     bench.disk.power_loss();
     drop((store, log));
 
     let (store, log) = open(&bench);
     log.salvage(at(0), 100, 1 << 20).unwrap();
-    let behind = [0, 1, 2, 3, 4].map(|offset| log.behind_accepted_loss(at(offset)));
+    let behind = [0, 1, 2, 3, 4].map(|offset| behind_accepted_loss(&log, at(offset)));
     assert_eq!(behind, [None, Some(at(3)), Some(at(3)), None, None]);
     assert_eq!(pending(&store), std::slice::from_ref(&(at(4)..at(5))));
 }
@@ -89,9 +92,9 @@ fn rc_10_an_acceptance_that_cannot_be_saved_changes_nothing() {
     log.read(at(1)).unwrap_err();
     bench.disk.inject(Fault::fail(CallKind::Write, Failure::NoSpace).named("damage.tmp").onwards());
 
-    log.accept_damage().unwrap_err();
+    accept_damage(&log).unwrap_err();
 
-    assert_eq!(log.behind_accepted_loss(at(1)), None);
+    assert_eq!(behind_accepted_loss(&log, at(1)), None);
     assert_eq!(pending(&store).len(), 1);
 }
 
@@ -169,5 +172,5 @@ fn rc_10_damage_to_hidden_records_alone_is_no_loss() {
     log.unscreened().salvage(at(0), 100, 1 << 20).unwrap();
 
     assert_eq!(pending(&store), std::slice::from_ref(&(at(4)..at(6))));
-    assert_eq!([1, 4].map(|offset| log.behind_accepted_loss(at(offset))), [Some(at(2)), None]);
+    assert_eq!([1, 4].map(|offset| behind_accepted_loss(&log, at(offset))), [Some(at(2)), None]);
 }

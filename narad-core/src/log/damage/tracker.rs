@@ -40,45 +40,40 @@ impl Tracker {
     }
 }
 
-impl Log {
-    /// Returns the offsets that reads could not return, and whose loss nobody has accepted. Only a log of a
-    /// [`Store`](crate::store::Store) has any. Damage to records that are all [hidden](Self::hide) is no loss.
-    /// Touches no file.
-    #[doc(hidden)]
-    pub fn pending_damage(&self) -> Vec<Range<Offset>> {
-        self.0.pending_damage()
-    }
+/// Returns the offsets that reads could not return, and whose loss nobody has accepted. Only a log of a
+/// [`Store`](crate::store::Store) has any. Damage to records that are all [hidden](Log::hide) is no loss.
+/// Touches no file.
+pub fn pending_damage(log: &Log) -> Vec<Range<Offset>> {
+    log.0.pending_damage()
+}
 
-    /// Returns the offset behind the damage that contains `offset`, if its loss is accepted or it is no loss. Touches no
-    /// file.
-    #[doc(hidden)]
-    pub fn behind_accepted_loss(&self, offset: Offset) -> Option<Offset> {
-        let sight = self.0.sight();
-        let state = self.0.damage.as_ref()?.0.lock();
-        let accepted = state.known.accepted.within(offset..Offset::MAX).next();
-        let hidden =
-            state.known.pending.within(offset..Offset::MAX).next().filter(|lost| is_hidden(&sight, lost));
-        accepted.into_iter().chain(hidden).find(|range| range.start == offset).map(|range| range.end)
-    }
+/// Returns the offset behind the damage that contains `offset`, if its loss is accepted or it is no loss. Touches no
+/// file.
+pub fn behind_accepted_loss(log: &Log, offset: Offset) -> Option<Offset> {
+    let sight = log.0.sight();
+    let state = log.0.damage.as_ref()?.0.lock();
+    let accepted = state.known.accepted.within(offset..Offset::MAX).next();
+    let hidden =
+        state.known.pending.within(offset..Offset::MAX).next().filter(|lost| is_hidden(&sight, lost));
+    accepted.into_iter().chain(hidden).find(|range| range.start == offset).map(|range| range.end)
+}
 
-    /// Accepts the loss of the [pending damage](Self::pending_damage), each up to the next readable record. That survives
-    /// a power loss. Blocking.
-    ///
-    /// # Errors
-    /// `Io`, `DiskFull`, `Closed`. The damage then stays pending.
-    #[doc(hidden)]
-    pub fn accept_damage(&self) -> Result<()> {
-        for range in self.pending_damage() {
-            // A reader that stops at damage has met only its first frame.
-            _ = self.0.look_for_damage(range, 1);
-        }
-        let lost = self.pending_damage();
-        self.0.accept_lost(&lost)?;
-        for range in lost {
-            tracing::warn!(log = %self.identity(), from = %range.start, next = %range.end, "the loss of unreadable records was accepted");
-        }
-        Ok(())
+/// Accepts the loss of the [pending damage](pending_damage), each up to the next readable record. That survives
+/// a power loss. Blocking.
+///
+/// # Errors
+/// `Io`, `DiskFull`, `Closed`. The damage then stays pending.
+pub fn accept_damage(log: &Log) -> Result<()> {
+    for range in pending_damage(log) {
+        // A reader that stops at damage has met only its first frame.
+        _ = log.0.look_for_damage(range, 1);
     }
+    let lost = pending_damage(log);
+    log.0.accept_lost(&lost)?;
+    for range in lost {
+        tracing::warn!(log = %log.identity(), from = %range.start, next = %range.end, "the loss of unreadable records was accepted");
+    }
+    Ok(())
 }
 
 impl Inner {

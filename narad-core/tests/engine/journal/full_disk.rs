@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use narad_core::{
     disk::OpenMode,
     internal::{
-        Commit, FileExt,
+        Commit, FileExt, fill_reserve, keep_reserve,
         testkit::{CallKind, Failure, Fault},
-        with_reserve,
+        widen_reserve, with_reserve,
     },
     log::{Journal, Log},
     testkit::Survival,
@@ -21,9 +21,9 @@ const WHOLE: usize = 1 << 20;
 
 /// Opens the journal on a disk that has a reserve.
 fn start(rig: &Rig) -> Journal {
-    rig.runtime.keep_reserve("/d".as_ref(), RESERVE.as_ref());
+    keep_reserve(&rig.runtime, "/d".as_ref(), RESERVE.as_ref());
     let journal = with_reserve(|| rig.journal());
-    rig.runtime.fill_reserve("/d".as_ref());
+    fill_reserve(&rig.runtime, "/d".as_ref());
     journal
 }
 
@@ -116,7 +116,7 @@ fn a_widened_reserve_has_room_for_a_large_change() {
     let _journal = start(&rig);
     let file = rig.runtime.disk().open("/d/file".as_ref(), OpenMode::CreateNew).unwrap();
 
-    rig.runtime.widen_reserve("/d".as_ref(), 2 << 20);
+    widen_reserve(&rig.runtime, "/d".as_ref(), 2 << 20);
     file.write_all_at(b"refills it", 0).unwrap();
     fill_up(&rig);
 

@@ -4,7 +4,11 @@
 
 use std::ops::Range;
 
-use narad_core::{format::Offset, internal::with_reserve, log::Log};
+use narad_core::{
+    format::Offset,
+    internal::{accept_damage, damaged_logs, pending_damage, with_reserve},
+    log::Log,
+};
 
 use super::{Hosted, Shard};
 use crate::{BrokerError, tasks::blocking};
@@ -20,11 +24,11 @@ impl Shard {
             let hosted = identity.incarnation.and_then(|id| self.catalog.cached(&identity.name, id));
             hosted.is_some_and(|hosted| self.catalog.is_here(&hosted.topic, identity.partition))
         };
-        let logs = self.store.damaged().into_iter().filter(is_served);
+        let logs = damaged_logs(&self.store).into_iter().filter(is_served);
         let described = logs.filter_map(|log| {
             let topic = &log.identity().name;
             let partition = log.identity().partition;
-            let offsets = listed(&log.pending_damage())?;
+            let offsets = listed(&pending_damage(&log))?;
             Some(format!(
                 "{topic}/{partition}: damage has made offsets {offsets} unreadable: restore the files, or run `narad \
                  topic accept-loss {topic}`"
@@ -36,12 +40,12 @@ impl Shard {
     /// Accepts the loss of the messages that [`damaged_partitions`](Self::damaged_partitions) names for a topic. Reads
     /// by offset pass them from then on, also after a crash or a takeover.
     pub(super) async fn accept_damage(&self, hosted: &Hosted) -> Result<(), BrokerError> {
-        let mut logs = self.store.damaged();
+        let mut logs = damaged_logs(&self.store);
         logs.retain(|log| {
             log.identity().name == hosted.topic.name && log.identity().incarnation == Some(hosted.topic.id)
         });
         // Readers that wait at the damage can keep retention from freeing a full disk.
-        blocking(move || with_reserve(|| logs.iter().try_for_each(Log::accept_damage))).await??;
+        blocking(move || with_reserve(|| logs.iter().try_for_each(accept_damage))).await??;
         self.after_durable_change(hosted).await
     }
 }

@@ -4,7 +4,12 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use narad_core::{Error, log::Journal, store::Store};
+use narad_core::{
+    Error,
+    internal::{has_former_journal, lacking_journal},
+    log::Journal,
+    store::Store,
+};
 
 use super::{
     Hosted, Shard,
@@ -49,7 +54,7 @@ impl Shard {
     pub(in crate::shard) async fn before_journal_loss(&self, hosted: &Hosted) -> Result<(), BrokerError> {
         let store = self.store.clone();
         let spec = Arc::clone(hosted.spec()?);
-        if blocking(move || store.lacking_journal(&spec)).await??.is_empty() {
+        if blocking(move || lacking_journal(&store, &spec)).await??.is_empty() {
             return Ok(());
         }
         self.catalog.end_keys(&hosted.topic).await
@@ -61,7 +66,7 @@ impl Shard {
         if !missing_topics(&self.store).is_empty() {
             return true;
         }
-        if !self.store.has_former_journal() && self.store.missing().is_empty() {
+        if !has_former_journal(&self.store) && self.store.missing().is_empty() {
             return false;
         }
         if let Err(error) = Box::pin(self.delete_former_journal()).await {

@@ -17,7 +17,7 @@ use std::{
 use futures_util::{TryFutureExt, future::BoxFuture};
 use narad_core::{
     identity::Incarnation,
-    internal::{trace::step, with_reserve},
+    internal::{trace::step, widen_reserve, with_reserve},
     runtime::Runtime,
 };
 use narad_meta::{self as internal, MetaError, Table, TableChange, Topic};
@@ -417,7 +417,7 @@ impl Tables {
         }
         writer.bytes = bytes;
         // A new file has each value twice, as JSON.
-        self.runtime.widen_reserve(&self.files.root, 3 * bytes as u64);
+        widen_reserve(&self.runtime, &self.files.root, 3 * bytes as u64);
         answers.into_iter().for_each(|(answer, outcome)| drop(answer.send(outcome)));
     }
 

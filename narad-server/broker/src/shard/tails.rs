@@ -7,7 +7,7 @@ use narad_core::{
     Error,
     format::{Offset, Record},
     identity::PartitionId,
-    internal::is_marker,
+    internal::{behind_accepted_loss, is_marker},
     log::Log,
 };
 
@@ -167,7 +167,7 @@ async fn read_past_gaps(
                 .await
                 .map(|batch| (batch.records, batch.next, batch.frame_bytes)),
             Err(Error::Corrupt { offset, .. } | Error::UnknownCodec { offset, .. })
-                if let Some(behind) = log.behind_accepted_loss(offset) =>
+                if let Some(behind) = behind_accepted_loss(&log, offset) =>
             {
                 Ok((Vec::new(), behind.min(view.stable_offset()), 0))
             }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use narad_core::{
-    internal::testkit::{CallKind, Failure, Fault},
+    internal::{
+        fill_reserve, keep_reserve,
+        testkit::{CallKind, Failure, Fault},
+    },
     runtime::Runtime,
     testkit::{ManualClock, SimDisk, Survival},
 };
@@ -16,9 +19,9 @@ const RESERVE: &str = "/data/meta/reserve";
 /// Opens the store on a disk with a reserve, as a broker does.
 pub(crate) fn open(disk: &SimDisk) -> Result<RedbMetaStore, MetaError> {
     let runtime = Runtime::driven_by_hand(Arc::new(disk.process()), Arc::new(ManualClock::new()));
-    runtime.keep_reserve("/data".as_ref(), RESERVE.as_ref());
+    keep_reserve(&runtime, "/data".as_ref(), RESERVE.as_ref());
     let store = open_on(Arc::clone(runtime.disk()))?;
-    runtime.fill_reserve("/data".as_ref());
+    fill_reserve(&runtime, "/data".as_ref());
     Ok(store)
 }
 

@@ -12,7 +12,7 @@ use std::{
 use narad_core::{
     Error,
     disk::{File, OpenMode},
-    internal::{FileExt, MarkOf, Reached, if_there, parent_of},
+    internal::{FileExt, MarkOf, Reached, if_there, parent_of, raise_marks},
     runtime::Runtime,
     store::Store,
 };
@@ -119,7 +119,7 @@ impl ReachedFile {
     /// Writes the last marks, and stops the writes. Call it while `store` still locks the directory. Blocks.
     pub(in crate::shard) fn close(&self, store: &Store) {
         let Some(mut writer) = self.writer.lock().take() else { return };
-        store.raise_marks();
+        raise_marks(store);
         // A new file lacks the marks that were forgotten.
         writer.file = None;
         if let Err(error) = self.write(&mut writer) {
@@ -134,7 +134,7 @@ impl ReachedFile {
         let is_due = |writer: &&mut Writer| now.saturating_sub(writer.looked_at) >= PAUSE / 2;
         let Some(writer) = writer.as_mut().filter(is_due) else { return Ok(()) };
         writer.looked_at = now;
-        shard.store.raise_marks();
+        raise_marks(&shard.store);
         self.note_metadata(shard);
         if writer.file.is_some() && writer.len >= writer.first_len * 2 + SLACK {
             self.forget_others(shard);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use narad_backup::UNFINISHED;
 use narad_core::{
     disk::Disk,
-    internal::{if_there, with_reserve},
+    internal::{
+        fill_reserve, if_there, keep_reserve, open_without_positions, replay_positions, with_reserve,
+    },
     plugin::SyncPolicy,
     runtime::Runtime,
     store::{Store, StoreOptions},
@@ -46,10 +48,10 @@ pub(super) fn open_with_reserve(
     let dir = role.dir(&common.settings.storage.data_dir);
     // A home keeps no partition. Any other shard is in a bucket, which makes room by removing its local copies.
     if metadata.is_none() || role.number().is_some_and(is_local_shard) {
-        runtime.keep_reserve(&dir, &dir.join("meta/reserve"));
+        keep_reserve(runtime, &dir, &dir.join("meta/reserve"));
     }
     let files = with_reserve(|| open_files(runtime, common, role, metadata, sync))?;
-    runtime.fill_reserve(&dir);
+    fill_reserve(runtime, &dir);
     Ok(files)
 }
 
@@ -66,9 +68,8 @@ fn open_files(
     let unreported = Unreported::open(runtime, dir, role)?;
     let was_served = metadata.is_none() && runtime.disk().metadata(&dir.join("journal")).is_ok();
     let reached = Arc::new(ReachedFile::read(runtime, dir)?);
-    let mut options = with_journal(runtime, common.options.clone(), sync);
-    options.reached = reached.for_store();
-    let store = Store::open_without_positions(runtime, dir, options)?;
+    let options = with_journal(runtime, common.options.clone(), sync);
+    let store = open_without_positions(runtime, dir, options, reached.for_store())?;
     let start = || -> Result<Files, BrokerError> {
         if metadata.is_none() {
             refuse_unfinished_restore(&**runtime.disk(), &store)?;
@@ -89,7 +90,7 @@ fn open_files(
             }
         };
         // Only the shard with the metastore adopts directories. In doubt, messages come again.
-        store.replay_positions(&|id| {
+        replay_positions(&store, &|id| {
             metastore.as_ref().is_some_and(|own| own.is_deleted_blocking(id).unwrap_or(true))
         });
         Ok(Files { store: store.clone(), metadata, metastore, last_run, unreported, old, reached })

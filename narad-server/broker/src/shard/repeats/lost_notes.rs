@@ -9,7 +9,7 @@ use narad_core::{
     Error,
     format::{Batch, Record},
     identity::{LogIdentity, PartitionId},
-    internal::former_records,
+    internal::{former_records, has_former_journal, lacking_journal},
     store::TopicSpec,
     units::duration::millis,
 };
@@ -45,7 +45,7 @@ async fn look(shard: &Shard, entry: &Hosted, spec: &Arc<TopicSpec>) -> Result<()
     if entry.partitions_here().any(|one| shard.store.open_stats(spec, one).is_none()) {
         let store = shard.store.clone();
         let topic = Arc::clone(spec);
-        for partition in blocking(move || store.lacking_journal(&topic)).await?? {
+        for partition in blocking(move || lacking_journal(&store, &topic)).await?? {
             // The files may be back.
             if let Err(Error::Missing { .. }) = shard.store.log_async(spec, partition).await {
                 return Err(BrokerError::Missing(Arc::clone(&entry.topic.name)));
@@ -57,7 +57,7 @@ async fn look(shard: &Shard, entry: &Hosted, spec: &Arc<TopicSpec>) -> Result<()
 
 /// Durably stores the recent notes that only a former journal has. Call it before that journal is deleted.
 pub(in crate::shard) async fn take_back(shard: &Shard) -> Result<(), BrokerError> {
-    if !shard.store.has_former_journal() {
+    if !has_former_journal(&shard.store) {
         return Ok(());
     }
     let mut taken = shard.requests.taken_back.0.lock().await;

@@ -6,6 +6,7 @@ use narad_core::{
     Error,
     format::{Offset, Record},
     identity::{Incarnation, PartitionId},
+    internal::lacking_journal,
     log::Log,
     store::{Store, TopicSpec},
     units::duration::millis,
@@ -101,7 +102,7 @@ pub(in crate::shard) async fn for_commit(catalog: &Catalog, is_local: bool) -> R
 /// Opens the logs of the notes, without those notes that a journal has lost: see [`lost_notes`]. Blocks.
 pub(in crate::shard) fn accept_loss(store: &Store) -> Result<(), Error> {
     for spec in [false, true].map(spec) {
-        if store.has_files(&spec.name)? && !store.lacking_journal(&spec)?.is_empty() {
+        if store.has_files(&spec.name)? && !lacking_journal(store, &spec)?.is_empty() {
             store.accept_loss(&spec)?;
             store.log(&spec, PartitionId(0))?;
         }
