@@ -18,7 +18,7 @@ pub use crate::{
     fanout::engine::set_links_of,
     leases::{
         look::is_empty,
-        seek::{Sought, has_default_group, is_settled, seek, sync_positions},
+        seek::{Sought, Unseen, has_default_group, is_settled, seek, sync_positions},
     },
     trace_context::incoming,
 };

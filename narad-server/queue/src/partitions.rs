@@ -1,13 +1,13 @@
 //! Looks up topics and their partitions. The fan-out does this before each commit.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use async_trait::async_trait;
 use narad_core::{
     Error, Result,
-    format::Record,
+    format::{Offset, Record},
     identity::{Incarnation, PartitionId},
-    internal::Stored,
+    internal::{PartitionStats, Stored},
     log::Log,
     store::TopicSpec,
 };
@@ -33,6 +33,20 @@ pub trait Partitions: Send + Sync + 'static {
     /// Learns that a commit to `log` has stored copies of `records`. Never waits.
     fn note_copies(&self, topic: &TopicSpec, log: &Log, stored: &Stored, records: &[&Record]) {
         _ = (topic, log, stored, records);
+    }
+
+    /// Counts the messages that a child gets from `from` on, in a partition with these `stats`. Returns false beside an
+    /// upper bound, and `None` if the number is not known. It may block and read `until` that time, but opens no log.
+    fn count_uncopied(
+        &self,
+        topic: &TopicSpec,
+        partition: PartitionId,
+        stats: &PartitionStats,
+        from: Offset,
+        until: Instant,
+    ) -> Option<(u64, bool)> {
+        _ = (topic, partition, until);
+        Some((stats.high_watermark?.since(from.max(stats.oldest)), true))
     }
 
     /// Commits copies of `records` to a partition that is in another store.

@@ -13,7 +13,7 @@ use crate::{
         self,
         queues::{Count, MoveDead, Purge},
     },
-    shard::{LeaseChange, PURGE},
+    shard::{LeaseChange, MessageCount, PURGE},
     topics::TopicEntry,
 };
 
@@ -79,7 +79,7 @@ impl Messages {
         &self,
         entry: Arc<TopicEntry>,
         is_dry_run: bool,
-    ) -> Result<u64, BrokerError> {
+    ) -> Result<MessageCount, BrokerError> {
         let marked = if is_dry_run { Ok(None) } else { self.topics.mark_placement(&entry.topic).await };
         let purged = calls::seek::purge_topic(&self.shards, &entry.hosted, is_dry_run).await;
         // After a partial purge, the name of a purged message would keep its repeat out too.
@@ -92,7 +92,7 @@ impl Messages {
         forgotten.map(|()| deleted).map_err(|error| {
             BrokerError::InDoubt(format!(
                 "the purge has deleted {}, but their deduplication ids and the hash of their keys may still count: {error}",
-                counted(deleted, "message")
+                counted(deleted.messages, "message")
             ))
         })
     }

@@ -14,10 +14,14 @@ use narad_core::identity::Incarnation;
 use narad_security::Caller;
 use parking_lot::Mutex;
 
-use super::Observer;
+use super::{Observer, metrics::READING};
 use crate::{
-    routing::calls::{self, totals::TopicTotals},
-    shard::PartitionGauges,
+    routing::calls::{
+        self,
+        offset_groups::reports::offset_groups_here,
+        totals::{Lags, TopicTotals},
+    },
+    shard::{MessageCount, PartitionGauges},
     tasks::periodically,
     topics::TopicEntry,
 };
@@ -49,9 +53,10 @@ pub struct TopicActivity {
     pub produced: u64,
     /// Messages given to consumers since the broker started, repeats included.
     pub consumed: u64,
-    /// Messages that a consumer group has not settled: in each partition, from the oldest one to the end. `None` if the
-    /// disk does not answer.
+    /// The lag of the slowest group, over all partitions. `None` if that is not known now.
     pub lag: Option<u64>,
+    /// False if `lag` is an upper bound.
+    pub is_lag_exact: bool,
     /// One sample for each entry of `Activity::times`; empty if all samples would be zero.
     pub samples: Vec<ActivitySample>,
 }
@@ -75,11 +80,10 @@ pub struct ActivitySample {
 pub(super) struct ActivityLog {
     samples: Mutex<Samples>,
     /// The lags by topic, and when their scan began. Locked during a scan.
-    last_scan: tokio::sync::Mutex<Option<(Instant, Arc<Lags>)>>,
+    last_scan: tokio::sync::Mutex<Option<(Instant, Arc<ByTopic>)>>,
 }
 
-/// The lag of each topic in this process, and the number of partitions that it covers.
-type Lags = HashMap<Arc<str>, (u64, u32)>;
+type ByTopic = HashMap<Arc<str>, Lags>;
 
 #[derive(Debug, Default)]
 struct Samples {
@@ -189,26 +193,40 @@ impl Observer {
         let of = |entry: Arc<TopicEntry>| {
             let nodes = by_topic.remove(&entry.topic.id).unwrap_or_default();
             let sum = |of: fn(&TopicTotals) -> u64| nodes.iter().map(of).fold(0, u64::saturating_add);
-            let is_whole = sum(|node| node.partitions.into()) == u64::from(entry.topic.settings.partitions);
-            let (topic, lag) = (Arc::clone(&entry.topic.name), is_whole.then(|| sum(|node| node.lag)));
+            let topic = Arc::clone(&entry.topic.name);
+            let slowest = slowest(&nodes, entry.topic.settings.partitions);
+            let lag = slowest.map(|lag| lag.messages);
+            let is_lag_exact = slowest.is_none_or(|lag| lag.is_exact);
             let (produced, consumed) = (sum(|node| node.produced), sum(|node| node.consumed));
-            (entry.topic.id, TopicActivity { topic, produced, consumed, lag, samples: Vec::new() })
+            (
+                entry.topic.id,
+                TopicActivity { topic, produced, consumed, lag, is_lag_exact, samples: Vec::new() },
+            )
         };
         self.topics.all().into_iter().map(of).collect()
     }
 
     /// Scans all partitions for their lags. Requests that wait share the next scan, so that many of them cannot keep
     /// a scrape of the metrics waiting.
-    async fn lags(&self) -> Arc<Lags> {
+    async fn lags(&self) -> Arc<ByTopic> {
         let asked = Instant::now();
         let mut last_scan = self.activity.last_scan.lock().await;
         if let Some((_, lags)) = last_scan.as_ref().filter(|(begun, _)| *begun > asked) {
             return Arc::clone(lags);
         }
         let begun = Instant::now();
-        // Ages are not needed, so no record is read.
-        let gauges = calls::reports::partition_gauges(&self.shards, Duration::ZERO).await;
-        Arc::clone(&last_scan.insert((begun, Arc::new(lags(&gauges)))).1)
+        let gauges = calls::reports::partition_gauges(&self.shards, READING, false).await;
+        let mut lags: ByTopic = PartitionGauges::by_topic(&gauges)
+            .filter_map(|(topic, partitions)| Some((Arc::clone(topic), lags_in(partitions)?)))
+            .collect();
+        for (topic, groups) in offset_groups_here(&self.shards, READING).await {
+            let lags = lags.entry(topic.into()).or_default();
+            for group in groups.values().filter(|group| !group.partitions.is_empty()) {
+                lags.has_unknown |= group.unread().is_none();
+                lags.of_offset_groups = lags.of_offset_groups.max(group.unread());
+            }
+        }
+        Arc::clone(&last_scan.insert((begun, Arc::new(lags))).1)
     }
 
     /// Returns what this node has counted of each topic.
@@ -219,25 +237,38 @@ impl Observer {
             for [(one, _), (other, _)] in entry.counters.iter().filter_map(|counters| counters.read()) {
                 (produced, consumed) = (produced.saturating_add(one), consumed.saturating_add(other));
             }
-            let (lag, partitions) = lags.get(&*entry.topic.name).copied().unwrap_or_default();
-            TopicTotals { id: entry.topic.id, produced, consumed, lag, partitions }
+            let lags = lags.get(&*entry.topic.name).cloned().unwrap_or_default();
+            TopicTotals { id: entry.topic.id, produced, consumed, lags }
         };
         self.topics.all().into_iter().map(of).collect()
     }
 }
 
-/// Adds up the lags of each topic's partitions. The sum is unknown if one of them is.
-fn lags(gauges: &[PartitionGauges]) -> Lags {
-    let topics = PartitionGauges::by_topic(gauges).filter_map(|(topic, partitions)| {
-        let sum = partitions.iter().try_fold(0_u64, |sum, partition| {
-            let of_default = if partition.uses_default_group { partition.lag? } else { 0 };
-            let slowest =
-                partition.groups.values().try_fold(of_default, |most, group| Some(group.lag?.max(most)));
-            Some(sum.saturating_add(slowest?))
-        });
-        Some((Arc::clone(topic), (sum?, u32::try_from(partitions.len()).ok()?)))
-    });
-    topics.collect()
+/// Adds up the lag of each group with leases in these partitions of a topic. `None` if one of them is unknown.
+fn lags_in(partitions: &[PartitionGauges]) -> Option<Lags> {
+    let mut lags = Lags { partitions: u32::try_from(partitions.len()).ok()?, ..Lags::default() };
+    for (group, lag) in partitions.iter().flat_map(PartitionGauges::lags) {
+        let sum = lags.groups.entry(group).or_insert(MessageCount::ZERO);
+        *sum = *sum + lag?;
+    }
+    lags.groups.retain(|_, lag| lag.messages > 0);
+    Some(lags)
+}
+
+/// Returns the lag of the slowest group of a topic with so many `partitions`, if the `nodes` know all lags.
+fn slowest(nodes: &[TopicTotals], partitions: u32) -> Option<MessageCount> {
+    let nodes = || nodes.iter().map(|node| &node.lags);
+    let covered: u64 = nodes().map(|lags| u64::from(lags.partitions)).sum();
+    if covered != u64::from(partitions) || nodes().any(|lags| lags.has_unknown) {
+        return None;
+    }
+    let mut groups = HashMap::new();
+    for (group, lag) in nodes().flat_map(|lags| &lags.groups) {
+        let sum = groups.entry(group).or_insert(MessageCount::ZERO);
+        *sum = *sum + *lag;
+    }
+    let all = groups.into_values().chain(nodes().filter_map(|lags| lags.of_offset_groups));
+    Some(all.max().unwrap_or(MessageCount::ZERO))
 }
 
 #[cfg(test)]
@@ -248,7 +279,10 @@ mod tests {
 
     fn now(produced: u64, lag: Option<u64>) -> [(Incarnation, TopicActivity); 1] {
         let topic = "t".into();
-        [(TOPIC, TopicActivity { topic, produced, consumed: 0, lag, samples: Vec::new() })]
+        [(
+            TOPIC,
+            TopicActivity { topic, produced, consumed: 0, lag, is_lag_exact: true, samples: Vec::new() },
+        )]
     }
 
     fn sample(produced: u64, lag: u64) -> ActivitySample {

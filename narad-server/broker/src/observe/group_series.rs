@@ -1,5 +1,7 @@
 //! The metrics of named consumer groups. A group has one series of each metric, whatever the number of partitions.
 
+use std::ops::Add;
+
 use narad_core::internal::metrics::series::{Families, Labels};
 use narad_meta::Group;
 
@@ -17,7 +19,7 @@ const OTHERS: &str = "*";
 impl GroupGauges {
     fn add_to(self, out: &mut Families, topic: &str, group: &str) {
         let labels = Labels::new([("topic", topic), ("group", group)]);
-        out.add_known(metric_names::GROUP_LAG, &labels, self.lag);
+        out.add_known(metric_names::GROUP_LAG, &labels, self.lag.map(|lag| lag.messages));
         out.add_known(metric_names::GROUP_OLDEST_AGE, &labels, self.oldest_age);
         out.add_known(metric_names::GROUP_DROPPED, &labels, self.lost);
         out.add(metric_names::GROUP_INFLIGHT, &labels, self.in_flight);
@@ -39,13 +41,13 @@ pub(super) fn add(
     let total = |group: &Group| {
         let of = |index: usize| partitions.get(index)?.groups.get(&group.id).copied();
         let all = (0..count).map(|index| of(index).unwrap_or(GroupGauges::UNKNOWN));
-        all.reduce(|sum, one| sum.and(one, u64::saturating_add)).unwrap_or(GroupGauges::UNKNOWN)
+        all.reduce(|sum, one| sum.and(one, Add::add)).unwrap_or(GroupGauges::UNKNOWN)
     };
     for group in groups.iter().take(NAMED_GROUPS) {
         total(group).add_to(out, &entry.topic.name, &group.name);
     }
     let others = groups.iter().skip(NAMED_GROUPS).map(total);
-    if let Some(others) = others.reduce(|worst, one| worst.and(one, u64::max)) {
+    if let Some(others) = others.reduce(|worst, one| worst.and(one, Ord::max)) {
         others.add_to(out, &entry.topic.name, OTHERS);
     }
 }

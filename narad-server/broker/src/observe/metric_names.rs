@@ -38,7 +38,7 @@ metrics! {
     CLUSTER_ETCD_AWAY = Gauge "narad_cluster_etcd_away_seconds", "For how long etcd has not answered, or has refused writes; 0 while it works.";
     CLUSTER_TLS_EXPIRY = Gauge "narad_cluster_tls_certificate_expiry_timestamp_seconds", "When the certificate in cluster.tls_cert_file expires, in Unix seconds; absent without one.";
 
-    CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the last accepted one; absent where that would take an open, and if only named groups use the topic.";
+    CONSUMER_LAG = Gauge "narad_consumer_lag_messages", "Messages from the oldest that is not acked to the last that readers get; an upper bound while transactions, compaction or redrives are not counted yet. Absent where that would take an open.";
     OLDEST_AGE = Gauge "narad_oldest_unconsumed_message_age_seconds", "Age of the oldest message that is not acked; 0 when there is none. Of a closed log, at least that of its oldest segment's last write.";
     CONSUMER_DROPPED = Gauge "narad_consumer_dropped_messages", "Messages that retention took before they were acked, since the start.";
     INFLIGHT = Gauge "narad_inflight_size", "Leases in force.";
@@ -46,7 +46,7 @@ metrics! {
     WAITING = Gauge "narad_waiting_messages", "Messages that consumers get later: at their time, after an earlier one of their key, or in the dead-letter topic. Those that no consumer has reached are not counted.";
     CORRUPT_SKIPPED = Counter "narad_consumer_corrupt_skipped_total", "Messages that could not be read and were passed over.";
 
-    GROUP_LAG = Gauge "narad_group_lag_messages", "Messages from the oldest that a named group has not acked to the last accepted one, over all partitions; absent while that is not known. Groups beyond the 100 oldest of a topic share group=\"*\", which has the longest lag.";
+    GROUP_LAG = Gauge "narad_group_lag_messages", "Messages from the oldest that a named group has not acked to the last that readers get, over all partitions; an upper bound while transactions, compaction or redrives are not counted yet, and absent while that is not known. Groups beyond the 100 oldest of a topic share group=\"*\", which has the longest lag.";
     GROUP_MEMBERS = Gauge "narad_group_members", "Members of an offset group that have asked for the topic.";
     GROUP_OLDEST_AGE = Gauge "narad_group_oldest_unconsumed_message_age_seconds", "Age of the oldest message that a named group has not acked; 0 when there is none, absent while that is not known.";
     GROUP_DROPPED = Gauge "narad_group_dropped_messages", "Messages that retention took before a named group acked them: since the start, or since the group last consumed before it.";

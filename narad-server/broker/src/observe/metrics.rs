@@ -30,8 +30,8 @@ use crate::{
 
 /// The `topic` label of the journal. No topic can have this name.
 const JOURNAL: &str = "ingress/produce";
-/// How long a scrape may read records to find their age. After that, it uses the age of the segment instead.
-const READING: Duration = Duration::from_millis(200);
+/// How long a scan may read records, to count them or to find their age. After that, it uses offsets and the age of the segment.
+pub(super) const READING: Duration = Duration::from_millis(200);
 
 /// Adds series from outside the broker.
 pub(super) type Collect = Box<dyn Fn(&mut Families) + Send + Sync>;
@@ -61,8 +61,8 @@ impl Observer {
             for calls in engine.plugin_calls() {
                 plugin(&calls, out);
             }
-            let gauges = calls::reports::partition_gauges(&self.shards, READING).await;
-            let offset_groups = offset_groups_here(&self.shards).await;
+            let gauges = calls::reports::partition_gauges(&self.shards, READING, true).await;
+            let offset_groups = offset_groups_here(&self.shards, READING).await;
             partition_gauges(&gauges, out);
             let by_topic: HashMap<_, _> = PartitionGauges::by_topic(&gauges).collect();
             for entry in &entries {
@@ -205,8 +205,8 @@ fn plugin(calls: &PluginCalls, out: &mut Families) {
 fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
     for partition in gauges {
         let labels = &partition.labels;
-        out.add(metric_names::PARTITION_SIZE, labels, partition.bytes);
-        out.add(metric_names::SEGMENTS, labels, partition.segments);
+        out.add(metric_names::PARTITION_SIZE, labels, partition.stats.bytes);
+        out.add(metric_names::SEGMENTS, labels, partition.stats.segments);
         out.add_known(metric_names::STABLE_OFFSET, labels, partition.stable.map(|stable| stable.get()));
         if let Some((producer, age)) = partition.transaction {
             let number = partition.partition.to_string();
@@ -215,7 +215,7 @@ fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
             out.add(metric_names::TRANSACTION_AGE, &Labels::new(labels), age);
         }
         let (lag, oldest_age) = partition.behind();
-        out.add_known(metric_names::CONSUMER_LAG, labels, lag);
+        out.add_known(metric_names::CONSUMER_LAG, labels, lag.map(|lag| lag.messages));
         out.add_known(metric_names::OLDEST_AGE, labels, oldest_age);
         if let Some(queue) = &partition.queue {
             out.add(metric_names::CONSUMER_DROPPED, labels, queue.lost);
@@ -226,7 +226,7 @@ fn partition_gauges(gauges: &[PartitionGauges], out: &mut Families) {
         }
     }
     for (topic, partitions) in PartitionGauges::by_topic(gauges) {
-        let bytes = partitions.iter().map(|partition| partition.bytes).fold(0, u64::saturating_add);
+        let bytes = partitions.iter().map(|partition| partition.stats.bytes).fold(0, u64::saturating_add);
         out.add(metric_names::TOPIC_BYTES, &Labels::shared([("topic", topic)]), bytes);
     }
 }

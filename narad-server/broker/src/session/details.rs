@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Session {
-    /// Counts the messages of these partitions by reading them, as a compacted topic needs it. A call reads at most
+    /// Counts the messages of these partitions more thoroughly than their description does. A call reads at most
     /// 128 MiB, and the next one goes on from there. A partition that fails has no count.
     ///
     /// # Errors

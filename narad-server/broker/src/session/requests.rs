@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Session, users::forbid_if};
 use crate::{
-    BrokerError,
+    BrokerError, MessageCount,
     cluster::{LocalPartition, PartitionMove},
     link::wire,
     node,
@@ -301,5 +301,5 @@ answers! {
     Restore(RestoreReport),
     Lost(Vec<LocalPartition>),
     Sought(Vec<Sought>),
-    Count(u64)
+    Count(MessageCount)
 }

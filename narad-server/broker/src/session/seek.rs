@@ -10,7 +10,7 @@ use super::{Session, requests::Request};
 use crate::{
     BrokerError,
     routing::{TopicRef, calls::seek::Trim},
-    shard::{Seek, SeekTo},
+    shard::{MessageCount, Seek, SeekTo},
 };
 
 impl Session {
@@ -71,19 +71,24 @@ impl Session {
         }))
     }
 
-    /// Deletes all messages that `topic` has accepted, for all groups and children. Returns their number, which can be
-    /// too high for a large compacted topic. When this returns, the purge survives a power loss and a takeover.
+    /// Deletes all messages that `topic` has accepted, for all groups and children. Returns their number. When this
+    /// returns, the purge survives a power loss and a takeover.
     ///
     /// # Errors
     /// As [`trim`](Self::trim). After `InDoubt` or a failure of the disk, some partitions may be purged.
-    pub fn purge_topic(&self, topic: &Topic, is_dry_run: bool) -> BoxFuture<'_, Result<u64, BrokerError>> {
+    pub fn purge_topic(
+        &self,
+        topic: &Topic,
+        is_dry_run: bool,
+    ) -> BoxFuture<'_, Result<MessageCount, BrokerError>> {
         let request = Request::PurgeTopic { topic: TopicRef::of(topic), is_dry_run };
         if is_dry_run {
             return Box::pin(self.submit(request));
         }
         // `topic.purge` is the record of a purge for one group.
         let change = Change::new("topic.purge_all", &topic.name);
-        let describe = |change: Change, deleted: &u64| change.with("deleted_messages", deleted);
+        let describe =
+            |change: Change, deleted: &MessageCount| change.with("deleted_messages", deleted.messages);
         Box::pin(self.audited_with(change, describe, |session| async move { session.submit(request).await }))
     }
 }

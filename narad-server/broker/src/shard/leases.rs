@@ -175,8 +175,12 @@ impl Shard {
                 Some(since_ms) => self.offset_at(hosted, partition, since_ms).await?.offset,
                 None => Offset::ZERO,
             };
-            self.explained(hosted, self.queues.backlog(hosted.queue()?, partition, from, since_ms).await)
-                .await
+            let queue = hosted.queue()?;
+            let counted = self.queues.backlog(queue, partition, from, since_ms).await;
+            let (mut backlog, unseen) = self.explained(hosted, counted).await?;
+            let visible = self.count_of_queue(hosted, partition, &queue.group.name, backlog.visible, unseen);
+            backlog.visible = visible.await.messages;
+            Ok::<_, BrokerError>(backlog)
         };
         let counts = for_partitions(hosted.partitions_here(), count).await?;
         Ok(counts.into_iter().fold(Backlog::default(), |sum, one| sum + one))

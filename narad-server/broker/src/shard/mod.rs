@@ -70,6 +70,7 @@ pub use self::{
 };
 pub(crate) use self::{
     appends::{Ending, Knowledge, Offered, Placed, Traces},
+    count::Span,
     files::{
         staging::{BackedUp, Prepared},
         transfer::{Listed, ShardFiles},

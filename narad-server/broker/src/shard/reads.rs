@@ -197,7 +197,7 @@ impl Shard {
         match start {
             GroupStart::Earliest => {
                 // What retention deletes from now on counts as lost, even if the group never consumes.
-                let reports = self.stats(hosted, None, None).await?;
+                let reports = self.stats(hosted, None, None, false).await?;
                 let oldest = reports.iter().map(|report| Some(report.stats.as_ref()?.oldest));
                 Ok(oldest.collect::<Option<_>>().unwrap_or_default())
             }

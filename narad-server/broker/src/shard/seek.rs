@@ -69,7 +69,19 @@ impl Shard {
         let queue = &*queue;
         let seek_one = |partition| async move {
             let to = self.offset_of(hosted, partition, request.to).await?;
-            self.explained(hosted, seek(&self.queues, queue, partition, to, request.is_dry_run).await).await
+            let moved = seek(&self.queues, queue, partition, to, request.is_dry_run).await;
+            let (sought, unseen) = self.explained(hosted, moved).await?;
+            let group = &queue.group.name;
+            let skipped = self.count_of_queue(hosted, partition, group, sought.skipped, unseen.skipped).await;
+            let repeated =
+                self.count_of_queue(hosted, partition, group, sought.repeated, unseen.repeated).await;
+            let is_exact = skipped.is_exact && repeated.is_exact;
+            Ok::<_, BrokerError>(Sought {
+                skipped: skipped.messages,
+                repeated: repeated.messages,
+                is_exact,
+                ..sought
+            })
         };
         let sought = for_partitions(partitions, seek_one).await?;
         if !request.is_dry_run {

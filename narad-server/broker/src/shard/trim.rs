@@ -4,7 +4,7 @@ use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use narad_meta::expects_default_group;
 use narad_queue::{has_default_group, leases::QueueError, partitions::with_open_log};
 
-use super::{Hosted, Shard, reads::failed, topics::waiting};
+use super::{Hosted, MessageCount, Shard, count::Reader, reads::failed, topics::waiting};
 use crate::{
     BrokerError,
     tasks::{for_partitions, within},
@@ -29,21 +29,30 @@ impl Shard {
         self.after_durable_change(hosted).await.map(|()| oldest)
     }
 
-    /// Deletes all messages that were accepted before, as durably as a [trim](Self::trim). Returns their number, which is
-    /// a [count](Self::count) in a compacted topic. A dry run only counts them.
-    pub(crate) async fn purge_topic(&self, hosted: &Hosted, is_dry_run: bool) -> Result<u64, BrokerError> {
+    /// Deletes all messages that were accepted before, as durably as a [trim](Self::trim). Returns their number. A dry
+    /// run only counts them.
+    pub(crate) async fn purge_topic(
+        &self,
+        hosted: &Hosted,
+        is_dry_run: bool,
+    ) -> Result<MessageCount, BrokerError> {
         hosted.spec()?;
         self.before_durable_change(hosted).await?;
         let purge = |partition| async move {
-            let kept = match self.offsets(hosted, partition).await {
+            let bounds = match self.bounds(hosted, partition).await {
                 // It has never had a message, and there is no room for its directory.
-                Err(BrokerError::DiskFull) if hosted.history.of(partition).limit.is_none() => return Ok(0),
-                kept => kept?,
+                Err(BrokerError::DiskFull) if hosted.history.of(partition).limit.is_none() => {
+                    return Ok(MessageCount::ZERO);
+                }
+                bounds => bounds?,
             };
-            let count = match hosted.topic.is_compacted() {
-                true => self.count_in(hosted, partition, kept.clone()).await?.messages,
-                false => kept.end.since(kept.start),
-            };
+            let kept = bounds.oldest..bounds.high_watermark;
+            let readable = Vec::from([bounds.oldest..bounds.stable]);
+            // The messages behind an open transaction are deleted too, but no read reaches them.
+            let held = bounds.stable..kept.end;
+            let open = self.open_records(hosted, partition, held.clone()).await?;
+            let count = self.count_in(hosted, partition, readable, Reader::Any).await
+                + MessageCount::at_most(held.end.since(held.start).saturating_sub(open));
             if !is_dry_run && !kept.is_empty() {
                 self.settle_for_all(hosted, partition, kept.end).await?;
                 self.trim_log(hosted, partition, kept.end).await?;
@@ -60,7 +69,7 @@ impl Shard {
             }
             self.after_durable_change(hosted).await?;
         }
-        Ok(counts.into_iter().fold(0, u64::saturating_add))
+        Ok(counts.into_iter().sum())
     }
 
     /// Waits until a change of a topic's offsets can be made.

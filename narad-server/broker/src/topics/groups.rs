@@ -32,6 +32,8 @@ pub struct ConsumerGroup {
     pub start: GroupStart,
     /// Messages that it has not settled; `None` if that cannot be determined now.
     pub lag: Option<u64>,
+    /// False if `lag` is an upper bound.
+    pub is_lag_exact: bool,
     /// Messages that its consumers have leased; `None` if that cannot be determined now.
     pub leased: Option<u64>,
     /// When it was last used, in Unix milliseconds.
@@ -133,10 +135,12 @@ impl Topics {
 
     pub(crate) async fn describe_group(&self, entry: &TopicEntry, group: Group) -> ConsumerGroup {
         let reports = calls::reports::stats(&self.shards, &entry.hosted, None, Some(&group.name)).await;
-        let lag = reports.as_deref().ok().and_then(total_lag);
+        let unread = reports.as_deref().ok().and_then(total_lag);
+        let lag = unread.map(|unread| unread.messages);
+        let is_lag_exact = unread.is_none_or(|unread| unread.is_exact);
         let leased = reports.ok().and_then(|reports| reports.iter().map(|report| report.leased).sum());
         let last_active_ms = calls::reports::last_use(&self.shards, &entry.hosted, &group).await;
-        ConsumerGroup { name: group.name, start: group.start, lag, leased, last_active_ms }
+        ConsumerGroup { name: group.name, start: group.start, lag, is_lag_exact, leased, last_active_ms }
     }
 
     /// Deletes a group, also one that has expired. Its leases end, and waiting consumers get an empty answer.

@@ -25,6 +25,7 @@ use crate::{
         HAND_OVER,
         calls::{
             changes::AcceptLoss,
+            offset_groups::{is_offset_group, reports::stats_of_offset_group},
             {self},
         },
     },
@@ -218,7 +219,10 @@ impl Topics {
         only: Option<PartitionId>,
         group: Option<&str>,
     ) -> Result<Description, BrokerError> {
-        let partitions = calls::reports::stats_for(&self.shards, &entry.hosted, only, group, true).await?;
+        let partitions = match group.filter(|name| is_offset_group(name)) {
+            Some(name) => stats_of_offset_group(&self.shards, &entry.hosted, only, name).await?,
+            None => calls::reports::stats_for(&self.shards, &entry.hosted, only, group, true).await?,
+        };
         let schema = self.schemas.current(&entry.topic).await?;
         Ok(Description { topic: entry.record(), schema, partitions })
     }

@@ -8,6 +8,7 @@ use narad_broker::{ActivitySample, Session, TopicActivity};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::groups::exact_field;
 use crate::{ApiError, requests::params::Query};
 
 /// The recent activity of all topics.
@@ -30,10 +31,12 @@ struct ActivityOfTopic<'a> {
     produced_total: u64,
     /// Messages given to consumers since the broker started, repeats included.
     consumed_total: u64,
-    /// Messages that the slowest consumer group has not acked: in each partition, from the oldest one to the end. Absent if
-    /// that is not known now.
+    /// The lag of the slowest group, over all partitions. Absent if that is not known now.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
+    /// Present, as false, if `lag_messages` is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
     /// Messages produced since the previous sample.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     produced: Vec<u64>,
@@ -60,6 +63,7 @@ impl<'a> ActivityOfTopic<'a> {
             produced_total: activity.produced,
             consumed_total: activity.consumed,
             lag_messages: activity.lag,
+            lag_exact: exact_field(activity.is_lag_exact),
             produced: list(|sample| sample.produced),
             consumed: list(|sample| sample.consumed),
             lag: list(|sample| sample.lag),

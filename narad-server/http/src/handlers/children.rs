@@ -51,6 +51,9 @@ struct ChildObject<'a> {
     delay_ms: u64,
     lag_messages: u64,
     lag_complete: bool,
+    /// Present, as false, if `lag_messages` is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
 }
 
 pub(crate) async fn list(
@@ -63,6 +66,7 @@ pub(crate) async fn list(
         delay_ms: child.delay_ms,
         lag_messages: child.lag.messages,
         lag_complete: child.lag.complete,
+        lag_exact: super::groups::exact_field(!child.lag.is_upper_bound),
     });
     let (name, parent_id) = (&*parent.name, parent.id.to_string());
     Ok(Json(ChildList { parent: name, parent_id, children: children.collect() }).into_response())

@@ -32,9 +32,12 @@ pub(crate) struct NewGroup {
 pub(crate) struct GroupObject<'a> {
     name: &'a str,
     start: GroupStart,
-    /// Messages from the oldest that is not acked to the high watermark. Absent if that is not known now.
+    /// Messages from the oldest that is not acked to the last that readers get. Absent if that is not known now.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
+    /// Present, as false, if `lag_messages` is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
     /// Messages that its consumers hold. Absent if that is not known now.
     #[serde(skip_serializing_if = "Option::is_none")]
     leased_messages: Option<u64>,
@@ -48,10 +51,16 @@ impl<'a> GroupObject<'a> {
             name: &group.name,
             start: group.start,
             lag_messages: group.lag,
+            lag_exact: exact_field(group.is_lag_exact),
             leased_messages: group.leased,
             last_active_at: group.last_active_ms.div_euclid(1000),
         }
     }
+}
+
+/// Returns the field that stands beside a count. Only an upper bound has it.
+pub(super) fn exact_field(is_exact: bool) -> Option<bool> {
+    (!is_exact).then_some(false)
 }
 
 /// The groups of a topic, by name.
@@ -70,9 +79,12 @@ pub(crate) struct GroupList<'a> {
 struct OffsetGroupObject<'a> {
     /// Its protocol, a colon, and its name there.
     name: &'a str,
-    /// The sum over `partitions`, and all messages of the other partitions. Absent if that is not known now, or if the group has no position.
+    /// The sum over `partitions`. Absent if that is not known now, or if the group has no position.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
+    /// Present, as false, if `lag_messages` is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
     /// Unix seconds.
     last_active_at: i64,
     /// The members that have asked for this topic.
@@ -98,9 +110,12 @@ struct PositionObject {
     partition: u32,
     /// The next offset that the group reads.
     offset: u64,
-    /// Messages from there to the high watermark. Absent if that is not known now.
+    /// Messages from there to the last that readers get. Absent if that is not known now.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_messages: Option<u64>,
+    /// Present, as false, if `lag_messages` is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
 }
 
 impl<'a> OffsetGroupObject<'a> {
@@ -114,11 +129,13 @@ impl<'a> OffsetGroupObject<'a> {
         let partitions = group.partitions.iter().map(|one| PositionObject {
             partition: one.partition.0,
             offset: one.offset.get(),
-            lag_messages: one.lag,
+            lag_messages: one.lag.map(|lag| lag.messages),
+            lag_exact: one.lag.and_then(|lag| exact_field(lag.is_exact)),
         });
         Self {
             name: &group.name,
             lag_messages: group.lag(),
+            lag_exact: group.unread().and_then(|lag| exact_field(lag.is_exact)),
             last_active_at: group.last_active_ms.div_euclid(1000),
             members: members.collect(),
             partitions: partitions.collect(),

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::groups::exact_field;
 use crate::{
     ApiError,
     requests::params::{GivenOffset, NamePath, Ordinal, json_body, offset_of, optional_json_body},
@@ -30,7 +31,7 @@ pub(crate) struct SeekBody {
     dry_run: bool,
 }
 
-/// What a seek has done, or would do. The counts include offsets that compaction has removed.
+/// What a seek has done, or would do.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Seek")]
 pub(crate) struct SeekAnswer {
@@ -39,6 +40,9 @@ pub(crate) struct SeekAnswer {
     skipped_messages: u64,
     /// Messages that were acked or skipped, and that the group gets again.
     repeated_messages: u64,
+    /// Present, as false, if these two are upper bounds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exact: Option<bool>,
     ended_leases: u64,
     partitions: Vec<SeekInPartition>,
 }
@@ -76,6 +80,7 @@ pub(crate) async fn seek(
         dry_run,
         skipped_messages: sum(|one| one.skipped),
         repeated_messages: sum(|one| one.repeated),
+        exact: exact_field(sought.iter().all(|one| one.is_exact)),
         ended_leases: sum(|one| one.leases),
         partitions: sought.iter().map(shown).collect(),
     }))
@@ -105,8 +110,10 @@ pub(crate) struct PurgeBody {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Purged {
     dry_run: bool,
-    /// Can be too high for a compacted topic, if a partition has more than its share of 128 MiB.
     deleted_messages: u64,
+    /// Present, as false, if that is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exact: Option<bool>,
 }
 
 pub(crate) async fn purge(
@@ -116,6 +123,6 @@ pub(crate) async fn purge(
 ) -> Result<Json<Purged>, ApiError> {
     let topic = session.own_topic(&topic).await?;
     let PurgeBody { dry_run } = optional_json_body(&body)?;
-    let deleted_messages = session.purge_topic(&topic, dry_run).await?;
-    Ok(Json(Purged { dry_run, deleted_messages }))
+    let deleted = session.purge_topic(&topic, dry_run).await?;
+    Ok(Json(Purged { dry_run, deleted_messages: deleted.messages, exact: exact_field(deleted.is_exact) }))
 }

@@ -8,15 +8,15 @@ use axum::{
 };
 use bytes::Bytes;
 use narad_broker::{
-    ChildOf, Description, MAX_DELAY_MS, NewTopic, Offset, PartitionReport, PartitionStatus, Session,
-    TopicEdit, security::secrets::masked,
+    ChildOf, Description, MAX_DELAY_MS, NewTopic, Offset, PartitionId, PartitionReport, PartitionStatus,
+    Session, TopicEdit, security::secrets::masked,
 };
 use narad_meta::{GivenSettings, ParentLink, Topic, TopicSettings, UpTo};
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
 
-use super::{compaction, schemas};
+use super::{compaction, groups::exact_field, schemas};
 use crate::{
     ApiError, App, PATTERN_OF_NAMES,
     requests::params::{self, NamePath, Ordinal, Query, json_body},
@@ -203,10 +203,10 @@ pub(crate) struct PartitionObject<'a> {
     /// Why the partition is unavailable, and what to do about it, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
-    /// With `count`, in a compacted topic: its messages, with tombstones.
+    /// The messages that readers get, with tombstones. Absent if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     messages: Option<u64>,
-    /// False while `messages` is an upper bound. The next request reads on.
+    /// False while `messages` is an upper bound. The next request reads on, and further with `count`.
     #[serde(skip_serializing_if = "Option::is_none")]
     messages_exact: Option<bool>,
     /// With `offset`: true if the group has acked or skipped that message.
@@ -224,10 +224,15 @@ struct ContentFields {
     /// The oldest transaction of Kafka that is open, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     open_transaction: Option<TransactionFields>,
-    /// The oldest offset that is not acked.
-    consumer_offset: u64,
-    /// Messages from `consumer_offset` to the high watermark.
-    lag_messages: u64,
+    /// The oldest offset that is not acked. Absent, as is the lag, for an offset group without a position here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    consumer_offset: Option<u64>,
+    /// The group's messages from `consumer_offset` to the last that readers get.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_messages: Option<u64>,
+    /// Present, as false, if `lag_messages` is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
     /// Messages that the group's consumers hold. Absent if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     leased_messages: Option<u64>,
@@ -261,8 +266,9 @@ impl<'a> PartitionObject<'a> {
                 producer: open.transaction.producer.to_string(),
                 began_at: open.began_at_ms.div_euclid(1000),
             }),
-            consumer_offset: report.unacked().get(),
-            lag_messages: report.lag(),
+            consumer_offset: report.unread.map(|_| report.unacked().get()),
+            lag_messages: report.unread.map(|lag| lag.messages),
+            lag_exact: report.unread.and_then(|lag| exact_field(lag.is_exact)),
             leased_messages: report.leased,
             size_bytes: stats.bytes,
             oldest_segment_at: stats.oldest_segment_ms.map(|ms| ms.div_euclid(1000)),
@@ -279,8 +285,8 @@ impl<'a> PartitionObject<'a> {
                 PartitionStatus::Unavailable => "unavailable",
             },
             reason: report.reason.as_deref(),
-            messages: None,
-            messages_exact: None,
+            messages: report.messages.map(|count| count.messages),
+            messages_exact: report.messages.map(|count| count.is_exact),
             acked: None,
         }
     }
@@ -332,13 +338,14 @@ pub(crate) async fn describe(
     let node = if app.broker().cluster().is_some() { "" } else { app.broker().node_id() };
     let object = |report| PartitionObject { acked, ..PartitionObject::new(report, node) };
     let mut partition_stats: Vec<_> = partitions.iter().map(object).collect();
-    if counts && topic.is_compacted() {
-        let served = partitions.iter().filter(|report| report.stats.is_some());
-        let counts =
-            session.count_messages(&topic.name, served.map(|report| report.partition).collect()).await?;
-        for (stats, count) in partition_stats.iter_mut().filter(|stats| stats.content.is_some()).zip(counts) {
-            stats.messages = count.map(|count| count.messages);
-            stats.messages_exact = count.map(|count| count.is_exact);
+    if counts {
+        let open: Vec<_> =
+            partition_stats.iter_mut().filter(|stats| stats.messages_exact == Some(false)).collect();
+        let wanted = open.iter().map(|stats| PartitionId(stats.index)).collect();
+        for (stats, count) in open.into_iter().zip(session.count_messages(&topic.name, wanted).await?) {
+            let Some(count) = count else { continue };
+            stats.messages = Some(count.messages);
+            stats.messages_exact = Some(count.is_exact);
         }
     }
     let described = DescribedTopic {

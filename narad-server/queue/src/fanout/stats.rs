@@ -12,6 +12,8 @@ pub struct Lag {
     pub messages: u64,
     /// True if the count is known for every partition.
     pub complete: bool,
+    /// True if the count of a partition may be too high.
+    pub is_upper_bound: bool,
 }
 
 impl Lag {
@@ -21,6 +23,7 @@ impl Lag {
         Self {
             messages: self.messages.saturating_add(other.messages),
             complete: self.complete && other.complete,
+            is_upper_bound: self.is_upper_bound || other.is_upper_bound,
         }
     }
 }
@@ -51,6 +54,8 @@ pub struct PartitionLag {
     pub partition: PartitionId,
     /// Messages that are not yet copied; `None` if the log would have to be opened to count them.
     pub messages: Option<u64>,
+    /// True if that number may be too high.
+    pub is_upper_bound: bool,
     /// How long the first of them has been due, in seconds.
     pub due_seconds: u64,
 }

@@ -104,6 +104,8 @@ impl Queues {
     /// unsettled messages that no earlier call has read. Also counts the messages below `from` that have become due
     /// since `since_ms`.
     ///
+    /// Also returns the offsets that it has counted without knowing that they are messages for the group.
+    ///
     /// # Errors
     /// As [`amend`](Self::amend).
     pub async fn backlog(
@@ -112,7 +114,7 @@ impl Queues {
         partition: PartitionId,
         from: Offset,
         since_ms: Option<i64>,
-    ) -> Result<Backlog, QueueError> {
+    ) -> Result<(Backlog, Vec<Range<Offset>>), QueueError> {
         let (shared, spec) = (&self.shared, Arc::clone(&topic.spec));
         let log = shared.store.log_async(&spec, partition).await?;
         // Once the default group is opened, retention waits for it. A count must not cause that.
@@ -128,12 +130,18 @@ impl Queues {
             let delays = Arc::clone(&state.cell(partition)?.delays);
             let Some(queue) = state.queue(partition) else {
                 let all = end.get().saturating_sub(from.max(oldest).get());
-                return Some((Open { all, hidden: 0 }, oldest, end, delays));
+                return Some((
+                    Open { all, hidden: 0 },
+                    Vec::from([from.max(oldest)..end]),
+                    oldest,
+                    end,
+                    delays,
+                ));
             };
-            Some((queue.open_in(from, end), queue.first_unsettled(), end, delays))
+            Some((queue.open_in(from, end), queue.in_line(from..end), queue.first_unsettled(), end, delays))
         });
         shared.assign(&queue);
-        let (mut open, first, end, delays) = counted.ok_or(QueueError::Gone)?;
+        let (mut open, unseen, first, end, delays) = counted.ok_or(QueueError::Gone)?;
         let mut delays = delays.lock().await;
         let next_unsettled = |from: Offset| {
             queue.with(|state| {
@@ -154,7 +162,8 @@ impl Queues {
             }
         });
         let (delayed, inside) = (delays.count(first..end, now), delays.count(first.max(from)..end, now));
-        Ok(Backlog { visible: open.all.saturating_sub(open.hidden + inside), leased: open.hidden, delayed })
+        let visible = open.all.saturating_sub(open.hidden + inside);
+        Ok((Backlog { visible, leased: open.hidden, delayed }, unseen))
     }
 
     /// Returns true if a partition has as many leases as it may have.

@@ -47,6 +47,7 @@ pub use dead_letters::{DeadLetter, DeadLetters};
 pub use error::QueueError;
 pub use group::Group;
 pub use hold::KEPT_AFTER_DUE;
+pub use offset_set::OffsetSet;
 pub use queues::{Blocked, QueueStats, Queues};
 pub use receipt::{Receipt, ReceiptError};
 pub use requests::{Consume, Delivery, QueueTopic, Settle};

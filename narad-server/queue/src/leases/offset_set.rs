@@ -6,7 +6,7 @@ use narad_core::format::Offset;
 
 /// A set of offsets. Memory grows with the number of separate ranges, not with the number of offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct OffsetSet {
+pub struct OffsetSet {
     /// Maps each range's start to its exclusive end. Ranges are never empty, and never overlap or touch.
     ranges: BTreeMap<Offset, Offset>,
     /// The number of offsets in all ranges.
@@ -25,7 +25,7 @@ impl OffsetSet {
     }
 
     /// Returns the first offset at or above `from` that is not in the set.
-    pub(super) fn first_absent(&self, from: Offset) -> Offset {
+    pub fn first_absent(&self, from: Offset) -> Offset {
         self.range_at(from).map_or(from, |range| range.end)
     }
 
@@ -38,7 +38,7 @@ impl OffsetSet {
     }
 
     /// Adds a range, which may overlap the set.
-    pub(super) fn insert(&mut self, range: Range<Offset>) {
+    pub fn insert(&mut self, range: Range<Offset>) {
         if range.is_empty() {
             return;
         }
@@ -58,7 +58,7 @@ impl OffsetSet {
     }
 
     /// Removes every offset below `bound`.
-    pub(super) fn remove_below(&mut self, bound: Offset) {
+    pub fn remove_below(&mut self, bound: Offset) {
         while let Some(entry) = self.ranges.first_entry() {
             let (start, end) = (*entry.key(), *entry.get());
             if start >= bound {
@@ -99,6 +99,16 @@ impl OffsetSet {
         let Range { start: from, end: to } = bounds;
         let first = self.range_at(from).map_or(from, |range| range.start);
         self.ranges.range(first..to).map(move |(&start, &end)| start.max(from)..end.min(to))
+    }
+
+    /// Returns the parts of `bounds` that are not in the set, ascending.
+    pub fn gaps(&self, bounds: Range<Offset>) -> impl Iterator<Item = Range<Offset>> {
+        let Range { start, end } = bounds;
+        let gap_from = move |from| {
+            let start = self.first_absent(from);
+            (start < end).then(|| start..self.first_present(start).map_or(end, |next| next.min(end)))
+        };
+        std::iter::successors(gap_from(start), move |last| gap_from(last.end))
     }
 
     /// Returns the offsets in ascending order.
@@ -150,6 +160,8 @@ mod tests {
                 check(&below, &plain.iter().copied().filter(|&n| n >= a).collect());
                 check(&from, &plain.iter().copied().filter(|&n| n < a).collect());
                 for b in a..7 {
+                    let gaps = set.gaps(at(a)..at(b)).flat_map(|gap| gap.start.get()..gap.end.get());
+                    assert!(gaps.eq((a..b).filter(|n| !plain.contains(n))));
                     let mut more = set.clone();
                     more.insert(at(a)..at(b));
                     check(&more, &plain.iter().copied().chain(a..b).collect());

@@ -1,13 +1,13 @@
 //! Moves a group to an offset, forwards or backwards. The new position is durable only after [`sync_positions`].
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use narad_core::{Error, format::Offset, identity::PartitionId, store::TopicSpec};
 use serde::{Deserialize, Serialize};
 
 use super::{QueueError, QueueTopic, Queues};
 
-/// What a seek does in one partition. The counts include the offsets that compaction has removed.
+/// What a seek does in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sought {
     /// The partition.
@@ -22,6 +22,17 @@ pub struct Sought {
     pub repeated: u64,
     /// Leases that end.
     pub leases: u64,
+    /// False if `skipped` and `repeated` are upper bounds.
+    pub is_exact: bool,
+}
+
+/// The offsets that a [`seek`] has counted as messages without knowing that they are. Each list is ascending.
+#[derive(Debug, Default)]
+pub struct Unseen {
+    /// Among the skipped ones.
+    pub skipped: Vec<Range<Offset>>,
+    /// Among the repeated ones.
+    pub repeated: Vec<Range<Offset>>,
 }
 
 /// Makes `to` the next offset of a group, or the nearest one that the log has. All leases of the partition end, and each
@@ -35,14 +46,16 @@ pub async fn seek(
     partition: PartitionId,
     to: Offset,
     is_dry_run: bool,
-) -> Result<Sought, QueueError> {
+) -> Result<(Sought, Unseen), QueueError> {
     let shared = &queues.shared;
     // Once the default group is opened, retention waits for it. A dry run must not cause that.
     if is_dry_run && topic.group.is_default() && !has_default_group(queues, &topic.spec).await {
         let log = shared.store.log_async(&topic.spec, partition).await?;
         let from = log.oldest_offset();
         let to = to.min(log.stable_offset()).max(from);
-        return Ok(Sought { partition, from, to, skipped: to.since(from), repeated: 0, leases: 0 });
+        let skipped = to.since(from);
+        let sought = Sought { partition, from, to, skipped, repeated: 0, leases: 0, is_exact: false };
+        return Ok((sought, Unseen { skipped: Vec::from([from..to]), repeated: Vec::new() }));
     }
     let (queue, _) = queues.opened(topic, partition).await?;
     let sought = queue.with(|state| {
@@ -60,7 +73,9 @@ pub async fn seek(
             skipped: before.unsettled_from(oldest, end).saturating_sub(kept),
             repeated: end.since(to).saturating_sub(kept),
             leases: before.in_flight(shared.now()) as u64,
+            is_exact: false,
         };
+        let unseen = Unseen { skipped: before.in_line(oldest..to), repeated: before.behind(to..end) };
         if !is_dry_run {
             // What retention has deleted before still counts as lost.
             state.jump(partition, oldest);
@@ -70,7 +85,7 @@ pub async fn seek(
             cell.delays = Arc::default();
             cell.failed_read = None;
         }
-        Some(sought)
+        Some((sought, unseen))
     });
     if !is_dry_run {
         // Retention has not looked for delayed messages among those that were settled.

@@ -36,7 +36,7 @@ async fn seek(narad: &Simulated, group: &str, to: SeekTo) -> Sought {
 }
 
 async fn purge(narad: &Simulated, is_dry_run: bool) -> u64 {
-    narad.session.purge_topic(&narad.session.topic("t").await.unwrap(), is_dry_run).await.unwrap()
+    narad.session.purge_topic(&narad.session.topic("t").await.unwrap(), is_dry_run).await.unwrap().messages
 }
 
 /// Starts a broker with the topic `t` and its group `g`.

@@ -57,7 +57,7 @@ fn sk_04_a_purge_of_a_topic_follows_a_move_during_its_count() {
 
         let deleted = beside_a_move(&cluster, "purge_topic", session.purge_topic(&topic, false)).await;
 
-        assert_eq!(deleted.unwrap(), 1);
+        assert_eq!(deleted.unwrap().messages, 1);
     });
 }
 

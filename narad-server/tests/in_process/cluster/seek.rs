@@ -42,7 +42,7 @@ fn sk_02_a_seek_and_a_purge_last_over_a_takeover() {
             [(0, 1), (1, 1), (2, 1)]
         );
         assert_eq!(receive(&session, 0..3).await.len(), 3);
-        assert_eq!(session.purge_topic(&topic, false).await.unwrap(), 3);
+        assert_eq!(session.purge_topic(&topic, false).await.unwrap().messages, 3);
         kill(&mut cluster, "a").await;
         for partition in 0..3 {
             assert_eq!(contents(&session, "t", PartitionId(partition)).await, [""; 0]);

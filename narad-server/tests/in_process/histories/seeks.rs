@@ -53,7 +53,7 @@ impl History {
             return;
         }
         let session = self.machine.session();
-        let deleted = session.purge_topic(&session.topic(name).await.unwrap(), false).await.unwrap();
+        let deleted = session.purge_topic(&session.topic(name).await.unwrap(), false).await.unwrap().messages;
         self.note(format!("purge {name}: {deleted}"));
         let topic = self.model.topic(name);
         for (group, state) in &mut topic.groups {

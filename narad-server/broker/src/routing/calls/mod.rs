@@ -44,6 +44,7 @@ pub(super) const ANSWERERS: &[super::Answerer] = &[
     offset_groups::markers::ANSWER,
     offset_groups::moves::ANSWER,
     offset_groups::reports::ANSWER,
+    offset_groups::spans::ANSWER,
     outcomes::ANSWER,
     own_tables::ANSWER,
     queues::ANSWER,

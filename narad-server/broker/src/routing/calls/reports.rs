@@ -44,7 +44,7 @@ pub(crate) fn stats_for<'a>(
             if is_for_client {
                 shards.home.confirm_description(hosted).await?;
             }
-            return shards.home.stats(hosted, only, group).await;
+            return shards.home.stats(hosted, only, group, is_for_client || group.is_some()).await;
         }
         let only = only.map(|partition| hosted.check_partition(partition)).transpose()?;
         let reports = stats_across(shards, &hosted.topic, only, group, is_for_client).await?;
@@ -139,10 +139,14 @@ pub(crate) fn partitions_here(shards: &Shards, topic: &Topic) -> usize {
 }
 
 /// See [`crate::shard::Shard::partition_gauges`].
-pub(crate) async fn partition_gauges(shards: &Arc<Shards>, reading: Duration) -> Vec<PartitionGauges> {
+pub(crate) async fn partition_gauges(
+    shards: &Arc<Shards>,
+    reading: Duration,
+    needs_ages: bool,
+) -> Vec<PartitionGauges> {
     let census = &Arc::new(quick_census(shards).await);
     let look = |shard: Arc<crate::shard::Shard>| async move {
-        shard.partition_gauges(reading, Arc::clone(census)).await
+        shard.partition_gauges(reading, needs_ages, Arc::clone(census)).await
     };
     let mut all: Vec<_> = join_all(shards.here().into_iter().map(look)).await.into_iter().flatten().collect();
     all.sort_by(|one, other| one.topic.cmp(&other.topic));
@@ -235,7 +239,8 @@ impl TopicCall for Stats {
         if self.is_for_client {
             at.shard().confirm_description(topic).await?;
         }
-        at.shard().stats(topic, self.only, self.group.as_deref()).await
+        let may_read = self.is_for_client || self.group.is_some();
+        at.shard().stats(topic, self.only, self.group.as_deref(), may_read).await
     }
 }
 

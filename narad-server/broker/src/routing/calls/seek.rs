@@ -17,7 +17,7 @@ use crate::{
         calls::offset_groups::moves::seek_offset_group,
         kinds::{ForPartition, ForTopic, PartitionCall, TopicCall},
     },
-    shard::{Hosted, Seek, SeekTo},
+    shard::{Hosted, MessageCount, Seek, SeekTo},
 };
 
 /// See [`crate::shard::Shard::seek`]. The result is sorted by partition.
@@ -62,13 +62,13 @@ pub(crate) async fn purge_topic(
     shards: &Arc<Shards>,
     hosted: &Hosted,
     is_dry_run: bool,
-) -> Result<u64, BrokerError> {
+) -> Result<MessageCount, BrokerError> {
     let call = |is_dry_run| PurgeTopic { is_dry_run };
     let mut counts = at_all_shards(shards, &hosted.topic, call(true), true).await?;
     if !is_dry_run {
         counts = at_all_shards(shards, &hosted.topic, call(false), false).await?;
     }
-    Ok(counts.into_iter().fold(0, u64::saturating_add))
+    Ok(counts.into_iter().sum())
 }
 
 /// Returns false if each node has this version of `topic`, and runs no write of keys to it.
@@ -151,7 +151,7 @@ impl TopicCall for PurgeTopic {
     const NAME: &'static str = "purge_topic";
     /// A repeat would also delete the messages that came in between.
     const CAN_REPEAT: bool = false;
-    type Answer = u64;
+    type Answer = MessageCount;
 
     async fn run(self, at: &At, topic: &Hosted) -> Result<Self::Answer, BrokerError> {
         at.shard().purge_topic(topic, self.is_dry_run).await

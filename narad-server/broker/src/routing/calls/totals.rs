@@ -2,7 +2,7 @@
 //! since. So idle topics cost no traffic.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -16,23 +16,34 @@ use crate::{
     BrokerError,
     link::Link,
     routing::{At, Call, HAND_OVER, Shards, answered},
+    shard::MessageCount,
 };
 
 /// What one node has counted of a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicTotals {
     pub(crate) id: Incarnation,
     pub(crate) produced: u64,
     pub(crate) consumed: u64,
-    /// The lag in the node's partitions, as far as it is known.
-    pub(crate) lag: u64,
-    /// The number of partitions that `lag` covers.
+    pub(crate) lags: Lags,
+}
+
+/// What one node knows of the lags of a topic's groups.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lags {
+    /// The lag of each group with leases in the node's partitions, by its id. A lag of 0 is left out.
+    pub(crate) groups: BTreeMap<u64, MessageCount>,
+    /// The number of partitions that `groups` covers.
     pub(crate) partitions: u32,
+    /// The longest lag of the offset groups that the node coordinates, in all partitions.
+    pub(crate) of_offset_groups: Option<MessageCount>,
+    /// True if the lag of one of these is not known.
+    pub(crate) has_unknown: bool,
 }
 
 impl TopicTotals {
     fn zero(id: Incarnation) -> Self {
-        Self { id, produced: 0, consumed: 0, lag: 0, partitions: 0 }
+        Self { id, produced: 0, consumed: 0, lags: Lags::default() }
     }
 
     fn is_zero(&self) -> bool {
@@ -84,7 +95,7 @@ impl Ledger {
         }
         let since = known.filter(|known| known.ledger == self.now.ledger).map_or(0, |known| known.round);
         let changed = self.topics.values().filter(|(round, _)| *round > since);
-        Changes { mark: self.now, topics: changed.map(|(_, one)| *one).collect() }
+        Changes { mark: self.now, topics: changed.map(|(_, one)| one.clone()).collect() }
     }
 }
 
@@ -120,7 +131,7 @@ pub(crate) async fn totals_of_others(shards: &Shards) -> Vec<TopicTotals> {
     let members = shards.other_members();
     shards.tallies.heard.lock().retain(|node, _| members.contains(node));
     let answers = join_all(members.into_iter().map(|member| hear_from(shards, link, member))).await;
-    answers.iter().flatten().flat_map(|heard| heard.topics.values().copied()).collect()
+    answers.iter().flatten().flat_map(|heard| heard.topics.values().cloned()).collect()
 }
 
 /// Each call works on its own copy of the last answer, so calls at the same time do not mix their changes.

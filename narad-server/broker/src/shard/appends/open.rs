@@ -33,6 +33,11 @@ impl Open {
         self.ranges.first().map_or(Offset::ZERO, |range| range.start)
     }
 
+    /// Returns how many of its records lie in `offsets`.
+    pub(super) fn records_in(&self, offsets: &Range<Offset>) -> u64 {
+        self.ranges.iter().map(|own| own.end.min(offsets.end).since(own.start.max(offsets.start))).sum()
+    }
+
     /// Returns the offset behind its last record.
     pub(super) fn end(&self) -> Offset {
         self.ranges.last().map_or(Offset::ZERO, |range| range.end)

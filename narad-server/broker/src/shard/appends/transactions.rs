@@ -1,6 +1,6 @@
 //! What a shard does for transactions, apart from storing their batches.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use narad_core::{Error, format::Offset, identity::PartitionId, log::Log};
 use narad_meta::{TableChange, TableRefusal, TopicChange};
@@ -141,6 +141,25 @@ impl Shard {
             with_transactions
                 .flat_map(|hosted| hosted.partitions_here().flat_map(|one| hosted.open_transactions(one)))
                 .collect()
+        })
+        .await
+    }
+
+    /// Returns how many of a partition's `offsets` are records of open transactions.
+    pub(in crate::shard) async fn open_records(
+        &self,
+        hosted: &Hosted,
+        partition: PartitionId,
+        offsets: Range<Offset>,
+    ) -> Result<u64, BrokerError> {
+        if offsets.is_empty() {
+            return Ok(0);
+        }
+        let state = hosted.state_of(partition)?;
+        blocking(move || {
+            let sequences = state.sequences.lock();
+            let open = sequences.producers().into_iter().flat_map(|all| all.open.all());
+            open.map(|open| open.records_in(&offsets)).sum()
         })
         .await
     }

@@ -17,6 +17,8 @@ use crate::{
 pub(crate) struct Reach {
     /// The lowest position in each partition in which all groups have one. `None` if all groups have expired.
     lowest: Option<BTreeMap<PartitionId, Offset>>,
+    /// The lowest position in each partition in which any group has one that has not expired.
+    slowest: BTreeMap<PartitionId, Offset>,
     /// The highest position in each partition, also of expired groups and of open transactions.
     highest: BTreeMap<PartitionId, Offset>,
 }
@@ -44,6 +46,13 @@ impl Census {
         self.0.values().flatten().filter_map(of_shard).min()
     }
 
+    /// Returns the lowest position in a partition. A group without one there has no lag there: its members decide where
+    /// it begins.
+    pub(crate) fn slowest(&self, topic: &Topic, partition: PartitionId) -> Option<Offset> {
+        let of_shard = |reaches: &Reaches| reaches.get(&Scope::of(topic))?.slowest.get(&partition).copied();
+        self.0.values().flatten().filter_map(of_shard).min()
+    }
+
     /// Returns the shards with a known group that may be beyond the end of a partition.
     pub(crate) fn beyond(&self, cut: &Cut) -> Vec<u32> {
         let concerned = |(&shard, reaches): (&u32, &Option<Reaches>)| {
@@ -62,6 +71,10 @@ impl Reach {
         }
         if !is_reader {
             return;
+        }
+        for (&partition, &offset) in &offsets {
+            let slowest = self.slowest.entry(partition).or_insert(offset);
+            *slowest = offset.min(*slowest);
         }
         let lowest = self.lowest.get_or_insert_with(|| offsets.clone());
         lowest.retain(|partition, lowest| {

@@ -1,11 +1,11 @@
 //! The size and the consumer lag of each partition, for the metrics.
 //!
-//! For an open log, the values come from memory. The files of a closed log are read only once, because they do not
-//! change until the log is reopened. This never opens a log, and never keeps an idle one open.
+//! For an open log, the values come from memory, and from the few records that a count or an age needs. The files of a
+//! closed log are read only once, because they do not change until the log is reopened. This never opens a log, and
+//! never keeps an idle one open.
 
 use std::{
     collections::HashMap,
-    ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -21,8 +21,12 @@ use narad_queue::leases::{QueueStats, Queues};
 use tokio::{sync::Mutex, time::timeout};
 
 use crate::shard::{
-    Census, Hosted, Shard,
-    topics::groups::{Groups, KnownGroup},
+    Census, Hosted, MessageCount, Shard,
+    count::{Budget, Reader},
+    topics::{
+        catalog::Catalog,
+        groups::{Groups, KnownGroup},
+    },
 };
 
 /// The timeout of a scan. After a timeout, the partition series are omitted.
@@ -37,16 +41,13 @@ pub(crate) struct PartitionGauges {
     pub(crate) topic: Arc<str>,
     pub(crate) partition: PartitionId,
     pub(crate) labels: Labels,
-    /// From the oldest offset to the high watermark; `None` when the files do not say where the log ends.
-    pub(crate) kept: Option<Range<Offset>>,
+    pub(crate) stats: PartitionStats,
     /// `None` if the topic has had no transaction.
     pub(crate) stable: Option<Offset>,
     /// The producer and the age of the oldest open transaction.
     pub(crate) transaction: Option<(u64, Duration)>,
-    pub(crate) bytes: u64,
-    pub(crate) segments: usize,
-    /// Accepted messages that are not acked; `None` when the files do not say where the log ends.
-    pub(crate) lag: Option<u64>,
+    /// The lag of the default group; `None` when the files do not say where the log ends.
+    pub(crate) lag: Option<MessageCount>,
     /// The named groups, by id, and the slowest offset group.
     pub(crate) groups: HashMap<u64, GroupGauges>,
     /// True if the default group has consumed from any partition of the topic, or if there is no other group.
@@ -59,12 +60,18 @@ pub(crate) struct PartitionGauges {
 impl PartitionGauges {
     /// Returns the lag and the age of the default group. Without consumers, that group is always behind, and would
     /// raise alerts on a healthy topic. So the slowest named group stands in for it then.
-    pub(crate) fn behind(&self) -> (Option<u64>, Option<Duration>) {
+    pub(crate) fn behind(&self) -> (Option<MessageCount>, Option<Duration>) {
         if self.uses_default_group {
             return (self.lag, self.oldest_age);
         }
-        let slowest = self.groups.values().copied().reduce(|worst, one| worst.and(one, u64::max));
+        let slowest = self.groups.values().copied().reduce(|worst, one| worst.and(one, Ord::max));
         slowest.map_or((None, None), |group| (group.lag, group.oldest_age))
+    }
+
+    /// Returns the id and the lag of each group with leases that is in use. The default group has the id 0.
+    pub(crate) fn lags(&self) -> impl Iterator<Item = (u64, Option<MessageCount>)> {
+        let named = self.groups.iter().filter(|(id, _)| **id != OFFSET_GROUPS);
+        named.map(|(id, group)| (*id, group.lag)).chain(self.uses_default_group.then_some((0, self.lag)))
     }
 
     /// Returns each topic with its partitions. The partitions of a topic must follow each other in `gauges`.
@@ -78,7 +85,7 @@ impl PartitionGauges {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GroupGauges {
     /// `None` stands for unknown, here and in the next two fields.
-    pub(crate) lag: Option<u64>,
+    pub(crate) lag: Option<MessageCount>,
     pub(crate) oldest_age: Option<Duration>,
     pub(crate) lost: Option<u64>,
     pub(crate) in_flight: usize,
@@ -91,7 +98,7 @@ impl GroupGauges {
         Self { lag: None, oldest_age: None, lost: None, in_flight: 0, waiting: 0, skipped: 0 };
 
     /// Adds up the counts, and keeps the greater age. `lags` combines the lags.
-    pub(crate) fn and(self, other: Self, lags: fn(u64, u64) -> u64) -> Self {
+    pub(crate) fn and(self, other: Self, lags: fn(MessageCount, MessageCount) -> MessageCount) -> Self {
         Self {
             lag: self.lag.zip(other.lag).map(|(one, other)| lags(one, other)),
             // A partition without an answer must not hide that another one is far behind.
@@ -127,11 +134,12 @@ struct Seen {
 }
 
 impl Shard {
-    /// Reports every partition, sorted by topic. Reads records for up to `reading` to find their age. Returns nothing if
-    /// the disk does not answer.
+    /// Reports every partition, sorted by topic. Reads records for up to `reading` to count them, and if it `needs_ages`
+    /// to find these. Returns nothing if the disk does not answer.
     pub(crate) async fn partition_gauges(
         &self,
         reading: Duration,
+        needs_ages: bool,
         census: Arc<Census>,
     ) -> Vec<PartitionGauges> {
         let (entries, logs) = (self.catalog.entries(), self.runtime.metrics().logs());
@@ -142,10 +150,12 @@ impl Shard {
         let opens: HashMap<_, _> = opens.collect();
         let (store, queues) = (self.store.clone(), Arc::clone(&self.queues));
         let groups = Arc::clone(&self.groups);
+        let catalog = Arc::clone(&self.catalog);
         let now_ms = self.runtime.clock().unix_ms();
         let look = move |known: &mut Known| {
             let until = Instant::now() + reading;
             let mut look = Look {
+                catalog: &catalog,
                 store: &store,
                 queues: &queues,
                 groups: &groups,
@@ -153,6 +163,7 @@ impl Shard {
                 now_ms,
                 opens,
                 until,
+                needs_ages,
             };
             let before = std::mem::take(known);
             let mut found = Vec::new();
@@ -174,6 +185,7 @@ impl Shard {
 type GroupQueues = (Arc<KnownGroup>, HashMap<PartitionId, QueueStats>);
 
 struct Look<'a> {
+    catalog: &'a Catalog,
     store: &'a Store,
     queues: &'a Queues,
     groups: &'a Groups,
@@ -182,6 +194,7 @@ struct Look<'a> {
     opens: HashMap<(Incarnation, PartitionId), u64>,
     /// The deadline for reading records.
     until: Instant,
+    needs_ages: bool,
 }
 
 impl Look<'_> {
@@ -241,25 +254,31 @@ impl Look<'_> {
         let is_beyond = stats.high_watermark.is_some_and(|end| after(frontier.flatten()) > end);
         seen.frontier = if queue.is_some() || is_beyond { None } else { frontier };
         let known_heads = std::mem::take(&mut seen.heads);
-        let mut behind = |frontier: Option<Option<Offset>>| {
-            let Some((head, end)) = frontier.map(|frontier| head(frontier, &stats)).zip(stats.high_watermark)
-            else {
+        let mut counter = self.catalog.counter(spec, partition, &stats, Budget::Scan(self.until));
+        let stable = counter.as_ref().map(|counter| counter.stable()).filter(|_| entry.has_transactions());
+        let mut behind = |frontier: Option<Option<Offset>>, reader: Reader, is_used: bool| {
+            let Some((from, counter)) = frontier.map(after).zip(counter.as_mut()) else {
                 return (None, None);
             };
-            if head >= end {
-                return (Some(0), Some(Duration::ZERO));
+            if !is_used {
+                counter.spare();
             }
+            let lag = counter.count_from(from, &reader);
+            if lag.messages == 0 {
+                return (Some(lag), Some(Duration::ZERO));
+            }
+            let head = counter.first(from, &reader);
             seen.heads.extend(known_heads.get(&head).map(|committed| (head, *committed)));
-            (Some(end.since(head)), self.age(spec, partition, head, &stats, &mut seen.heads))
+            (Some(lag), self.age(spec, partition, head, &stats, &mut seen.heads))
         };
-        let (lag, oldest_age) = behind(frontier);
-        let lowest = self.census.unread_from(&entry.topic, partition);
-        let of_offset_groups = lowest.map(|next| behind(Some(next.previous())));
-        let uses_default_group = (groups.is_empty() && lowest.is_none())
+        let uses_default_group = (groups.is_empty()
+            && self.census.unread_from(&entry.topic, partition).is_none())
             || queue.is_some()
             || expects_default_group(&entry.topic)
             || frontier.flatten().is_some()
             || self.store.has_consumers(spec) == Some(true);
+        let slowest = self.census.slowest(&entry.topic, partition);
+        let of_offset_groups = slowest.map(|next| behind(Some(next.previous()), Reader::ByOffset, true));
         let is_loaded = !groups.is_empty() && self.queues.load(spec, partition).is_ok();
         let of_group = |(group, queues): &GroupQueues| {
             let (group, queue) = (group.queue(), queues.get(&partition));
@@ -268,7 +287,7 @@ impl Look<'_> {
             }
             let stored = || self.queues.frontier(spec.incarnation, group, partition);
             let frontier = queue.map(|queue| queue.frontier).or_else(stored);
-            let (lag, oldest_age) = behind(frontier);
+            let (lag, oldest_age) = behind(frontier, Reader::Group(Arc::clone(&group.name)), true);
             let unnoticed = match frontier {
                 Some(frontier) if after(frontier) >= stats.oldest => Some(0),
                 _ => {
@@ -283,22 +302,21 @@ impl Look<'_> {
             (group.id, GroupGauges { lag, oldest_age, lost, in_flight, waiting, skipped })
         };
         let mut groups: HashMap<_, _> = groups.iter().map(of_group).collect();
+        // It comes last. On a topic that only other groups read, it must not read the log for nothing.
+        let (lag, oldest_age) = behind(frontier, Reader::Group(Arc::default()), uses_default_group);
         if let Some((lag, oldest_age)) = of_offset_groups {
             groups.insert(OFFSET_GROUPS, GroupGauges { lag, oldest_age, ..GroupGauges::UNKNOWN });
         }
         let number = || Labels::new([("topic", &*entry.topic.name), ("partition", &partition.to_string())]);
         let labels = seen.labels.get_or_insert_with(number).clone();
         let open = entry.oldest_transaction(partition);
-        let held_from = open.as_ref().map_or(Offset::MAX, |open| open.first.max(stats.oldest));
         Some(PartitionGauges {
-            stable: stats.high_watermark.filter(|_| entry.has_transactions()).map(|end| end.min(held_from)),
+            stable,
             transaction: open.map(|open| (open.transaction.producer, self.time_since(open.began_at_ms))),
             topic: Arc::clone(&entry.topic.name),
             partition,
             labels,
-            kept: stats.high_watermark.map(|end| stats.oldest..end),
-            bytes: stats.bytes,
-            segments: stats.segments,
+            stats,
             lag,
             groups,
             uses_default_group,
@@ -316,7 +334,7 @@ impl Look<'_> {
         stats: &PartitionStats,
         heads: &mut HashMap<Offset, i64>,
     ) -> Option<Duration> {
-        if !heads.contains_key(&head) && stats.open && Instant::now() < self.until {
+        if !heads.contains_key(&head) && self.needs_ages && stats.open && Instant::now() < self.until {
             heads
                 .extend(self.store.committed_at_ms(spec, partition, head).map(|committed| (head, committed)));
         }
@@ -327,11 +345,6 @@ impl Look<'_> {
     fn time_since(&self, unix_ms: i64) -> Duration {
         Duration::from_millis(u64::try_from(self.now_ms.saturating_sub(unix_ms)).unwrap_or_default())
     }
-}
-
-/// Returns the oldest offset that is kept and not settled, given that everything up to `frontier` is settled.
-fn head(frontier: Option<Offset>, stats: &PartitionStats) -> Offset {
-    after(frontier).max(stats.oldest)
 }
 
 fn after(frontier: Option<Offset>) -> Offset {

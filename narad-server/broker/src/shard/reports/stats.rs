@@ -18,7 +18,11 @@ use super::data_dir::Seen;
 use crate::{
     BrokerError,
     cluster::Member,
-    shard::{Hosted, OpenTransaction, Shard, leases},
+    shard::{
+        Hosted, MessageCount, OpenTransaction, Shard,
+        count::{Budget, Reader},
+        leases,
+    },
 };
 
 /// How long a measurement waits for the disk.
@@ -45,6 +49,11 @@ pub struct PartitionReport {
     pub stats: Option<PartitionStats>,
     /// The highest offset up to which everything is acked; `None` if nothing is acked or it is not known.
     pub frontier: Option<Offset>,
+    /// How many messages it has; `None` if that is not known.
+    pub messages: Option<MessageCount>,
+    /// The group's messages from the oldest that is not acked on. `None` if that is not known, and for an offset group
+    /// without a position here.
+    pub unread: Option<MessageCount>,
     /// How many of its messages the group has leased; `None` if that is not known.
     pub leased: Option<u64>,
     /// True if the topic's default group has consumed from this partition's shard, or is expected to.
@@ -71,6 +80,8 @@ impl PartitionReport {
             partition,
             stats: None,
             frontier: None,
+            messages: None,
+            unread: None,
             leased: None,
             has_default_group: false,
             transaction: None,
@@ -105,10 +116,9 @@ impl PartitionReport {
         unacked.clamp(self.oldest(), self.end().max(self.oldest()))
     }
 
-    /// Returns how many messages there are from the oldest that is not acked to the end. This is meaningless without
-    /// [`stats`](Self::stats): the lag is unknown then, not 0.
+    /// Returns the number in [`unread`](Self::unread). Without that, the lag is unknown, and this returns 0.
     pub fn lag(&self) -> u64 {
-        self.end().since(self.unacked())
+        self.unread.map_or(0, |unread| unread.messages)
     }
 }
 
@@ -184,17 +194,19 @@ impl Usage {
 }
 
 /// Adds up the lags of partitions; `None` if one of them is unknown.
-pub(crate) fn total_lag(reports: &[PartitionReport]) -> Option<u64> {
-    reports.iter().map(|report| report.stats.is_some().then(|| report.lag())).sum()
+pub(crate) fn total_lag(reports: &[PartitionReport]) -> Option<MessageCount> {
+    reports.iter().map(|report| report.unread).sum()
 }
 
 impl Shard {
     /// Reports all partitions of a topic, or just `only`, with the positions of `group` or of the default group.
+    /// Its counts read records only if it `may_read`.
     pub(crate) async fn stats(
         &self,
         hosted: &Hosted,
         only: Option<PartitionId>,
         group: Option<&str>,
+        may_read: bool,
     ) -> Result<Vec<PartitionReport>, BrokerError> {
         let group = group.map(|name| self.groups.get_even_expired(&hosted.topic, name)).transpose()?;
         let wanted = match only {
@@ -210,6 +222,7 @@ impl Shard {
             }
         };
         let is_expected = expects_default_group(&hosted.topic);
+        let counted = Arc::clone(spec);
         let (store, spec) = (self.store.clone(), Arc::clone(spec));
         let is_default = group.is_none();
         let with_transactions =
@@ -240,7 +253,21 @@ impl Shard {
                     self.queues.frontier(hosted.topic.id, group.queue(), report.partition).flatten();
             }
         }
-        Ok(reports)
+        let catalog = Arc::clone(&self.catalog);
+        let budget = if may_read { Budget::QUICK } else { Budget::NOTHING };
+        let reader = Reader::Group(queue.name);
+        let count = move || {
+            for report in &mut reports {
+                let stats = report.stats.as_ref();
+                let counter =
+                    stats.and_then(|stats| catalog.counter(&counted, report.partition, stats, budget));
+                let Some(mut counter) = counter else { continue };
+                report.unread = Some(counter.count_from(report.unacked(), &reader));
+                report.messages = Some(counter.count_from(Offset::ZERO, &Reader::Any));
+            }
+            reports
+        };
+        Ok(self.runtime.run_blocking(&hosted.topic.name, count).await)
     }
 
     /// Returns what the child of each link has not received yet. All links have the same parent.

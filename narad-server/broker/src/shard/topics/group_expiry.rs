@@ -114,9 +114,9 @@ async fn expire(shard: &Arc<Shard>, group: &Arc<KnownGroup>, expiry: Duration) {
     }
     let Ok(entry) = &shard.catalog.same(topic).await else { return };
     let (topic, name) = (&entry.topic.name, &group.record.name);
-    let reports = shard.stats(entry, None, Some(name)).await;
+    let reports = shard.stats(entry, None, Some(name), true).await;
     let unread = reports.ok().filter(|reports| reports.len() == entry.partitions().count());
-    let unread = unread.and_then(|reports| total_lag(&reports));
+    let unread = unread.and_then(|reports| total_lag(&reports)).map(|lag| lag.messages);
     let (owner, hosted, known) = (Arc::clone(shard), Arc::clone(entry), Arc::clone(group));
     let stored = shard.meta.change(async move {
         known.is_expiring.store(true, Ordering::SeqCst);

@@ -24,7 +24,7 @@ use crate::{
     shard::{
         Role, Staged,
         appends::{Line, Sequences},
-        count::Counted,
+        count::Tally,
         create_times::CreateTimes,
         files::own_record::Recorded,
         repeats::reach::CachedName,
@@ -116,7 +116,7 @@ pub(in crate::shard) struct PartitionState {
     /// Held across file I/O, so a task of tokio only tries it.
     pub(in crate::shard) sequences: Mutex<Sequences>,
     pub(in crate::shard) create_times: OnceLock<Arc<CreateTimes>>,
-    pub(in crate::shard) counted: tokio::sync::Mutex<Counted>,
+    pub(in crate::shard) tally: Mutex<Tally>,
 }
 
 impl Hosted {

@@ -1,6 +1,6 @@
 //! Begins a partition's queue anew at an offset.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use narad_core::format::Offset;
 
@@ -20,6 +20,18 @@ impl PartitionQueue {
             ..Self::from_start(to)
         };
         self.share(&facts);
+    }
+
+    /// Returns the parts of `offsets` that the queue has neither settled nor set aside. Some may be no messages.
+    pub(in crate::leases) fn in_line(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        self.passed.gaps(offsets.start.max(self.base)..offsets.end).collect()
+    }
+
+    /// Returns the parts of `offsets` that are not [in line](Self::in_line).
+    pub(in crate::leases) fn behind(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        let base = self.base.min(offsets.end).max(offsets.start);
+        let passed = (base < offsets.end).then(|| self.passed.within(base..offsets.end));
+        std::iter::once(offsets.start..base).chain(passed.into_iter().flatten()).collect()
     }
 
     /// Counts the unsettled messages from `from` to `end`, which is the end of the log.

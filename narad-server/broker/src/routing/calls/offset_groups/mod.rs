@@ -8,6 +8,7 @@ pub(crate) mod corrections;
 pub(crate) mod markers;
 pub(crate) mod moves;
 pub(crate) mod reports;
+pub(crate) mod spans;
 pub(crate) mod upkeep;
 
 pub use self::reports::{GroupPartition, OffsetGroup};

@@ -7,11 +7,13 @@ use narad_core::{format::Offset, identity::PartitionId};
 use narad_queue::Sought;
 use serde::{Deserialize, Serialize};
 
-use super::upkeep::coordinated_name;
+use super::{spans::count_spans, upkeep::coordinated_name};
 use crate::{
     BrokerError,
     routing::{At, Call, HAND_OVER, Shards, TopicRef, answered, calls, calls::reads::FindCreated},
-    shard::{Hosted, PartitionReport, Position, Positions, Scope, Seek, SeekTo, no_such_offset},
+    shard::{
+        Hosted, MessageCount, PartitionReport, Position, Positions, Scope, Seek, SeekTo, Span, no_such_offset,
+    },
 };
 
 type Offsets = BTreeMap<PartitionId, Offset>;
@@ -30,14 +32,24 @@ pub(in crate::routing) async fn seek_offset_group(
     }
     let step = if seek.is_dry_run { Step::Try } else { Step::Move(offsets.clone()) };
     let before = at_coordinator(shards, hosted, group, step).await?;
-    let sought = |report: &PartitionReport| {
+    let step_of = |report: &PartitionReport| {
         let partition = report.partition;
         let to = *offsets.get(&partition)?;
         let from = before.get(&partition).copied().unwrap_or_default();
         let from = from.min(report.end()).max(report.oldest());
-        Some(Sought { partition, from, to, skipped: to.since(from), repeated: from.since(to), leases: 0 })
+        Some((from, to, Span { partition, from: from.min(to), to: from.max(to) }))
     };
-    Ok(reports.iter().filter_map(sought).collect())
+    let steps: Vec<_> = reports.iter().filter_map(step_of).collect();
+    let spans = steps.iter().map(|(_, _, span)| *span).collect();
+    let counts = count_spans(shards, vec![(Arc::clone(&hosted.topic), spans)], None).await;
+    let sought = |(from, to, span): (Offset, Offset, Span)| {
+        let count = counts.get(&(hosted.topic.id, span)).copied();
+        let MessageCount { messages, is_exact } =
+            count.unwrap_or(MessageCount::at_most(span.to.since(span.from)));
+        let (skipped, repeated) = if from < to { (messages, 0) } else { (0, messages) };
+        Sought { partition: span.partition, from, to, skipped, repeated, leases: 0, is_exact }
+    };
+    Ok(steps.into_iter().map(sought).collect())
 }
 
 /// Removes the positions of the offset group `group` in a topic.

@@ -1,18 +1,20 @@
 //! Reports offset groups with their members and their lag.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::future::{BoxFuture, join_all};
-use narad_core::{format::Offset, identity::PartitionId};
+use futures_util::future::BoxFuture;
+use narad_core::{
+    format::Offset,
+    identity::{Incarnation, PartitionId},
+};
+use narad_meta::Topic;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::upkeep::shown_name;
+use super::{
+    spans::{Counts, count_spans},
+    upkeep::shown_name,
+};
 use crate::{
     BrokerError,
     routing::{
@@ -23,11 +25,11 @@ use crate::{
         },
         metadata::SPREAD,
     },
-    shard::{GroupMember, Hosted, Scope, Tables},
+    shard::{GroupMember, Hosted, MessageCount, PartitionReport, Scope, Span, Tables},
 };
 
-/// How long a scrape waits for the tables, and then for the partitions.
-const SCRAPE_WAIT: Duration = Duration::from_millis(1500);
+/// How long a scan waits for the tables.
+const SCAN_WAIT: Duration = Duration::from_millis(1500);
 
 /// A group that reads a topic by offset, through a front end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,8 +43,6 @@ pub struct OffsetGroup {
     pub partitions: Vec<GroupPartition>,
     /// When it was last used, in Unix milliseconds.
     pub last_active_ms: i64,
-    /// The kept offsets of the partitions in which it has no position; `None` if that is not known now.
-    pub lag_elsewhere: Option<u64>,
 }
 
 /// The position of an offset group in one partition.
@@ -53,28 +53,37 @@ pub struct GroupPartition {
     pub partition: PartitionId,
     /// The next offset that the group reads.
     pub offset: Offset,
-    /// The kept offsets from there to the high watermark; `None` if that is not known now.
-    pub lag: Option<u64>,
+    /// The messages from there on; `None` if that is not known now.
+    pub lag: Option<MessageCount>,
+}
+
+impl GroupPartition {
+    fn span(&self) -> Span {
+        Span { partition: self.partition, from: self.offset, to: Offset::MAX }
+    }
 }
 
 impl OffsetGroup {
-    /// Adds up its lags in all partitions of the topic. Returns `None` if one is not known, or if the group has no position.
-    pub fn lag(&self) -> Option<u64> {
-        let lags = self.partitions.iter().map(|partition| partition.lag);
-        let sum = lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))??;
-        Some(sum.saturating_add(self.lag_elsewhere?))
+    /// Adds up its lags in the partitions in which it has a position. In the others, its members decide where it begins.
+    /// Returns `None` if one lag is not known, or if the group has no position.
+    pub fn unread(&self) -> Option<MessageCount> {
+        self.partitions.first()?;
+        self.partitions.iter().map(|partition| partition.lag).sum()
     }
 
-    /// The topic has `count` partitions.
-    fn measure(&mut self, count: u32, kept: impl Fn(PartitionId) -> Option<Range<Offset>>) {
+    /// Returns the number in [`unread`](Self::unread).
+    pub fn lag(&self) -> Option<u64> {
+        self.unread().map(|unread| unread.messages)
+    }
+
+    fn spans(&self) -> impl Iterator<Item = Span> {
+        self.partitions.iter().map(GroupPartition::span)
+    }
+
+    fn measure(&mut self, topic: Incarnation, counts: &Counts) {
         for one in &mut self.partitions {
-            one.lag = kept(one.partition).map(|kept| kept.end.since(one.offset.max(kept.start)));
+            one.lag = counts.get(&(topic, one.span())).copied();
         }
-        let has_none =
-            |partition: &_| self.partitions.binary_search_by_key(partition, |one| one.partition).is_err();
-        let mut others = (0..count).map(PartitionId).filter(has_none).map(kept);
-        self.lag_elsewhere = others
-            .try_fold(0_u64, |sum, kept| kept.map(|kept| sum.saturating_add(kept.end.since(kept.start))));
     }
 }
 
@@ -87,54 +96,74 @@ pub(crate) fn offset_groups<'a>(
     hosted: &'a Hosted,
 ) -> BoxFuture<'a, Result<Vec<OffsetGroup>, BrokerError>> {
     Box::pin(async move {
-        let numbers: Vec<u32> = shards.coordinating_shards().await?.into_iter().collect();
-        let call = ListOffsetGroups { topic: TopicRef::of(&hosted.topic) };
-        let answers = shards.call_each(&numbers, call, SPREAD).await;
-        let mut groups: Vec<_> = answers.into_iter().flatten().flatten().collect();
-        if groups.is_empty() {
-            return Ok(groups);
-        }
-        groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        let reports = calls::reports::stats(shards, hosted, None, None).await?;
-        let known = reports.iter().filter(|report| report.stats.is_some());
-        let kept: BTreeMap<_, _> = known.map(|one| (one.partition, one.oldest()..one.end())).collect();
-        let count = hosted.topic.settings.partitions;
-        groups.iter_mut().for_each(|group| group.measure(count, |partition| kept.get(&partition).cloned()));
+        let mut groups = list(shards, &hosted.topic).await?;
+        measure(shards, &hosted.topic, &mut groups).await;
         Ok(groups)
     })
 }
 
-/// Returns the offset groups that this process coordinates, for the metrics. Opens no log, and answers within seconds.
-pub(crate) fn offset_groups_here(shards: &Arc<Shards>) -> BoxFuture<'_, ByTopic> {
+/// Like [`stats_for`](calls::reports::stats_for) a client, with the positions of the offset group `name`.
+pub(crate) fn stats_of_offset_group<'a>(
+    shards: &'a Arc<Shards>,
+    hosted: &'a Hosted,
+    only: Option<PartitionId>,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Vec<PartitionReport>, BrokerError>> {
+    Box::pin(async move {
+        let group = list(shards, &hosted.topic).await?.into_iter().find(|group| group.name == name);
+        let mut group = group.ok_or_else(|| BrokerError::no_group(&hosted.topic, name))?;
+        group.partitions.retain(|one| only.is_none_or(|only| only == one.partition));
+        measure(shards, &hosted.topic, std::slice::from_mut(&mut group)).await;
+        let mut reports = calls::reports::stats_for(shards, hosted, only, None, true).await?;
+        for report in &mut reports {
+            let at = group.partitions.binary_search_by_key(&report.partition, |one| one.partition);
+            let position = at.ok().and_then(|at| group.partitions.get(at));
+            report.frontier = position.and_then(|one| one.offset.previous());
+            report.unread = position.and_then(|one| one.lag);
+            report.leased = None;
+        }
+        Ok(reports)
+    })
+}
+
+/// Returns the offset groups of a topic without their lags, sorted by name.
+async fn list(shards: &Arc<Shards>, topic: &Topic) -> Result<Vec<OffsetGroup>, BrokerError> {
+    let numbers: Vec<u32> = shards.coordinating_shards().await?.into_iter().collect();
+    let answers = shards.call_each(&numbers, ListOffsetGroups { topic: TopicRef::of(topic) }, SPREAD).await;
+    let mut groups: Vec<_> = answers.into_iter().flatten().flatten().collect();
+    groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    Ok(groups)
+}
+
+async fn measure(shards: &Arc<Shards>, topic: &Arc<Topic>, groups: &mut [OffsetGroup]) {
+    let spans = groups.iter().flat_map(OffsetGroup::spans).collect();
+    let counts = count_spans(shards, vec![(Arc::clone(topic), spans)], None).await;
+    groups.iter_mut().for_each(|group| group.measure(topic.id, &counts));
+}
+
+/// Returns the offset groups that this process coordinates, for the metrics and the activity. Reads records for up to
+/// `reading`, opens no log, and answers within seconds.
+pub(crate) fn offset_groups_here(shards: &Arc<Shards>, reading: Duration) -> BoxFuture<'_, ByTopic> {
     Box::pin(async move {
         let mut groups = ByTopic::new();
-        let mut numbers = BTreeSet::new();
-        let mut counts = BTreeMap::new();
+        let mut wanted = Vec::new();
+        let mut ids = BTreeMap::new();
         let collect = async {
             for tables in used_tables_here(shards).await {
                 _ = collect_groups(shards, &tables, None, &mut groups).await;
             }
-            for topic in groups.keys() {
+            for (topic, groups) in &groups {
                 let Ok(Some(hosted)) = shards.topic(topic).await else { continue };
-                numbers.extend(hosted.topic.shards());
-                counts.insert(topic.clone(), hosted.topic.settings.partitions);
+                let spans: Vec<_> = groups.values().flat_map(OffsetGroup::spans).collect();
+                wanted.push((Arc::clone(&hosted.topic), spans));
+                ids.insert(topic.clone(), hosted.topic.id);
             }
         };
-        _ = timeout(SCRAPE_WAIT, collect).await;
-        let call = KeptOffsets { topics: groups.keys().cloned().collect() };
-        let asked = numbers.iter().map(|&shard| {
-            let answer = timeout(SCRAPE_WAIT, shards.call(shard, call.clone(), Duration::ZERO));
-            async move { answer.await.ok()?.ok() }
-        });
-        let mut kept = BTreeMap::<String, BTreeMap<_, _>>::new();
-        let answers = join_all(asked.collect::<Vec<_>>()).await;
-        for (topic, partition, offsets) in answers.into_iter().flatten().flatten() {
-            kept.entry(topic).or_default().insert(partition, offsets);
-        }
+        _ = timeout(SCAN_WAIT, collect).await;
+        let counts = count_spans(shards, wanted, Some(reading)).await;
         for (topic, groups) in &mut groups {
-            let kept = |partition| kept.get(topic)?.get(&partition).cloned();
-            let Some(&count) = counts.get(topic) else { continue };
-            groups.values_mut().for_each(|group| group.measure(count, kept));
+            let Some(&id) = ids.get(topic) else { continue };
+            groups.values_mut().for_each(|group| group.measure(id, &counts));
         }
         groups
     })
@@ -188,7 +217,6 @@ fn group_in<'a>(groups: &'a mut ByTopic, topic: &str, name: String) -> &'a mut O
         members: Vec::new(),
         partitions: Vec::new(),
         last_active_ms: 0,
-        lag_elsewhere: None,
     })
 }
 
@@ -210,21 +238,4 @@ impl Call for ListOffsetGroups {
     }
 }
 
-/// Asks for the oldest offset and the high watermark of each partition. Unlike a report, this is no read of the topics.
-#[derive(Clone, Serialize, Deserialize)]
-pub(in crate::routing) struct KeptOffsets {
-    topics: BTreeSet<String>,
-}
-
-impl Call for KeptOffsets {
-    const NAME: &'static str = "kept_offsets";
-    type Answer = Vec<(String, PartitionId, Range<Offset>)>;
-
-    async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        let all = at.shard().partition_gauges(Duration::ZERO, Arc::default()).await.into_iter();
-        let wanted = all.filter(|one| self.topics.contains(&*one.topic));
-        Ok(wanted.filter_map(|one| Some((one.topic.to_string(), one.partition, one.kept?))).collect())
-    }
-}
-
-answered!(ListOffsetGroups, KeptOffsets);
+answered!(ListOffsetGroups);

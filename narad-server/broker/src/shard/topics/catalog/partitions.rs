@@ -1,12 +1,12 @@
 //! How the writes and the fan-out find their partitions in the catalog.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use async_trait::async_trait;
 use narad_core::{
-    format::Record,
+    format::{Offset, Record},
     identity::{Incarnation, PartitionId},
-    internal::Stored,
+    internal::{PartitionStats, Stored},
     log::Log,
     store::TopicSpec,
 };
@@ -16,7 +16,12 @@ use super::{Catalog, unavailable};
 use crate::{
     BrokerError,
     keys::Homes,
-    shard::{Parcel, create_times::Times, repeats::note_logs},
+    shard::{
+        Parcel,
+        count::{Budget, Reader},
+        create_times::Times,
+        repeats::note_logs,
+    },
 };
 
 impl Catalog {
@@ -89,6 +94,19 @@ impl Partitions for Catalog {
         {
             self.note_times(&child, log, stored, 0, Times::of(records.iter().map(|record| record.parts())));
         }
+    }
+
+    fn count_uncopied(
+        &self,
+        topic: &TopicSpec,
+        partition: PartitionId,
+        stats: &PartitionStats,
+        from: Offset,
+        until: Instant,
+    ) -> Option<(u64, bool)> {
+        let count =
+            self.counter(topic, partition, stats, Budget::Scan(until))?.count_from(from, &Reader::ByOffset);
+        Some((count.messages, count.is_exact))
     }
 
     async fn copy_elsewhere(
