@@ -337,15 +337,15 @@ fn jn_38_an_older_hwm_of_the_journal_hides_no_commit() {
 }
 
 #[test]
-fn jn_38_a_checkpoint_keeps_a_damaged_commit_that_a_log_still_needs() {
+fn jn_38_a_checkpoint_mends_a_damaged_commit_that_a_log_still_needs() {
     let Crashed { rig, .. } = crashed("");
     let journal = rig.journal();
     rig.disk.alter(segment(2), |bytes| *bytes.last_mut().unwrap() ^= 1);
     rig.disk.alter(segment(3), |bytes| *bytes.last_mut().unwrap() ^= 1);
 
-    assert!(matches!(journal.checkpoint(), Err(Error::Corrupt { .. })));
+    journal.checkpoint().unwrap();
 
-    assert!(rig.after(Survival::Nothing).journal().loss().is_some());
+    assert_eq!(rig.recovered("a"), ALL);
     let logs = ["a", "b"].map(|name| rig.log(&journal, name));
     journal.checkpoint().unwrap();
     assert_eq!([texts(&logs[0]), rig.recovered("a")], [ALL, ALL]);

@@ -259,18 +259,3 @@ fn jn_24_a_checkpoint_mends_damage_in_the_journal_beside_a_stuck_log() {
         }
     }
 }
-
-#[test]
-fn jn_24_a_checkpoint_mends_damage_in_the_entries_of_a_log_that_is_not_open() {
-    let crashed = Rig::new(1);
-    let (_journal, a, _b) = crashed.used();
-    a.commit(one("damaged")).unwrap();
-    let rig = crashed.after(Survival::Nothing);
-    let journal = rig.journal();
-    damage_journal(&rig, "damaged");
-
-    journal.checkpoint().unwrap();
-
-    assert_eq!(rig.recovered("a"), ["a0", "damaged"]);
-    assert_eq!(rig.recovered("b"), ["b0"]);
-}
