@@ -45,7 +45,8 @@ async fn look(shard: &Shard, entry: &Hosted, spec: &Arc<TopicSpec>) -> Result<()
     if entry.partitions_here().any(|one| shard.store.open_stats(spec, one).is_none()) {
         let store = shard.store.clone();
         let topic = Arc::clone(spec);
-        for partition in blocking(move || lacking_journal(&store, &topic)).await?? {
+        let lacking = shard.runtime.run_blocking(&spec.name, move || lacking_journal(&store, &topic));
+        for partition in lacking.await? {
             // The files may be back.
             if let Err(Error::Missing { .. }) = shard.store.log_async(spec, partition).await {
                 return Err(BrokerError::Missing(Arc::clone(&entry.topic.name)));
