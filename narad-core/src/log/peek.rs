@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     Log, LogStats,
     listing::{Listed, SegmentFile, list, list_segments},
-    trim::read_start,
+    start::read_start,
     watermark::{self, Stated},
 };
 use crate::{

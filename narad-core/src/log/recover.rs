@@ -13,7 +13,7 @@ use std::{
 use super::{
     files::{CONSUMER_AHEAD, CONSUMER_OFFSET, HWM},
     listing::{Listed, SegmentFile, list},
-    trim::read_start,
+    start::read_start,
     watermark::{self, Stated},
 };
 use crate::{
@@ -167,7 +167,7 @@ pub(super) fn survey(
     let has_renamed = has_start || segments.iter().any(|segment| segment.rewritten.is_some());
     let start = if has_start { read_start(context.disk, dir)? } else { Some(Offset::ZERO) };
     if start.is_none() {
-        tracing::warn!(dir = %dir.display(), "the file `start` is damaged; the oldest segment counts");
+        tracing::warn!(dir = %dir.display(), "the file `start` is damaged");
     }
     let floors =
         Floors { oldest: start.unwrap_or_default(), next: set_aside_base.max(start.unwrap_or_default()) };

@@ -1,8 +1,7 @@
-//! Trims a log: drops the records below an offset. The file `start` has that offset.
+//! Trims a log: drops the records below an offset.
 
 use std::{future::Future, sync::Arc};
 
-pub(super) use super::start::read_start;
 use super::{Inner, Log, Swept, start::write_start};
 use crate::{
     disk::with_reserve,
