@@ -95,3 +95,16 @@ def test_a_redrive_chooses_by_group_and_reason(client: narad.Client, broker: bro
 
     assert client.redrive(dead, group="billing") == 0
     assert (client.redrive(dead, group="", reason="time"), stored(client, topic)) == (1, [True, False, True])
+
+
+def test_a_redrive_logs_why_a_letter_stays(client: narad.Client, broker: brokers.Broker, topic: str, caplog: pytest.LogCaptureFixture) -> None:
+    dead = f"{topic}-dead"
+    client.create_topic(dead, partitions=1)
+    client.change_topic(topic, dead_letter=dead)
+    fill(client, topic, [1])
+    reject_all(broker, topic)
+    client.change_topic(topic, schema={"type": "string"})
+
+    assert client.redrive(dead) == 0
+
+    assert f"messages stay in {dead}: not moved to {topic}: " in caplog.text
