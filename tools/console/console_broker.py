@@ -55,5 +55,14 @@ class Broker(Process):
         for first in range(0, len(messages), 1000):
             self.request("POST", f"/v1/topics/{name}/produce/batch", {"messages": messages[first : first + 1000]})
 
+    def reject(self, topic: str) -> None:
+        """Makes the waiting messages of a topic dead letters. The reason is "error" and the payload."""
+        for taken in self.request("GET", f"/v1/topics/{topic}/consume?max=100&wait=5s")["messages"]:
+            self.request("POST", f"/v1/topics/{topic}/ack?receipt_handle={taken['receipt_handle']}&reject=true&reason=error+{taken['payload']}")
+
+    def kafka_login(self) -> dict[str, object]:
+        secrets = {"sasl.username": ADMIN, "sasl.password": PASSWORD}
+        return {"bootstrap.servers": self.kafka, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", **secrets}
+
     def lag(self, topic: str) -> int:
         return sum(partition["lag_messages"] for partition in self.request("GET", f"/v1/topics/{topic}")["partition_stats"])

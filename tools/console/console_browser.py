@@ -133,6 +133,15 @@ class Browser:
         """Makes the page ask the broker now, as when the user comes back to its tab."""
         self.script("document.dispatchEvent(new Event('visibilitychange'))")
 
+    def shows(self, holds: Callable[[], object], what: str) -> None:
+        """Like `until`, and makes the page ask the broker before each look."""
+
+        def look() -> object:
+            self.update()
+            return holds()
+
+        self.until(look, what)
+
     @contextlib.contextmanager
     def without_timers(self) -> Iterator[None]:
         """A page that is opened in here shows a change only if it follows the change itself."""

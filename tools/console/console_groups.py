@@ -52,7 +52,6 @@ def seek_and_purge(page: Browser, broker: Broker) -> None:
     page.button("Purge")
     page.sees("Deleted 20 messages.")
     assert broker.lag("events") == 0
-    broker.request("DELETE", "/v1/topics/events")
 
 
 def group_changes(page: Browser, broker: Broker) -> None:
@@ -74,11 +73,6 @@ def group_changes(page: Browser, broker: Broker) -> None:
     page.check(expected="news?group=mail")
 
 
-def login(broker: Broker) -> dict[str, object]:
-    secrets = {"sasl.username": ADMIN, "sasl.password": PASSWORD}
-    return {"bootstrap.servers": broker.kafka, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", **secrets}
-
-
 def seek_by_command(broker: Broker, group: str) -> subprocess.CompletedProcess[str]:
     env = {"NARAD_ADDR": broker.addr, "NARAD_USER": ADMIN, "NARAD_PASS": PASSWORD}
     command = [broker.narad, "topic", "seek", "orders", "--group", group, "--to", "latest"]
@@ -88,7 +82,7 @@ def seek_by_command(broker: Broker, group: str) -> subprocess.CompletedProcess[s
 def kafka_group(page: Browser, broker: Broker) -> None:
     """Shows a group of two consumers. When they have left, the page moves it, and then the command line."""
     broker.request("POST", "/v1/topics", {"name": "orders", "partitions": 2})
-    settings = login(broker)
+    settings = broker.kafka_login()
     producer = confluent_kafka.Producer(settings)
     for number in range(20):
         producer.produce("orders", str(number), partition=number % 2)
@@ -111,7 +105,12 @@ def kafka_group(page: Browser, broker: Broker) -> None:
     rows = {name: ["kafka:shipping", "127.0.0.1", str(partitions[name]), lag] for name, lag in [("packer", "3"), (HOSTILE, "8")]}
     page.until(lambda: {name: page.row(name) for name in rows} == rows, "the members are wrong")
     assert "Move" not in page.row("kafka:shipping")[-1], "a group with members can be moved"
+    page.until(lambda: page.row(f"Partition {partitions[HOSTILE]}")[:3] == ["10", "8", "–"], "the partitions have another group's lag")
     page.picture("kafka-group")
+    page.labelled("Show the partitions of the default group")
+    page.until(lambda: page.row("Partition 0")[:3] == ["10", "10", "0"], "the default group is not shown")
+    page.labelled("Show the partitions of the group kafka:shipping")
+    page.sees("Lag of kafka:shipping")
     assert "stop them first" in seek_by_command(broker, "kafka:shipping").stderr
 
     for member in members.values():
@@ -142,7 +141,7 @@ def long_names(page: Browser, broker: Broker) -> None:
     """Long names leave each column its width, each row a limited height, and the page the width of the screen."""
     topic, group, header = "t" * 200, "g" * 200, "h" * 200
     broker.topic(topic, [{"payload": 1, "headers": {header: "v" * 5000}}])
-    member = confluent_kafka.Consumer({**login(broker), "group.id": group, "client.id": "c" * 2000})
+    member = confluent_kafka.Consumer({**broker.kafka_login(), "group.id": group, "client.id": "c" * 2000})
     member.subscribe([topic])
     page.until(lambda: member.poll(0) or member.assignment(), "the member gets no partition")
     member.commit(offsets=[confluent_kafka.TopicPartition(topic, 0, 0)], asynchronous=False)

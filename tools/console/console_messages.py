@@ -1,9 +1,13 @@
-"""Steps that produce, browse and redrive messages."""
+"""Steps that produce and browse messages."""
 
 import base64
 
 from console_broker import Broker
 from console_browser import HOSTILE, Browser
+
+# Both are spelt with a joiner.
+PERSIAN = "می\u200cخواهم"
+EMOJI = "👩\u200d💻"
 
 
 def messages(page: Browser, broker: Broker) -> None:
@@ -72,6 +76,9 @@ def keys(page: Browser, broker: Broker) -> None:
         b"a": "a",
         b"a ": "0x6120",
         "zoë k".encode(): "zoë k",
+        PERSIAN.encode(): PERSIAN,
+        EMOJI.encode(): EMOJI,
+        "a\u200cb".encode(): "0x61e2808c62",
         b"customer-0000000000000000000000000000001": "customer-0000000000000000000000000000001",
         b"customer-0000000000000000000000000000002": "customer-0000000000000000000000000000002",
         b"k" * 999 + b"1": "k" * 50 + "…" + "k" * 49 + "1",
@@ -79,7 +86,7 @@ def keys(page: Browser, broker: Broker) -> None:
     broker.topic("keyed", [{"key": base64.b64encode(key).decode(), "key_encoding": "base64", "payload": index} for index, key in enumerate(shown)])
 
     page.go("topics/keyed/messages", "keyed")
-    page.sees("9 messages shown")
+    page.sees("12 messages shown")
     assert page.texts(".key")[::-1] == list(shown.values()), page.texts(".key")
     assert page.script("return [...document.querySelectorAll('.key')].every((key) => key.scrollWidth <= key.clientWidth)"), "a key is cut"
     page.click(".message summary")
@@ -107,31 +114,3 @@ def acks(page: Browser, broker: Broker) -> None:
     page.until(lambda: page.fact("Default group") == "not acked", "the open message does not follow")
     page.click(".messages li:nth-child(1) summary")
     page.until(lambda: page.texts(".message dd")[1] == "acked or skipped", "an ack out of order is not shown")
-
-
-def dead_letters(page: Browser, broker: Broker) -> None:
-    broker.topic("mails-dead", [])
-    broker.topic("mails", [{"payload": number} for number in range(3)], dead_letter="mails-dead")
-    for taken in broker.request("GET", "/v1/topics/mails/consume?max=3&wait=5s")["messages"]:
-        broker.request("POST", f"/v1/topics/mails/ack?receipt_handle={taken['receipt_handle']}&reject=true&reason=error+{taken['payload']}")
-
-    with page.without_timers():
-        page.go("topics/mails-dead/messages", "mails-dead")
-        page.sees("This topic has dead letters")
-        page.button("Only some of them")
-        page.write({"Reason contains": "error 0"})
-        page.control("The default group").click()
-        page.picture("dead-letters")
-        page.button("Redrive…")
-        page.sees('This moves up to 3 dead letters back: only those of the default group whose reason contains "error 0".')
-        assert broker.lag("mails-dead") == 3, "the letters are moved before the answer"
-        page.button("Redrive")
-        page.sees("1 dead letter moved.")
-        page.write({"Reason contains": ""})
-        page.control("The default group").click()
-        page.button("Redrive…")
-        page.sees("This moves up to 2 dead letters back.")
-        page.button("Redrive")
-        page.sees("2 dead letters moved.")
-        page.until(lambda: "This topic has dead letters" not in page.text(), "the banner stays")
-    assert (broker.lag("mails-dead"), broker.lag("mails")) == (0, 3)

@@ -5,7 +5,6 @@ import hashlib
 import pathlib
 import signal
 import subprocess
-from collections.abc import Callable
 
 from console_broker import Broker
 from console_browser import Browser
@@ -41,13 +40,6 @@ def tls(page: Browser, plain: Broker) -> None:
 def cluster(page: Browser, single: Broker) -> None:
     """The pages of nodes and health follow a drain, a stop, and the loss of etcd and of another node."""
 
-    def shows(holds: Callable[[], object], what: str) -> None:
-        def look() -> object:
-            page.update()
-            return holds()
-
-        page.until(look, what)
-
     def owners() -> list[str]:
         return [page.row(f"Shard {shard}")[0] for shard in range(6)]
 
@@ -58,19 +50,19 @@ def cluster(page: Browser, single: Broker) -> None:
         # A node can answer 503 while a shard changes its owner, and without etcd.
         with page.at(leader.url, expected="status of 503"):
             page.go("nodes", "Nodes")
-            shows(lambda: all(page.row(node.name)[:2] == [node.url, str(owners().count(node.name))] for node in servers.nodes), "the nodes are wrong")
-            shows(lambda: owners() == servers.owners() and page.row(owners()[0])[-1] == "leader", "the shards or the leader are wrong")
+            page.shows(lambda: all(page.row(node.name)[:2] == [node.url, str(owners().count(node.name))] for node in servers.nodes), "the nodes are wrong")
+            page.shows(lambda: owners() == servers.owners() and page.row(owners()[0])[-1] == "leader", "the shards or the leader are wrong")
             page.picture("nodes")
             leader.call("POST", f"/v1/cluster/members/{drained.name}/decommission")
-            shows(lambda: page.row(drained.name)[1::3] == ["0", "draining"] and drained.name not in owners(), "the drain is not shown")
+            page.shows(lambda: page.row(drained.name)[1::3] == ["0", "draining"] and drained.name not in owners(), "the drain is not shown")
             drained.end(signal.SIGTERM)
-            shows(lambda: not page.row(drained.name), "the stopped node is still listed")
+            page.shows(lambda: not page.row(drained.name), "the stopped node is still listed")
 
             page.go("health", "Health")
-            shows(lambda: "Everything works." in page.text() and f"Node {leader.name}, version" in page.text(), "the cluster is not healthy")
+            page.shows(lambda: "Everything works." in page.text() and f"Node {leader.name}, version" in page.text(), "the cluster is not healthy")
             servers.etcd[0].end()
-            shows(lambda: "Check etcd" in page.text() and page.texts("#health") != ["Healthy"], "the loss of etcd is not shown")
+            page.shows(lambda: "Check etcd" in page.text() and page.texts("#health") != ["Healthy"], "the loss of etcd is not shown")
             # Without etcd, the node stays a member.
             lost.end()
-            shows(lambda: f"Node {lost.name}: the node does not answer" in page.text(), "the lost node is not shown")
+            page.shows(lambda: f"Node {lost.name}: the node does not answer" in page.text(), "the lost node is not shown")
             page.picture("cluster-health")

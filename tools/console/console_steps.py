@@ -16,17 +16,29 @@ from console_broker import Broker
 from console_browser import Browser
 from console_forms import dialogs, double_click
 from console_groups import group_changes, kafka_group, long_names, seek_and_purge
+from console_letters import banner, dead_letters, failed_redrive
 from console_load import many_topics, unwatched
-from console_messages import acks, dead_letters, keys, messages, payloads
+from console_messages import acks, keys, messages, payloads
 from console_servers import cluster, make_certificate, tls
-from console_topics import compacted, health, keyboard, one_topic, schema, topics
-from console_users import few_grants, sign_in, sign_out, token, users
+from console_topics import (
+    compacted,
+    deleted_elsewhere,
+    health,
+    key_hash,
+    keyboard,
+    one_topic,
+    schema,
+    topics,
+)
+from console_users import changed_elsewhere, few_grants, sign_in, sign_out, token, users
+from console_waits import delay, transaction
 
 STEPS = [
     # These need the topics of the first.
     *[topics, messages, one_topic, health],
-    *[payloads, keys, acks, dead_letters, schema, compacted, seek_and_purge, group_changes, kafka_group, long_names],
-    *[double_click, dialogs, users, few_grants, keyboard, tls, many_topics],
+    *[payloads, keys, acks, dead_letters, banner, failed_redrive, schema, compacted, key_hash, deleted_elsewhere],
+    *[seek_and_purge, group_changes, kafka_group, transaction, delay, long_names],
+    *[double_click, dialogs, users, changed_elsewhere, few_grants, keyboard, tls, many_topics],
     # This needs `topics` too, and leaves another user signed in.
     token,
 ]

@@ -90,6 +90,8 @@ def compacted(page: Browser, broker: Broker) -> None:
 def health(page: Browser, broker: Broker) -> None:
     page.go("topics/jobs-dead/settings", "jobs-dead")
     page.button("Delete the topic…")
+    page.sees("It gets the dead letters of jobs.")
+    page.picture("delete-topic")
     page.write({"Type jobs-dead to confirm": "jobs-dead"})
     page.click("dialog .danger")
     page.sees("The topic jobs-dead is deleted.")
@@ -97,6 +99,29 @@ def health(page: Browser, broker: Broker) -> None:
     page.click("#health")
     page.sees("Create that topic again")
     page.picture("health")
+
+
+def deleted_elsewhere(page: Browser, broker: Broker) -> None:
+    """No page of a deleted topic keeps its tables or its buttons. They return with a topic of that name."""
+    for tab, text in [("", "Partition 0"), ("/messages", "1 message shown"), ("/produce", "Key"), ("/settings", "Delete the topic…")]:
+        broker.topic("passing", [{"payload": 1}])
+        page.go(f"topics/passing{tab}", "passing")
+        page.sees(text)
+        broker.request("DELETE", "/v1/topics/passing")
+        page.update()
+        page.sees("there is no topic passing")
+        assert page.texts("main :is(a, button, table, input)") == [], f"the page {tab} stays"
+    page.picture("deleted")
+    broker.topic("passing", [])
+    page.update()
+    page.sees("Delete the topic…")
+    page.check(expected="topics/passing")
+
+
+def key_hash(page: Browser, broker: Broker) -> None:
+    broker.topic("hashed", [{"key": f"key-{number}", "payload": 1} for number in range(20)], partitions=4)
+    page.go("topics/hashed", "hashed")
+    page.until(lambda: page.fact("Key hash") == "murmur2, as in Java", "the hash is not shown")
 
 
 def keyboard(page: Browser, broker: Broker) -> None:

@@ -51,6 +51,32 @@ def users(page: Browser, broker: Broker) -> None:
     page.sees("The user ann is deleted.")
 
 
+def changed_elsewhere(page: Browser, broker: Broker) -> None:
+    """A save undoes no change that was made since the page was opened."""
+    path = "/v1/users/carl"
+    broker.request("POST", "/v1/users", {"username": "carl", "password": "a password", "grants": [{"action": "produce", "patterns": ["pay"]}]})
+    page.go("users/carl", "carl")
+    broker.request("PUT", f"{path}/grants", {"grants": []})
+    broker.request("PATCH", f"{path}/limits", {"max_bytes": 1000000})
+
+    page.write({"Consume from": "news"})
+    page.button("Save the grants")
+    page.sees("the grants were changed elsewhere")
+    assert "grants" not in broker.request("GET", path)
+    page.picture("conflict")
+    page.check(expected="409")
+    # The second save builds on the first.
+    for pattern in ["news", "sport"]:
+        page.write({"Consume from": pattern})
+        page.button("Save the grants")
+        page.until(lambda: page.find("Save the grants"), "the save does not end")
+        assert broker.request("GET", path)["grants"] == [{"action": "consume", "patterns": [pattern]}]
+    page.write({"Topics": "3"})
+    page.button("Save the limits")
+    page.sees("The limits are changed.")
+    assert broker.request("GET", path)["limits"] == {"max_topics": 3, "max_bytes": 1000000}
+
+
 def few_grants(page: Browser, broker: Broker) -> None:
     """The page names the user, and offers only what its grants allow. When the user is deleted, no dialog stays open."""
     name = "n" * 64
@@ -91,6 +117,10 @@ def token(page: Browser, broker: Broker) -> None:
     token = broker.request("POST", "/v1/users/bob/tokens", {})["token"]
     page.button("Sign out")
     page.button("Use a token")
+    page.write({"Token": f"{token[:20]}…"})
+    page.button("Sign in with the token")
+    page.sees("the token is wrong")
+    page.check(expected="401")
     page.write({"Token": token})
     page.button("Sign in with the token")
     page.sees("1 topic")

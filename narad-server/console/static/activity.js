@@ -6,7 +6,7 @@ const HOUR = 3600_000
 
 /**
  * The topics by name. Each has `produced` and `consumed` (a second) and `lag`, and a `history` of each as `[time, value]` points. The
- * last point is that of now.
+ * last point is that of now. `isBound.lag` is true if the lag is an upper bound.
  */
 export const topics = new Map()
 /** When the newest sample was taken, and when the broker last answered, both by its own clock. */
@@ -39,6 +39,7 @@ export async function refresh() {
       if (topic[kind] === undefined) topic.history[kind] = []
       else topic.history[kind].push([answer.now, topic[kind]])
     }
+    topic.isBound = { lag: found.lag_exact === false }
     topics.set(found.name, topic)
   }
   ;[sampled, asked] = [answer.times.at(-1) ?? sampled, answer.now]
@@ -53,7 +54,7 @@ function rateOf(topic, kind, total, now) {
 
 const perSecond = (messages, ms) => (ms > 0 ? (messages * 1000) / ms : 0)
 
-/** Adds up the history of all topics. `isPartial` is true if the value of a topic is unknown. */
+/** Adds up the history of all topics. `isPartial` is true if the value of a topic is unknown, and `isBound` if one is an upper bound. */
 export function total(kind) {
   const sums = new Map()
   for (const topic of topics.values()) {
@@ -61,5 +62,5 @@ export function total(kind) {
   }
   const history = [...sums].sort(([one], [other]) => one - other)
   const isPartial = [...topics.values()].some((topic) => topic[kind] === undefined)
-  return { now: history.at(-1)?.[1] ?? 0, history, isPartial }
+  return { now: history.at(-1)?.[1] ?? 0, history, isPartial, isBound: [...topics.values()].some((topic) => topic.isBound[kind]) }
 }

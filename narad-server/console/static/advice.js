@@ -2,6 +2,10 @@
 
 import { get } from "./api.js"
 import { h } from "./dom.js"
+import { age } from "./format.js"
+
+/** The age in milliseconds from which a transaction is shown. Most end sooner, and would only make the page flicker. */
+const STAYS_OPEN = 2000
 
 // The first pattern that matches gives the advice. docs/operate/troubleshooting.md says more.
 const ADVICE = [
@@ -16,6 +20,7 @@ const ADVICE = [
   [/are missing: bring their disk/, "Mount the disk, or move the directory back. The messages are then served again, without a restart."],
   [/: damage has made offsets /, "Put the segment back from a backup, or run `narad topic accept-loss`. Until then, Kafka's consumers wait there."],
   [/: the outcome of the transaction .* is unknown/, "Find out whether it was committed, and run `narad topic end-transaction`. Until then, consumers wait there."],
+  [/: message \d+ is delayed until /, "Nothing is lost: they go on at that time. To go on now without that message, stop the group and move it behind the message."],
   [/is not served/, "Start a broker that has this plugin, or repair the settings of the plugin. Other topics are not affected."],
   [/has reached max_bytes/, "Raise the limit in the settings of the topic or of its owner, or shorten the retention."],
   [/and not acked/, "Give the topic a dead-letter topic in its settings. The message then moves there, and the others go on."],
@@ -48,9 +53,18 @@ function problemsOf({ id, status, status_error, node_status }, known) {
   return others.map((text) => ({ ...problemOf(text), text: `Node ${id}: ${text}` }))
 }
 
-/** Lists the problems. */
-function problemList(problems) {
-  return h("ul", { class: "problems" }, problems.map(({ text, advice, topic }) =>
+/** Returns a problem for each transaction at which consumers wait: in `only`, or in all topics. `/readyz` has none, as they are no fault. */
+export async function transactions(only) {
+  const answer = await get("v1/transactions")
+  return answer.transactions.filter(({ topic, age_ms }) => age_ms >= STAYS_OPEN && topic === (only ?? topic)).map((open) => ({
+    text: `${open.topic}, partition ${open.partition}: a transaction of producer ${open.producer} has been open for ${age(open.age_ms)}, at offset ${open.offset}`,
+    advice: "Consumers wait there, and later messages are not shown, until its producer or its timeout ends it.",
+  }))
+}
+
+/** Lists the problems, if there are any. */
+export function problemList(problems) {
+  return problems.length > 0 && h("ul", { class: "problems" }, problems.map(({ text, advice, topic }) =>
     h("li", {}, h("strong", {}, text), h("p", {}, advice),
       topic && h("p", {}, h("a", { href: `#/topics/${encodeURIComponent(topic)}/settings` }, `Settings of ${topic}`)))))
 }
@@ -59,12 +73,12 @@ export async function healthPage() {
   const view = h("div")
   const update = async () => {
     const found = await health()
-    const members = await get("v1/cluster/members", { query: { detail: true } }).catch(() => null)
+    const [members, open] = await Promise.all([get("v1/cluster/members", { query: { detail: true } }).catch(() => null), transactions().catch(() => [])])
     // The first is the node that answers. Only admins see others.
     const [node, ...others] = members?.members ?? []
-    const problems = [...found.problems, ...others.flatMap((other) => problemsOf(other, found.problems))]
+    const problems = [...found.problems, ...others.flatMap((other) => problemsOf(other, found.problems)), ...open]
     view.replaceChildren(
-      problems.length > 0 ? problemList(problems) : h("p", { class: "empty" }, "Everything works."),
+      problemList(problems) || h("p", { class: "empty" }, "Everything works."),
       h("p", { class: "muted" }, node ? `Node ${node.id}, version ${node.version}. ` : "", "For alerts, use the metrics at /metrics."),
     )
   }

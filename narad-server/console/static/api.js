@@ -19,7 +19,8 @@ export function signIn(name, password) {
   store({ authorization: `Basic ${toBase64(bytes)}` })
 }
 
-export const signInWithToken = (token) => store({ authorization: `Bearer ${token.trim()}` })
+// The browser sends no request with some characters in a header. No token has them, so the broker refuses this one.
+export const signInWithToken = (token) => store({ authorization: `Bearer ${token.trim().replace(/[^ -~]/g, "?")}` })
 export const signOut = () => sessionStorage.removeItem(KEY)
 
 const stored = () => JSON.parse(sessionStorage.getItem(KEY) ?? "null")

@@ -74,6 +74,7 @@ async function open(moves) {
 }
 
 function show({ title, view }, moves) {
+  page.hash = location.hash
   const heading = h("h1", { tabindex: "-1" }, title)
   document.title = `${title} · Narad`
   fill(main, heading, page.trouble = h("p", { class: "error", role: "alert" }), view)
@@ -86,7 +87,7 @@ async function refresh() {
   if (document.hidden) return
   const current = page
   // One update runs at a time, so that an old answer cannot replace a newer one.
-  const update = () => current === page && current.update?.()
+  const update = () => current === page && current.hash === location.hash && current.update?.()
   current.updated = Promise.resolve(current.updated).then(update).then(() => null, (error) => error)
   const [found, failure] = await Promise.all([health(), current.updated])
   const problems = found.problems.length
@@ -94,6 +95,9 @@ async function refresh() {
   setText(light, !found.ready ? "Not ready" : problems === 0 ? "Healthy" : `${problems} to repair`)
   if (current !== page) return
   if (current.trouble) setText(current.trouble, failure ? failure.message : "")
+  // What is deleted or forbidden keeps no tables and no buttons. They return with it.
+  if ([403, 404].includes(failure?.status)) current.view?.remove()
+  else if (!failure && current.view && !current.view.isConnected) main.append(current.view)
   clearTimeout(timer)
   if (failure?.status !== 401) timer = setTimeout(refresh, INTERVAL)
 }

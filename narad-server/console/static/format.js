@@ -8,6 +8,8 @@ const dateTime = new Intl.DateTimeFormat("sv-SE", { dateStyle: "short", timeStyl
 export const count = (value) => (value === undefined ? "unknown" : number.format(value))
 export const compact = (value) => (value === undefined ? "?" : short.format(value))
 export const counted = (value, one, many = `${one}s`) => `${count(value)} ${value === 1 ? one : many}`
+/** Marks a number that the broker gives as an upper bound. A missing flag means that it is exact. */
+export const atMost = (text, isExact) => (isExact === false && !/^(0|unknown)/.test(text) ? `at most ${text}` : text)
 export const time = (ms) => dateTime.format(ms)
 
 /** A rate such as `1.2K/s`. */
@@ -36,10 +38,13 @@ export function duration(ms) {
   return `${count(value)} ${value === 1 ? name.slice(0, -1) : name}`
 }
 
-export function ago(ms) {
-  const seconds = Math.max(0, Math.round((Date.now() - ms) / 1000))
-  if (seconds < 60) return "just now"
-  if (seconds < 3600) return `${Math.floor(seconds / 60)} min ago`
-  if (seconds < 86400) return `${Math.floor(seconds / 3600)} h ago`
-  return `${Math.floor(seconds / 86400)} d ago`
+/** A duration in its largest unit, rounded down. */
+export function age(ms) {
+  const seconds = Math.floor(ms / 1000)
+  if (seconds < 60) return `${seconds} s`
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`
+  if (seconds < 86400) return `${Math.floor(seconds / 3600)} h`
+  return `${Math.floor(seconds / 86400)} d`
 }
+
+export const ago = (ms) => (Date.now() - ms < 60_000 ? "just now" : `${age(Date.now() - ms)} ago`)

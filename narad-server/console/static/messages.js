@@ -1,11 +1,12 @@
 // Browses and searches the messages of a topic, and moves dead letters back.
 
+import { problemList, transactions } from "./advice.js"
 import { get, post } from "./api.js"
 import { confirm, field, fill, form, h, notify, select } from "./dom.js"
 import { bytes, count, counted, time } from "./format.js"
 import { may, need } from "./me.js"
-import { contains, keyOf, messages, textOf } from "./reader.js"
-import { definitions, sum, tabs } from "./topic.js"
+import { contains, keyOf, messages, readRun, textOf } from "./reader.js"
+import { briefly, definitions, tabs } from "./topic.js"
 
 /** How many messages are shown at a time. */
 const PAGE = 50
@@ -26,6 +27,27 @@ async function states(name, { partition, offset }) {
     ["Default group", topic.default_group_used ? state(topic) : "not in use"], ...(await Promise.all(named)), ...committed,
     groups.length > GROUPS && [counted(groups.length - GROUPS, "other group"), "not shown"],
   ])
+}
+
+const isLetter = ({ headers }) => headers.some(([header]) => header === "narad-dead-topic")
+
+/**
+ * Returns true if a dead letter waits for a redrive: one of the set `shown`, or the oldest message that waits in a partition. A letter
+ * that has moved stays in the topic, and is acked. It leaves the set, so that it is asked about once.
+ */
+async function hasWaitingLetter(name, shown) {
+  const path = ["v1", "topics", name]
+  const waiting = (await get(path)).partition_stats.filter((one) => one.lag_messages > 0)
+  for (const letter of shown) {
+    const { partition, offset } = letter
+    const mayWait = waiting.some((one) => one.index === partition && one.consumer_offset <= offset)
+    if (mayWait && !(await get(path, { query: { partition, offset } })).partition_stats[0].acked) return true
+    shown.delete(letter)
+  }
+  for (const { index, consumer_offset } of waiting) {
+    if ((await readRun(name, { partition: index, offset: consumer_offset, max: 1 })).messages.some(isLetter)) return true
+  }
+  return false
 }
 
 /** Keeps both ends of a long key, because keys often begin alike. */
@@ -55,7 +77,9 @@ function item(name, message) {
 
 export function messagesPage(name) {
   need("consume", name)
-  const [list, status, letters] = [h("ol", { class: "messages" }), h("p", { class: "muted", role: "status" }), redrive(name)]
+  const [list, status, open, stayed] = [h("ol", { class: "messages" }), h("p", { class: "muted", role: "status" }), h("div"), h("div", { role: "status" })]
+  const letters = redrive(name, stayed)
+  const shownLetters = new Set()
   const more = h("button", { hidden: true, onclick: () => next() }, "Show more")
   const stop = h("button", { hidden: true, onclick: () => reading.abort() }, "Stop")
   const partition = select({ name: "partition" }, [["", "All"]])
@@ -74,6 +98,7 @@ export function messagesPage(name) {
     source = messages(name, { ...values, time: new Date(values.time).getTime(), signal: reading.signal })
     ;[wanted, looked] = [values.text.toLowerCase(), 0]
     fill(list)
+    shownLetters.clear()
     await next()
   }
   // Adds a page. Goes on from where the last one ended.
@@ -89,8 +114,11 @@ export function messagesPage(name) {
         isEnd = done
         if (done) break
         looked += 1
-        if (wanted === "" || contains(value, wanted)) list.append(item(name, value))
-        hasLetters ||= value.headers.some(([header]) => header === "narad-dead-topic")
+        if (wanted === "" || contains(value, wanted)) {
+          list.append(item(name, value))
+          if (isLetter(value)) shownLetters.add(value)
+        }
+        hasLetters ||= isLetter(value)
         if (wanted !== "" && looked % 500 === 0) status.textContent = `Looked at ${counted(looked, "message")}…`
       }
     } catch (error) {
@@ -108,32 +136,37 @@ export function messagesPage(name) {
     field("Containing", h("input", { name: "text", type: "search", placeholder: "text in key, payload or headers" })),
     field("Partition", partition), field("Begin with", start), when)
   const prepare = async () => {
-    const topic = await get(["v1", "topics", name], { query: { partition: 0 } })
+    const topic = await briefly(name)
     fill(partition, h("option", { value: "" }, "All"), Array.from({ length: topic.partitions }, (_, index) => h("option", {}, index)))
     search.requestSubmit()
   }
   prepare().catch((error) => (status.textContent = error.message))
   const update = async () => {
-    await Promise.all([...list.children].map((shown) => shown.update()))
-    // Letters that were moved back stay in the list, so only the lag says if any wait.
-    letters.hidden = !hasLetters || !may("produce") || sum(await get(["v1", "topics", name]), "lag_messages") === 0
+    const [waits] = await Promise.all([transactions(name), briefly(name), ...[...list.children].map((shown) => shown.update())])
+    fill(open, problemList(waits))
+    letters.hidden = !(hasLetters && may("produce") && (await hasWaitingLetter(name, shownLetters)))
   }
-  const view = h("div", {}, tabs(name, "messages"), letters, search, status, list, h("div", { class: "actions" }, more, stop))
+  const view = h("div", {}, tabs(name, "messages"), open, letters, stayed, search, status, list, h("div", { class: "actions" }, more, stop))
   return { title: name, view, update, leave: () => reading.abort() }
 }
 
-/** A form that moves dead letters back. */
-function redrive(name) {
+/** A form that moves dead letters back. The element `report` gets the causes for which messages stay. */
+function redrive(name, report) {
   const path = ["v1", "topics", name]
   const move = async (request) => {
     let total = 0
+    const causes = new Set()
+    fill(report)
     for (;;) {
-      const { moved, next } = await post([...path, "redrive"], request)
+      const { moved, next, stayed = [] } = await post([...path, "redrive"], request)
+      for (const cause of stayed) causes.add(cause)
       if (!moved) break
       request = { ...request, from: next }
       total += moved
     }
-    notify(total === 0 ? "No dead letter could be moved. None matches, or consumers have leased them." : `${counted(total, "dead letter")} moved.`)
+    fill(report, causes.size > 0 && h("div", { class: "callout" }, h("h2", {}, "Some messages stay"), [...causes].map((cause) => h("p", {}, cause))))
+    const guess = causes.size === 0 ? " None matches, or consumers have leased them." : ""
+    notify(total === 0 ? `No dead letter could be moved.${guess}` : `${counted(total, "dead letter")} moved.`)
   }
   const send = async ({ to, group, isDefault, reason }) => {
     const topic = await get(path)

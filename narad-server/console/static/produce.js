@@ -1,9 +1,9 @@
 // Produces a message by hand.
 
-import { FOREIGN, Failure, get, post, toBase64 } from "./api.js"
+import { FOREIGN, Failure, post, toBase64 } from "./api.js"
 import { field, form, h, notify } from "./dom.js"
 import { may, need } from "./me.js"
-import { link, tabs } from "./topic.js"
+import { briefly, link, tabs } from "./topic.js"
 
 /** Reads lines like `name: value`. */
 function headersOf(text) {
@@ -20,7 +20,7 @@ function headersOf(text) {
 export async function producePage(name) {
   need("produce", name)
   const path = ["v1", "topics", name]
-  const { compaction } = await get(path, { query: { partition: 0 } })
+  const { compaction } = await briefly(name)
   const send = async ({ payload, key, partition, headers, tombstone }) => {
     const message = {
       ...(tombstone ? { tombstone: true, payload: null } : { payload: toBase64(new TextEncoder().encode(payload)), payload_encoding: "base64" }),
@@ -45,5 +45,5 @@ export async function producePage(name) {
       field("Partition", h("input", { name: "partition", type: "number", min: 0 }), "Instead of the one that the key chooses."),
       field("Headers", h("textarea", { name: "headers", rows: 3, spellcheck: "false" }), "One on each line, such as language: en")))
   const seen = may("consume", name) && h("p", {}, h("a", { href: link(name, "messages") }, "See the messages"))
-  return { title: name, view: h("div", {}, tabs(name, "produce"), view, seen) }
+  return { title: name, view: h("div", {}, tabs(name, "produce"), view, seen), update: () => briefly(name) }
 }

@@ -25,10 +25,14 @@ function readList(buffer) {
   return { ...head, messages: list(head.count, message) }
 }
 
-/** Reads one partition, from `first` up to `end`, or backwards from there. */
+/** Reads up to `max` messages of a partition from `offset` on. */
+export const readRun = (topic, query, signal) =>
+  get(["v1", "topics", topic, "consume"], { query, signal, accept: "application/vnd.narad.batch", read: readList })
+
+/** Reads one partition, from `first` up to its end or its open transaction, or backwards from there. */
 class Cursor {
-  constructor(topic, { index, oldest_offset, high_watermark }, isBackwards, first = oldest_offset) {
-    Object.assign(this, { topic, partition: index, first, end: high_watermark, isBackwards })
+  constructor(topic, { index, oldest_offset, high_watermark, open_transaction }, isBackwards, first = oldest_offset) {
+    Object.assign(this, { topic, partition: index, first, end: open_transaction?.stable_offset ?? high_watermark, isBackwards })
     this.messages = []
     this.size = 50
   }
@@ -40,10 +44,10 @@ class Cursor {
       this.size = Math.min(MOST, this.size * 2)
       let next = from
       while (next < to) {
-        const query = { partition: this.partition, offset: next, max: Math.min(MOST, to - next) }
-        const run = await get(["v1", "topics", this.topic, "consume"], { query, signal, accept: "application/vnd.narad.batch", read: readList })
+        const run = await readRun(this.topic, { partition: this.partition, offset: next, max: Math.min(MOST, to - next) }, signal)
         this.messages.push(...run.messages.filter(({ offset }) => offset < to))
-        next = Math.max(run.next_offset, next + 1)
+        // A read that does not advance is at the end of what readers get.
+        next = run.next_offset > next ? run.next_offset : to
         if (!this.isBackwards) break
       }
       if (this.isBackwards) this.end = from
@@ -106,10 +110,13 @@ export function textOf(bytes) {
   return isUtf8(bytes) && !/[\0-\x08\x0e-\x1a]/.test(text) ? text : hex(bytes, 4096)
 }
 
+/** A joiner where it belongs to the spelling, as in Persian, Hindi or an emoji. After a Latin, Greek or Cyrillic letter it is invisible. */
+const JOINER = /(?<=[^\0-\u052f\p{C}\p{Z}])[\u200c\u200d](?=\S)/gu
+
 /** Returns a key as text, or in hex if another key could look the same: with invisible characters, for example. */
 export function keyOf({ key }) {
   const text = utf8(key)
-  return /[\p{C}\ufffd]|[^\S ]|^ | $|  /u.test(text) ? hex(key, Infinity) : text
+  return /[\p{C}\ufffd]|[^\S ]|^ | $|  /u.test(text.replace(JOINER, "")) ? hex(key, Infinity) : text
 }
 
 /** Returns true if the key, the payload or a header has the text, or the key's hex. Upper and lower case are the same. */

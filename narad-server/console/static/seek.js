@@ -2,7 +2,7 @@
 
 import { get, post } from "./api.js"
 import { ask, confirm, field, h, notify, select } from "./dom.js"
-import { counted } from "./format.js"
+import { atMost, counted } from "./format.js"
 
 const PLACES = [["earliest", "the start"], ["latest", "the end"], ["time", "a time"], ["offset", "an offset"]]
 
@@ -19,10 +19,10 @@ function requestOf(group, { place, time, offset, partition }) {
   return { ...request, offset: Number(offset) }
 }
 
-/** A seek counts offsets, and so also the messages that compaction has removed. */
-const messages = (topic, number, isExact = !topic.compaction) => `${!isExact && number > 0 ? "at most " : ""}${counted(number, "message")}`
+/** A number of messages in the broker's answer. */
+const messages = (answer, key) => atMost(counted(answer[key], "message"), answer.exact)
 
-const effect = (topic, sought) => `skips ${messages(topic, sought.skipped_messages)} and gets ${messages(topic, sought.repeated_messages)} again`
+const effect = (sought) => `skips ${messages(sought, "skipped_messages")} and gets ${messages(sought, "repeated_messages")} again`
 
 /** Asks where a group goes on. `group` is undefined for the default group. */
 export function seek(topic, group) {
@@ -41,23 +41,24 @@ export function seek(topic, group) {
     const request = requestOf(group, values)
     const counts = await post(path, { ...request, dry_run: true })
     const leases = counts.ended_leases > 0 ? ` This ends ${counted(counts.ended_leases, "lease")}.` : ""
-    return () => confirm(`Move ${whom}?`, `It ${effect(topic, counts)}.${leases}`, "Move", async () => {
-      notify(`The group is moved. It ${effect(topic, await post(path, request))}.`)
+    return () => confirm(`Move ${whom}?`, `It ${effect(counts)}.${leases}`, "Move", async () => {
+      notify(`The group is moved. It ${effect(await post(path, request))}.`)
     })
   }, field("Move to", place), time, offset, field("Partition", select({ name: "partition" }, partitions)))
 }
 
 /** Counts the messages, and returns the step that asks. */
-export async function purge(topic) {
-  const { name } = topic
+export async function purge(name) {
   const path = ["v1", "topics", name, "purge"]
-  const deleted = async (request) => (await post(path, request)).deleted_messages
-  const number = await deleted({ dry_run: true })
-  const { compaction, partition_stats } = await get(["v1", "topics", name], { query: { count: true } })
-  // The broker counts a large compacted topic in several steps.
-  const isExact = !compaction || partition_stats.reduce((all, one) => all + (one.messages_exact ? one.messages : NaN), 0) === number
-  const text = `This deletes ${messages(topic, number, isExact)}, and those that arrive until then. No group and no child topic gets them any more.`
+  const deleted = async (request) => messages(await post(path, request), "deleted_messages")
+  const [number, { partition_stats }] = await Promise.all([deleted({ dry_run: true }), get(["v1", "topics", name])])
+  const open = partition_stats.filter((one) => one.open_transaction).map(({ index }) => index)
+  const text = [
+    `This deletes ${number}, and those that arrive until then. No group and no child topic gets them any more.`,
+    open.length > 0 && ` A transaction is open in ${open.length === 1 ? "partition" : "the partitions"} ${open.join(", ")}. ` +
+      "The messages that it has sent are deleted too, even if it commits later.",
+  ]
   return () => confirm(`Purge ${name}?`, text, "Purge", async () => {
-    notify(`Deleted ${messages(topic, await deleted({}), isExact)}.`)
+    notify(`Deleted ${await deleted({})}.`)
   }, name)
 }

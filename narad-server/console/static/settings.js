@@ -6,7 +6,7 @@ import { confirm, field, fill, form, h, notify, select } from "./dom.js"
 import { UNITS, split } from "./format.js"
 import { need, owns } from "./me.js"
 import { purge } from "./seek.js"
-import { link, tabs } from "./topic.js"
+import { briefly, link, nameOf, tabs } from "./topic.js"
 
 const json = (text) => {
   try {
@@ -116,14 +116,23 @@ function settings(topic, reload) {
   }
   const view = form({ class: "sheet" }, change, "Save", fields(topic))
   const before = valuesOf(view)
-  const remove = () => confirm(`Delete ${name}?`, "All its messages are deleted too.", "Delete", async () => {
-    await call("DELETE", path)
+  return [view, h("div", { class: "actions dangers" },
+    form({}, () => purge(name), "Purge the messages…"),
+    form({}, () => remove(name), "Delete the topic…"))]
+}
+
+/** Looks up which topics depend on this one now, and returns the step that asks. */
+async function remove(name) {
+  const senders = (await briefly(name)).dead_letters_from?.map(nameOf)
+  const text = [
+    "All its messages are deleted too.",
+    senders && ` It gets the dead letters of ${senders.join(", ")}. Without it, they wait where they are, and consumers cannot reject messages there.`,
+  ]
+  return () => confirm(`Delete ${name}?`, text, "Delete", async () => {
+    await call("DELETE", ["v1", "topics", name])
     notify(`The topic ${name} is deleted.`)
     return () => (location.hash = "#/")
   }, name)
-  return [view, h("div", { class: "actions dangers" },
-    form({}, () => purge(topic), "Purge the messages…"),
-    h("button", { class: "danger", onclick: remove }, "Delete the topic…"))]
 }
 
 export async function settingsPage(name) {
@@ -137,5 +146,5 @@ export async function settingsPage(name) {
     if (view.isConnected) view.querySelector(".primary")?.focus()
   }
   await reload()
-  return { title: name, view }
+  return { title: name, view, update: () => briefly(name) }
 }

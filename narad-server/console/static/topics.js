@@ -9,13 +9,16 @@ import { highest, plot, span } from "./plot.js"
 const KINDS = [["produced", "Produced", rate], ["consumed", "Consumed", rate], ["lag", "Lag of the slowest group", compact]]
 const ORDERS = [["name", "name"], ["lag", "lag"], ["produced", "produced"], ["consumed", "consumed"]]
 
-/** Large plots of the last hour. `of` returns `{ now, history }` for a kind. */
+/** The sign before a number that can be too high, too low, or either. */
+const sign = (isBound, isPartial) => (isBound && isPartial ? "≈ " : isBound ? "≤ " : isPartial ? "≥ " : "")
+
+/** Large plots of the last hour. `of` returns `{ now, history, isBound, isPartial }` for a kind. */
 export function charts(of) {
   const tiles = KINDS.map(([kind, name, format]) => {
     const [now, most, { picture, draw }] = [h("strong"), h("small"), plot(kind)]
     const update = () => {
-      const { now: value, history, isPartial } = of(kind)
-      setText(now, value === undefined ? "?" : (isPartial ? "≥ " : "") + format(value))
+      const { now: value, history, isBound, isPartial } = of(kind)
+      setText(now, value === undefined ? "?" : sign(isBound, isPartial) + format(value))
       const seconds = Math.round(span(history) / 1000)
       const last = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
       setText(most, seconds > 0 ? `peak ${format(highest(history))} in the last ${last}` : "no history yet")
@@ -43,7 +46,7 @@ function row(name) {
   }
   const update = () => {
     const topic = topics.get(name)
-    cells.forEach(({ kind, format, text }) => setText(text, format(topic[kind])))
+    cells.forEach(({ kind, format, text }) => setText(text, sign(topic.isBound[kind]) + format(topic[kind])))
     if (element.isVisible) draw()
   }
   return Object.assign(element, { draw, update })

@@ -1,7 +1,7 @@
 // One user: grants, limits, password, tokens, and the end of it.
 
 import { call, get, signIn } from "./api.js"
-import { confirm, field, form, h, notify } from "./dom.js"
+import { confirm, field, fill, form, h, notify } from "./dom.js"
 import { me } from "./me.js"
 import { tokens } from "./tokens.js"
 import { grantFields, grantsOf } from "./users.js"
@@ -12,9 +12,14 @@ const LIMITS = [
 ]
 
 function limits(path, user) {
+  const shown = { ...user.limits }
   const save = async (values) => {
-    // An empty field becomes 0, which removes the limit.
-    await call("PATCH", [...path, "limits"], { body: Object.fromEntries(LIMITS.map(([name]) => [name, Number(values[name])])) })
+    // An empty field becomes 0, which removes the limit. An untouched one is left out, as it may have been changed elsewhere.
+    const edited = LIMITS.map(([name]) => [name, Number(values[name])]).filter(([name, limit]) => limit !== (shown[name] ?? 0))
+    if (edited.length === 0) throw new Error("Nothing is changed.")
+    const body = Object.fromEntries(edited)
+    await call("PATCH", [...path, "limits"], { body })
+    Object.assign(shown, body)
     notify("The limits are changed. They count from the user's next request on.")
   }
   return form({ class: "sheet" }, save, "Save the limits", h("h2", {}, "Limits"), LIMITS.map(([name, label]) =>
@@ -37,11 +42,19 @@ function password(name, path) {
 }
 
 function grants(path, user) {
+  const fields = h("div")
+  let base_grants
+  const show = ({ grants = [] }) => fill(fields, grantFields((base_grants = grants)))
   const save = async (values) => {
-    await call("PUT", [...path, "grants"], { body: { grants: grantsOf(values) } })
+    show(await call("PUT", [...path, "grants"], { body: { grants: grantsOf(values), base_grants } }).catch(async (failure) => {
+      if (failure.status !== 409) throw failure
+      show(await get(path))
+      throw new Error("Nothing is saved, because the grants were changed elsewhere. These are the current ones. Make your change again.")
+    }))
     notify("The grants are changed. They count from the user's next request on.")
   }
-  return form({ class: "sheet" }, save, "Save the grants", grantFields(user.grants))
+  show(user)
+  return form({ class: "sheet" }, save, "Save the grants", fields)
 }
 
 export async function userPage(name) {
