@@ -161,7 +161,7 @@ impl Session {
                 }
                 Request::Detach { parent, child } => {
                     // If the child does not exist, only the owner of the parent is told so.
-                    let own_child = self.owned(&child).await.ok();
+                    let own_child = self.quiet().owned(&child).await.ok();
                     let parent = match own_child {
                         Some(_) => topics.get(&parent).await?,
                         None => self.owned(&parent).await?,
