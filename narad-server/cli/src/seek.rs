@@ -63,11 +63,27 @@ pub(super) async fn run(command: SeekCommand, client: &Client, out: &mut Output)
         SeekCommand::Seek(args) => seek(args, client, out).await,
         SeekCommand::Purge { topic, dry_run } => {
             let deleted = client.purge(&topic, dry_run).await?;
+            if dry_run {
+                warn_of_transactions(&topic, client, out).await?;
+            }
             let object = json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": deleted });
             let verb = if dry_run { "would delete" } else { "deleted" };
             Ok(out.result(&object, format_args!("{verb} {} of {topic}", counted(deleted, "message")))?)
         }
     }
+}
+
+/// Names the partitions in which a purge would delete messages that its count leaves out.
+async fn warn_of_transactions(topic: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    for stats in client.topic(topic, None).await?.partition_stats {
+        if stats.rest.contains_key("open_transaction") {
+            out.remark(format_args!(
+                "partition {}: a transaction is open; a purge deletes its messages too, even if it commits later",
+                stats.index
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {

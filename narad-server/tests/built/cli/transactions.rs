@@ -125,6 +125,19 @@ async fn tx_18_an_open_transaction_is_listed_for_those_who_may_see_its_topic_unt
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_dry_run_of_a_purge_names_an_open_transaction() {
+    let broker = start().await;
+
+    let open = narad(&broker, "topic purge t --dry-run").await.stderr;
+    end(&broker, OPEN, Outcome::Commit).await;
+    let ended = narad(&broker, "topic purge t --dry-run").await.stderr;
+
+    assert!(open.contains("partition 0: a transaction is open"), "{open}");
+    assert_eq!(ended, "");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tx_27_the_command_that_readyz_names_ends_a_transaction_with_an_unknown_outcome() {
     let broker = start().await;
     let command = "topic end-transaction t --partition 0 --offset 4 --outcome commit";
