@@ -96,7 +96,7 @@ pub(crate) use self::{
 /// What [`crate::internal`] shows of this module.
 pub(crate) mod internal {
     pub use super::{
-        damage::{accept_damage, behind_accepted_loss, pending_damage},
+        damage::{accept_damage, accepted_losses, behind_accepted_loss, pending_damage},
         give_up::OFFSET_STEP,
         group_commit::{Offsets, Stored},
         journal::{JournalEntry, journal_entries},

@@ -8,5 +8,5 @@ mod file;
 mod known;
 mod tracker;
 
-pub use self::tracker::{accept_damage, behind_accepted_loss, pending_damage};
+pub use self::tracker::{accept_damage, accepted_losses, behind_accepted_loss, pending_damage};
 pub(super) use self::{file::is_damage_file, tracker::Tracker};

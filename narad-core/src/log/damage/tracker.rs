@@ -47,6 +47,11 @@ pub fn pending_damage(log: &Log) -> Vec<Range<Offset>> {
     log.0.pending_damage()
 }
 
+/// Returns the offsets whose loss is accepted, ascending. Touches no file.
+pub fn accepted_losses(log: &Log) -> Vec<Range<Offset>> {
+    log.0.damage.as_ref().map(|Tracker(state)| state.lock().known.accepted.all().to_vec()).unwrap_or_default()
+}
+
 /// Returns the offset behind the damage that contains `offset`, if its loss is accepted or it is no loss. Touches no
 /// file.
 pub fn behind_accepted_loss(log: &Log, offset: Offset) -> Option<Offset> {

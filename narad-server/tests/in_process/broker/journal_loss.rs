@@ -75,6 +75,11 @@ async fn jn_39_after_an_accepted_loss_of_the_journal_a_topic_has_its_older_messa
     narad.put_once("hit", "key", message("newest")).await;
     let narad = narad.lose_power().await;
     assert_eq!(narad.end("hit").await, (1 << 32) + 1);
+    let report = narad.partitions("hit").await.remove(0);
+    let purged = narad.session.purge_topic(&topic, true).await.unwrap();
+    for count in [report.messages.unwrap(), report.unread.unwrap(), purged] {
+        assert_eq!((count.messages, count.is_exact), (2, true), "the gap is in no count");
+    }
     let delivered = [narad.drain("hit", "").await, narad.drain("hit", "").await];
     assert_eq!(delivered.concat(), ["stored", "newest"]);
     assert_eq!(narad.degraded().await, "");

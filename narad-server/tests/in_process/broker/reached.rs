@@ -198,6 +198,7 @@ async fn an_older_folder_after_a_clean_stop_is_named_until_it_is_repaired_or_acc
         };
         assert_eq!(narad.degraded().await, "");
         let kept: &[&str] = if is_repaired { &["old", "lost", "new"] } else { &["old", "new"] };
+        assert_eq!(narad.partitions("t").await[0].lag(), kept.len() as u64);
         assert_eq!(narad.drain("t", "").await, kept);
         narad.stop().await;
     }

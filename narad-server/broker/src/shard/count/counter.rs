@@ -11,7 +11,7 @@ use narad_core::{
     Error,
     format::Offset,
     identity::PartitionId,
-    internal::{PartitionStats, SegmentName, rewritten_segments},
+    internal::{PartitionStats, SegmentName, accepted_losses, rewritten_segments},
     log::Log,
     store::{Store, TopicSpec},
 };
@@ -112,7 +112,11 @@ impl Catalog {
                 (stable, closed_since.as_ref().unwrap_or(stats).rewritten.clone())
             }
         };
-        state.tally.lock().follow(stats.oldest, &rewritten, stats.lost_at_open);
+        let lost = log.as_ref().map(accepted_losses).unwrap_or_default();
+        let mut tally = state.tally.lock();
+        tally.follow(stats.oldest, &rewritten, stats.lost_at_open);
+        lost.into_iter().for_each(|offsets| tally.lose(offsets));
+        drop(tally);
         let settings = &hosted.topic.settings;
         let has_dead_letter = settings.dead_letter.is_some();
         Some(Counter {

@@ -59,6 +59,14 @@ impl Tally {
         });
     }
 
+    /// Notes offsets that no reader gets, whatever a read has found there before.
+    pub(super) fn lose(&mut self, offsets: Range<Offset>) {
+        for messages in self.redrives.values_mut().chain([&mut self.messages]) {
+            messages.remove_range(offsets.start.get()..offsets.end.get());
+        }
+        self.read.insert(offsets);
+    }
+
     pub(super) fn version(&self) -> u64 {
         self.version
     }
