@@ -60,6 +60,8 @@ pub struct Sought {
     pub skipped_messages: u64,
     /// The messages that it gets again.
     pub repeated_messages: u64,
+    /// False if these two numbers are upper bounds.
+    pub is_exact: bool,
     /// The leases that have ended.
     pub ended_leases: u64,
 }
@@ -105,6 +107,7 @@ impl Client {
         Ok(Sought {
             skipped_messages: done.skipped_messages,
             repeated_messages: done.repeated_messages,
+            is_exact: done.exact != Some(false),
             ended_leases: done.ended_leases,
         })
     }
@@ -114,7 +117,7 @@ impl Client {
     /// # Errors
     /// `NotFound` if there is no such topic. A purge in doubt is not repeated, because that would delete newer messages.
     pub async fn purge(&self, topic: &str) -> Result<u64, Error> {
-        self.change(|| self.api.purge(topic, false)).await
+        Ok(self.change(|| self.api.purge(topic, false)).await?.deleted_messages)
     }
 
     /// Returns how many messages a [`purge`](Self::purge) would delete now.
@@ -122,7 +125,8 @@ impl Client {
     /// # Errors
     /// `NotFound` if there is no such topic.
     pub async fn purge_dry_run(&self, topic: &str) -> Result<u64, Error> {
-        self.retry().run(|| self.api.purge(topic, true)).await.0.map_err(Error::of_read)
+        let purged = self.retry().run(|| self.api.purge(topic, true)).await.0;
+        Ok(purged.map_err(Error::of_read)?.deleted_messages)
     }
 
     /// Moves the messages that the dead-letter topic `topic` has now, and returns their number. If an answer was lost,

@@ -111,9 +111,18 @@ pub struct PartitionStats {
     /// The oldest offset that is not acked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer_offset: Option<u64>,
-    /// The number of messages from `consumer_offset` to the high watermark.
+    /// The number of messages from `consumer_offset` on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_messages: Option<u64>,
+    /// False if that is an upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_exact: Option<bool>,
+    /// The number of all its messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub messages: Option<u64>,
+    /// False if that is an upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub messages_exact: Option<bool>,
     /// The size of all segment files in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size_bytes: Option<u64>,
@@ -151,6 +160,9 @@ pub struct Child {
     pub delay_ms: u64,
     /// The number of messages that the child has not received yet.
     pub lag_messages: u64,
+    /// False if that is an upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_exact: Option<bool>,
     /// True if that number covers all partitions.
     pub lag_complete: bool,
     /// All other fields.
@@ -179,11 +191,32 @@ pub struct Group {
     /// The number of messages from the oldest that is not acked to the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_messages: Option<u64>,
+    /// False if that is an upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_exact: Option<bool>,
     /// When it was last used, in Unix seconds.
     pub last_active_at: Number,
     /// All other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
+}
+
+/// The activity of all topics.
+#[derive(Debug, Deserialize)]
+pub struct Activity {
+    /// The topics in name order.
+    pub topics: Vec<TopicActivity>,
+}
+
+/// The activity of a topic.
+#[derive(Debug, Deserialize)]
+pub struct TopicActivity {
+    /// Its name.
+    pub name: String,
+    /// The lag of its slowest group, if that is known.
+    pub lag_messages: Option<u64>,
+    /// False if that is an upper bound.
+    pub lag_exact: Option<bool>,
 }
 
 /// The directories that belong to no topic.

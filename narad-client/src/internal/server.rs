@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{
     Client, ClientError, Result,
     http::Success,
-    model::{Backup, Members, Readiness, Restore},
+    model::{Activity, Backup, Members, Readiness, Restore},
 };
 
 impl Client {
@@ -36,6 +36,11 @@ impl Client {
     /// Returns the nodes of the cluster.
     pub async fn members(&self) -> Result<Members> {
         self.json(self.request(Method::GET, &["cluster", "members"])?).await
+    }
+
+    /// Returns the present activity of each topic, without samples.
+    pub async fn activity(&self) -> Result<Activity> {
+        self.json(self.request(Method::GET, &["activity"])?.query(&[("since", i64::MAX)])).await
     }
 
     /// Begins a backup.

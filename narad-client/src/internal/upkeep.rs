@@ -17,10 +17,21 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct Sought {
     pub skipped_messages: u64,
     pub repeated_messages: u64,
+    /// False if these two are upper bounds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exact: Option<bool>,
     pub ended_leases: u64,
     /// All other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
+}
+
+/// What a purge has deleted, or would delete.
+#[derive(Debug, Deserialize)]
+pub struct Purged {
+    pub deleted_messages: u64,
+    /// False if that is an upper bound.
+    pub exact: Option<bool>,
 }
 
 /// What a file changes, and where topics stay different from it.
@@ -62,13 +73,9 @@ impl Client {
     }
 
     /// Deletes all messages of a topic, and returns their number.
-    pub async fn purge(&self, topic: &str, is_dry_run: bool) -> Result<u64> {
-        #[derive(Deserialize)]
-        struct Purged {
-            deleted_messages: u64,
-        }
+    pub async fn purge(&self, topic: &str, is_dry_run: bool) -> Result<Purged> {
         let request = self.request(Method::POST, &["topics", topic, "purge"])?.timeout(TIMEOUT);
-        Ok(self.json::<Purged>(request.json(&json!({ "dry_run": is_dry_run }))).await?.deleted_messages)
+        self.json(request.json(&json!({ "dry_run": is_dry_run }))).await
     }
 
     /// Applies a TOML file of topics, and returns the changes.

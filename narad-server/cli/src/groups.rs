@@ -13,7 +13,7 @@ use crate::{
         model::{PartitionStats, Redrive},
     },
     error::CliError,
-    output::{Output, or_dash, progress},
+    output::{Output, count_cell, progress},
     topic_text::time_text,
 };
 
@@ -76,7 +76,12 @@ async fn groups(topic: &str, client: &Client, out: &mut Output) -> Result<(), Cl
             // The value is in milliseconds, but is shown to the second.
             time => time.as_u64().map_or_else(|| time.to_string(), |ms| time_text(&(ms / 1000).into())),
         };
-        [group.name.clone(), start, or_dash(group.lag_messages), time_text(&group.last_active_at)]
+        [
+            group.name.clone(),
+            start,
+            count_cell(group.lag_messages, group.lag_exact),
+            time_text(&group.last_active_at),
+        ]
     })?)
 }
 

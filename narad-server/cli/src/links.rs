@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     client::{Client, model::Topic},
     error::CliError,
-    output::Output,
+    output::{Output, bound_of_sum},
     topic::millis,
 };
 
@@ -68,8 +68,7 @@ async fn children(parent: &str, client: &Client, out: &mut Output) -> Result<(),
         return Ok(());
     }
     Ok(out.list(&children, ["CHILD", "DELAY", "BEHIND"], [false, false, true], |child| {
-        let at_least = if child.lag_complete { "" } else { "at least " };
-        let lag = format!("{at_least}{}", child.lag_messages);
+        let lag = format!("{}{}", bound_of_sum(child.lag_complete, child.lag_exact), child.lag_messages);
         [child.name.clone(), shown(child.delay_ms), lag]
     })?)
 }

@@ -221,6 +221,25 @@ pub(crate) fn or_dash(value: Option<impl Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// Formats a cell with a count. The broker's field `exact` beside it is false for an upper bound.
+pub(crate) fn count_cell(count: Option<u64>, exact: Option<bool>) -> String {
+    or_dash(count.map(|count| format!("{}{count}", at_most(exact))))
+}
+
+/// Returns the words before a count that is not `exact`.
+pub(crate) fn at_most(exact: Option<bool>) -> &'static str {
+    if exact == Some(false) { "at most " } else { "" }
+}
+
+/// Returns the words before a sum that may lack parts, and may have parts that are too high.
+pub(crate) fn bound_of_sum(is_complete: bool, exact: Option<bool>) -> &'static str {
+    match (is_complete, exact) {
+        (true, _) => at_most(exact),
+        (false, Some(false)) => "about ",
+        (false, _) => "at least ",
+    }
+}
+
 /// Creates a progress bar on standard error, for `len` steps if that is known. Only a terminal shows it.
 pub(crate) fn progress(len: Option<u64>, template: &str) -> ProgressBar {
     // An invalid template would only change how the bar looks.

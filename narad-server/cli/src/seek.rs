@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::{
     client::{Client, ClientError},
     error::CliError,
-    output::Output,
+    output::{Output, at_most},
     replay::{is_small, unix_ms},
 };
 
@@ -61,29 +61,29 @@ pub struct SeekArgs {
 pub(super) async fn run(command: SeekCommand, client: &Client, out: &mut Output) -> Result<(), CliError> {
     match command {
         SeekCommand::Seek(args) => seek(args, client, out).await,
-        SeekCommand::Purge { topic, dry_run } => {
-            let deleted = client.purge(&topic, dry_run).await?;
-            if dry_run {
-                warn_of_transactions(&topic, client, out).await?;
-            }
-            let object = json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": deleted });
-            let verb = if dry_run { "would delete" } else { "deleted" };
-            Ok(out.result(&object, format_args!("{verb} {} of {topic}", counted(deleted, "message")))?)
-        }
+        SeekCommand::Purge { topic, dry_run } => purge(&topic, dry_run, client, out).await,
     }
 }
 
-/// Names the partitions in which a purge would delete messages that its count leaves out.
-async fn warn_of_transactions(topic: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
-    for stats in client.topic(topic, None).await?.partition_stats {
-        if stats.rest.contains_key("open_transaction") {
+async fn purge(topic: &str, dry_run: bool, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    let purged = client.purge(topic, dry_run).await?;
+    if dry_run {
+        let partitions = client.topic(topic, None).await?.partition_stats;
+        for stats in partitions.iter().filter(|stats| stats.rest.contains_key("open_transaction")) {
             out.remark(format_args!(
-                "partition {}: a transaction is open; a purge deletes its messages too, even if it commits later",
+                "partition {} has an open transaction, whose records would be deleted too",
                 stats.index
             ));
         }
     }
-    Ok(())
+    let mut object =
+        json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": purged.deleted_messages });
+    if let Some((fields, exact)) = object.as_object_mut().zip(purged.exact) {
+        fields.insert("exact".to_owned(), exact.into());
+    }
+    let verb = if dry_run { "would delete" } else { "deleted" };
+    let deleted = counted(purged.deleted_messages, "message");
+    Ok(out.result(&object, format_args!("{verb} {}{deleted} of {topic}", at_most(purged.exact)))?)
 }
 
 async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {
@@ -99,8 +99,9 @@ async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), C
     let sought = sought?;
     let verb = if dry_run { "would move" } else { "moved" };
     let group = group.map_or_else(|| "the default group".to_owned(), |name| format!("the group {name}"));
+    let bound = at_most(sought.exact);
     let text = format!(
-        "{verb} {group} of {topic}: {} to skip, {} to repeat, {} to end",
+        "{verb} {group} of {topic}: {bound}{} to skip, {bound}{} to repeat, {} to end",
         counted(sought.skipped_messages, "message"),
         sought.repeated_messages,
         counted(sought.ended_leases, "lease"),

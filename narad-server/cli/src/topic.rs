@@ -108,7 +108,7 @@ pub struct InfoArgs {
     /// Show only this partition
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
-    /// Show the lag of this consumer group instead of the default one. For a group of Kafka, use `topic groups`
+    /// Show the lag of this consumer group instead of the default one. A group of Kafka is `kafka:NAME`
     #[arg(long, value_name = "G")]
     group: Option<String>,
 }

@@ -12,7 +12,7 @@ use crate::{
     client::{Client, model::Topic},
     error::CliError,
     links,
-    output::{Output, human_bytes, or_dash},
+    output::{Output, count_cell, human_bytes, or_dash},
     quotas,
 };
 
@@ -144,21 +144,27 @@ pub(super) fn info(topic: &Topic, out: &mut Output) -> Result<(), CliError> {
     if topic.partition_stats.is_empty() {
         return Ok(());
     }
-    let names = ["PARTITION", "SEGMENTS", "OLDEST", "NEXT", "WATERMARK", "LAG", "SIZE", "STATUS"];
+    let names = ["PARTITION", "SEGMENTS", "OLDEST", "NEXT", "WATERMARK", "MESSAGES", "LAG", "SIZE", "STATUS"];
     out.line("")?;
-    out.list(&topic.partition_stats, names, [true, true, true, true, true, true, true, false], |stats| {
-        [
-            stats.index.to_string(),
-            // The broker reports all of these values or none.
-            or_dash(stats.high_watermark.and(stats.segments)),
-            or_dash(stats.oldest_offset),
-            or_dash(stats.next_offset),
-            or_dash(stats.high_watermark),
-            or_dash(stats.lag_messages),
-            or_dash(stats.high_watermark.and(stats.size_bytes).map(human_bytes)),
-            stats.status.clone().unwrap_or_default(),
-        ]
-    })?;
+    out.list(
+        &topic.partition_stats,
+        names,
+        [true, true, true, true, true, true, true, true, false],
+        |stats| {
+            [
+                stats.index.to_string(),
+                // The broker reports all of these values or none.
+                or_dash(stats.high_watermark.and(stats.segments)),
+                or_dash(stats.oldest_offset),
+                or_dash(stats.next_offset),
+                or_dash(stats.high_watermark),
+                count_cell(stats.messages, stats.messages_exact),
+                count_cell(stats.lag_messages, stats.lag_exact),
+                or_dash(stats.high_watermark.and(stats.size_bytes).map(human_bytes)),
+                stats.status.clone().unwrap_or_default(),
+            ]
+        },
+    )?;
     for stats in &topic.partition_stats {
         if let Some((shard, node)) =
             stats.rest.get("shard").zip(stats.rest.get("owner_node").and_then(Value::as_str))

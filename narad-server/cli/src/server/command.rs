@@ -9,7 +9,7 @@ use super::{
 use crate::{
     client::Client,
     error::{CliError, Outcome},
-    output::{Output, human_bytes, or_dash},
+    output::{Output, bound_of_sum, count_cell, human_bytes, or_dash},
 };
 
 /// The subcommands for a running broker.
@@ -63,7 +63,8 @@ pub(crate) async fn report(names: bool, client: &Client, out: &mut Output) -> Re
 fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
     let known =
         |fact: &Option<u64>, shown: fn(u64) -> String| fact.map_or_else(|| "unknown".to_owned(), shown);
-    let at_least = if facts.totals_complete { "" } else { "at least " };
+    let at_least = bound_of_sum(facts.totals_complete, None);
+    let bound = bound_of_sum(facts.totals_complete, facts.lag_exact);
     let lines = [
         ("command", facts.command_version.to_owned()),
         ("server", facts.server_version.clone().unwrap_or_else(|| "unknown".to_owned())),
@@ -74,7 +75,7 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
         ("partitions", facts.partitions.to_string()),
         ("data in topics", format!("{at_least}{}", human_bytes(facts.topic_bytes))),
         ("disk left", known(&facts.available_bytes, human_bytes)),
-        ("lag", facts.lag_messages.map_or_else(|| "unknown".to_owned(), |lag| format!("{at_least}{lag}"))),
+        ("lag", facts.lag_messages.map_or_else(|| "unknown".to_owned(), |lag| format!("{bound}{lag}"))),
         ("waiting records", known(&facts.backlog_records, |number| number.to_string())),
         (
             "journal",
@@ -120,8 +121,8 @@ fn show(facts: &Facts, out: &mut Output) -> Result<(), CliError> {
             topic.name.clone(),
             topic.partitions.to_string(),
             or_dash(topic.segments),
-            or_dash(topic.messages),
-            or_dash(topic.lag_messages),
+            count_cell(topic.messages, topic.messages_exact),
+            count_cell(topic.lag_messages, topic.lag_exact),
             or_dash(topic.size_bytes.map(human_bytes)),
             topic.not_ok.join(", "),
         ]

@@ -7,7 +7,10 @@ use hyper::StatusCode;
 use serde::Serialize;
 
 use crate::{
-    client::{Client, model::Topic},
+    client::{
+        Client,
+        model::{Topic, TopicActivity},
+    },
     error::CliError,
 };
 
@@ -39,8 +42,11 @@ pub(super) struct Facts {
     pub(super) topic_bytes: u64,
     /// False if the size and the lag leave out partitions that could not be read.
     pub(super) totals_complete: bool,
-    /// The number of unacked messages; unknown if no partition reports it.
+    /// The sum of the topics' lags; unknown if no topic reports one.
     pub(super) lag_messages: Option<u64>,
+    /// Present, as false, if that is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lag_exact: Option<bool>,
     /// Says if the following fields are known.
     pub(super) metrics: Known,
     pub(super) available_bytes: Option<u64>,
@@ -91,7 +97,14 @@ pub(super) struct TopicFacts {
     pub(super) segments: Option<u64>,
     /// The number of stored messages, consumed or not.
     pub(super) messages: Option<u64>,
+    /// Present, as false, if that is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) messages_exact: Option<bool>,
+    /// The lag of its slowest group.
     pub(super) lag_messages: Option<u64>,
+    /// Present, as false, if that is an upper bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lag_exact: Option<bool>,
     pub(super) size_bytes: Option<u64>,
     /// True if the numbers cover all partitions.
     #[serde(skip)]
@@ -113,16 +126,20 @@ impl Facts {
         };
         let member = client.members().await.ok().and_then(|members| members.members.into_iter().next());
         let (server_version, node) = member.map_or((None, None), |one| (one.version, Some(one.id)));
+        let activity = client.activity().await.map(|activity| activity.topics).unwrap_or_default();
+        let activity: BTreeMap<_, _> = activity.iter().map(|topic| (topic.name.as_str(), topic)).collect();
         let mut topics = Vec::new();
         let describe = |topic: Topic| async { (client.topic(&topic.name, None).await, topic) };
         let mut answers = stream::iter(client.all_topics().await?).map(describe).buffered(TOPICS_AT_ONCE);
         while let Some((answer, topic)) = answers.next().await {
             match answer {
-                Ok(described) => topics.push(TopicFacts::new(described)),
+                Ok(described) => {
+                    topics.push(TopicFacts::new(described, activity.get(topic.name.as_str()).copied()))
+                }
                 // The topic was deleted meanwhile.
                 Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => {}
                 Err(error) => {
-                    let mut listed = TopicFacts::new(topic);
+                    let mut listed = TopicFacts::new(topic, None);
                     listed.not_ok.push(error.to_string());
                     topics.push(listed);
                 }
@@ -148,6 +165,7 @@ impl Facts {
             topic_bytes: topics.iter().filter_map(|topic| topic.size_bytes).sum(),
             totals_complete: topics.iter().all(|topic| topic.is_complete),
             lag_messages: sum(topics.iter().map(|topic| topic.lag_messages)),
+            lag_exact: topics.iter().find_map(|topic| topic.lag_exact),
             metrics,
             available_bytes: gauge(&text, "narad_data_dir_available_bytes"),
             backlog_records: gauge(&text, "narad_ingress_dispatch_backlog_records"),
@@ -166,10 +184,9 @@ impl Facts {
 }
 
 impl TopicFacts {
-    fn new(topic: Topic) -> Self {
+    fn new(topic: Topic, activity: Option<&TopicActivity>) -> Self {
         let stats = &topic.partition_stats;
-        let messages =
-            stats.iter().map(|one| Some(one.high_watermark?.saturating_sub(one.oldest_offset.unwrap_or(0))));
+        let lag_messages = activity.and_then(|activity| activity.lag_messages);
         let not_ok = stats.iter().filter_map(|one| {
             let status = one.status.as_deref().filter(|status| *status != "ok")?;
             Some(format!("{} {status}", one.index))
@@ -178,10 +195,12 @@ impl TopicFacts {
             partitions: topic.partitions,
             retention_ms: topic.retention_ms,
             segments: sum(stats.iter().map(|one| one.segments)),
-            messages: sum(messages),
-            lag_messages: sum(stats.iter().map(|one| one.lag_messages)),
+            messages: sum(stats.iter().map(|one| one.messages)),
+            messages_exact: stats.iter().filter_map(|one| one.messages_exact).find(|is_exact| !is_exact),
+            lag_messages,
+            lag_exact: activity.and_then(|activity| activity.lag_exact),
             size_bytes: sum(stats.iter().map(|one| one.size_bytes)),
-            is_complete: stats.iter().all(|one| one.high_watermark.is_some()),
+            is_complete: lag_messages.is_some() && stats.iter().all(|one| one.high_watermark.is_some()),
             not_ok: not_ok.collect(),
             name: topic.name,
         }

@@ -44,6 +44,21 @@ async fn a_report_is_one_page_without_a_name_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_report_has_the_lag_of_the_slowest_group_and_not_of_an_unused_default_group() {
+    let broker = Narad::start().await;
+    broker.create("t").await;
+    broker.post("/v1/topics/t/produce", "before").await.is(202);
+    broker.get("/v1/topics/t/consume?group=g&wait=0s").await.is(204);
+    broker.post("/v1/topics/t/produce", "after").await.is(202);
+
+    let ran = narad(&broker.server.addr().to_string(), &["--json", "server", "report"], b"").await;
+
+    let facts = ran.objects().pop().unwrap();
+    assert_eq!((&facts["lag_messages"], &facts["topics"][0]["messages"]), (&json!(1), &json!(2)), "{facts}");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_is_reported_without_names_and_makes_the_status_1() {
     let stub = Stub::start(|asked| match asked.request.split_once(' ').unwrap().1 {
         "/healthz" => Answer::body(200, r#"{"status":"ok"}"#),

@@ -187,12 +187,13 @@ async fn children_are_attached_listed_and_detached() {
     assert_eq!(ran.text(), "attached late to orders: messages are copied after 10m\n");
     let list = json!({"parent": "orders", "parent_id": "00000000000000aa", "children": [
         {"name": "late", "delay_ms": 600_000, "lag_messages": 7, "lag_complete": true},
+        {"name": "long", "delay_ms": 0, "lag_messages": 9, "lag_complete": true, "lag_exact": false},
         {"name": "now", "delay_ms": 0, "lag_messages": 2, "lag_complete": false}]});
     stub.script("/children", [Answer::body(200, &list.to_string())]);
     let ran = stub.narad(&["topic", "children", "orders"], b"").await;
     let lines: Vec<String> =
         ran.text().lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-    assert_eq!(lines, ["CHILD DELAY BEHIND", "late 10m 7", "now 0s at least 2"]);
+    assert_eq!(lines, ["CHILD DELAY BEHIND", "late 10m 7", "long 0s at most 9", "now 0s at least 2"]);
     let ran = stub.narad(&["topic", "detach", "orders", "late"], b"").await;
     assert_eq!((ran.status, ran.text().as_str()), (0, "detached late from orders\n"));
     assert_eq!(stub.asked().pop().unwrap().request, "DELETE /v1/topics/orders/children/late");
