@@ -5,7 +5,7 @@ use std::time::Duration;
 use narad_broker::internal::NewRestore;
 use narad_core::internal::testkit::{CallKind, Fault, Gate};
 use narad_server::broker::{
-    Coordinator, ErrorKind, GroupMember, Offset, PartitionId, Position, Seek, SeekTo, Session,
+    Coordinator, ErrorKind, GroupMember, GroupStart, Offset, PartitionId, Position, Seek, SeekTo, Session,
     internal::backup::BackupState,
 };
 use serde_json::json;
@@ -64,6 +64,37 @@ fn cl_32_any_node_shows_moves_and_deletes_an_offset_group_also_after_a_hand_over
         assert_eq!(consumer.offset_groups().await.unwrap()[0].lag(), Some(6));
         consumer.delete_group(&group).await.unwrap();
         assert_eq!(consumer.offset_groups().await.unwrap(), []);
+    });
+}
+
+#[test]
+fn cn_03_each_node_knows_the_slowest_group_of_a_topic_that_is_spread() {
+    simulate(async {
+        let cluster = start(calm()).await;
+        let session = cluster.session("a");
+        create(&session, "t", json!({})).await;
+        let (name, coordinator) = name_at(&cluster, "b").await;
+        for partition in (0..3).map(PartitionId) {
+            append(&session, partition).await;
+        }
+        // Each of these groups lags by 2, in a partition of its own.
+        for partition in (0..3).map(PartitionId) {
+            let group = format!("g{partition}");
+            session.consumer("t").unwrap().create_group(&group, GroupStart::Latest).await.unwrap();
+            let to = SeekTo::Earliest;
+            let rewind = Seek { group: Some(group), partition: Some(partition), to, is_dry_run: false };
+            session.seek("t", rewind).await.unwrap();
+        }
+        let slowest = async |node| cluster.session(node).activity(0).await.topics[0].lag;
+        assert_eq!([slowest("a").await, slowest("c").await], [Some(2); 2]);
+
+        commit(&coordinator, PartitionId(0), 0).await;
+        commit(&coordinator, PartitionId(2), 0).await;
+
+        assert_eq!([slowest("a").await, slowest("c").await], [Some(4); 2]);
+        let described = session.describe("t", None, Some(&name.replace('.', ":"))).await.unwrap();
+        let lags = described.partitions.iter().map(|one| one.unread.map(|lag| lag.messages));
+        assert_eq!(Vec::from_iter(lags), [Some(2), None, Some(2)]);
     });
 }
 

@@ -420,22 +420,27 @@ impl Topic {
         *claim = Claim { deliveries, highest, lease, busy_until_ms, ..Claim::default() };
     }
 
-    /// Returns the lags that a group can have in a partition. It passes messages for other groups when it reaches them.
+    /// Returns the lags that a group can have in a partition. Redrives for other groups count only if the topic no
+    /// longer says that it may have some.
     pub(crate) fn lag(&self, name: &str, partition: u32) -> RangeInclusive<u64> {
         let group = &self.groups[name];
         let start = group.starts.get(partition as usize).copied().unwrap_or(0);
         let from_first = |is_open: fn(Option<&Claim>) -> bool| {
-            let kept = self.records.iter().filter(|(_, stored)| !stored.is_deleted).map(|(place, _)| place);
-            let mut own = kept.filter(|place| place.partition == partition && place.offset >= start);
-            own.find(|place| is_open(group.claims.get(place)))
-                .map_or(0, |first| self.end(partition) - first.offset)
+            let kept = self.records.iter().filter(|(_, stored)| !stored.is_deleted);
+            let own = kept.filter(|(place, _)| place.partition == partition && place.offset >= start);
+            Vec::from_iter(own.skip_while(|(place, _)| !is_open(group.claims.get(*place))))
         };
         // Until a group notices that retention has passed it, its acks behind the lost messages do not count.
         let mut claims = group.claims.iter().filter(|(place, _)| place.partition == partition);
         let is_passed = claims.any(|(place, claim)| claim.may_be_open() && self.records[place].is_deleted);
-        let most =
+        let longest =
             from_first(if is_passed { |_| true } else { |claim| claim.is_none_or(Claim::may_be_open) });
-        from_first(|claim| claim.is_some_and(|claim| !claim.is_settled))..=most
+        let knows_redrives = self.has_dead_letter && self.groups.len() > 1;
+        let of_others = longest.iter().filter(|(_, stored)| knows_redrives && !stored.is_for(name)).count();
+        let most = longest.first().map_or(0, |(first, _)| self.end(partition) - first.offset);
+        let shortest = from_first(|claim| claim.is_some_and(|claim| !claim.is_settled));
+        let least = shortest.iter().filter(|(_, stored)| stored.is_for(name)).count();
+        least as u64..=most - of_others as u64
     }
 
     /// Returns how many messages a group can have lost to retention.

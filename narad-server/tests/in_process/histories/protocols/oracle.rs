@@ -61,7 +61,7 @@ pub(super) struct Oracle {
     homes: BTreeMap<String, u32>,
     /// The partitions in which the group of Kafka has committed.
     pub(super) committed: BTreeSet<u32>,
-    /// True while each offset holds a message that each reader gets once.
+    /// True while each message that the log has is owed to each reader once, apart from redrives.
     pub(super) is_dense: bool,
 }
 
@@ -130,7 +130,6 @@ impl Oracle {
 
     pub(super) fn redrive(&mut self, reader: Reader, id: Id) {
         self.accounts.get_mut(&reader).unwrap().redriven.insert(id);
-        self.is_dense = false;
     }
 
     /// The log has lost a message, or its redriven copy.

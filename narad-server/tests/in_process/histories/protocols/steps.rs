@@ -334,9 +334,12 @@ impl Run {
         session.describe(TOPIC, None, group).await.unwrap().partitions.iter().map(known).sum()
     }
 
-    /// A lag counts at least what is owed. For Kafka it counts exactly that, unless some offsets are not for the group.
+    /// A lag counts at least what is owed. For Kafka it counts exactly that, once the group has a position in each partition.
     async fn check_lags(&mut self) {
         for reader in self.oracle.readers() {
+            if reader == Reader::Kafka && self.oracle.committed.len() < PARTITIONS as usize {
+                continue;
+            }
             let owed = self.oracle.owed(reader).len() as u64;
             let is_exact = self.oracle.is_dense && reader == Reader::Kafka;
             let lag = self.lag(reader).await;

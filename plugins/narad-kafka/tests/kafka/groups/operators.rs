@@ -50,11 +50,37 @@ async fn ka_54_the_lag_of_a_topic_that_only_kafka_reads_is_that_of_its_slowest_g
     client.commit(commit("slow", &[("t", 0, 3)])).await;
 
     let metrics = bed.metrics().await;
-    assert!(metrics.contains(&lag(0, 2)) && metrics.contains(&lag(1, 5)), "{metrics}");
-    // The partition without a commit counts too.
-    assert!(metrics.contains("narad_group_lag_messages{topic=\"t\",group=\"kafka:slow\"} 7\n"), "{metrics}");
-    let groups = bed.session.consumer("t").unwrap().offset_groups().await.unwrap();
-    assert_eq!(Vec::from_iter(groups.iter().map(|group| group.lag())), [Some(5), Some(7)]);
+    assert!(metrics.contains(&lag(0, 2)), "{metrics}");
+    assert!(metrics.contains("narad_group_lag_messages{topic=\"t\",group=\"kafka:slow\"} 2\n"), "{metrics}");
+    assert_eq!(bed.session.activity(0).await.topics[0].lag, Some(2));
+}
+
+#[tokio::test]
+async fn cn_03_a_group_has_no_lag_where_it_has_no_position() {
+    let bed = start().await;
+
+    bed.client().await.commit(commit("g", &[("t", 0, 5)])).await;
+
+    assert_eq!(bed.session.consumer("t").unwrap().offset_groups().await.unwrap()[0].lag(), Some(0));
+    assert_eq!(bed.session.activity(0).await.topics[0].lag, Some(0));
+    let metrics = bed.metrics().await;
+    assert!(metrics.contains("narad_group_lag_messages{topic=\"t\",group=\"kafka:g\"} 0\n"), "{metrics}");
+    for series in ["narad_consumer_lag_messages", "narad_oldest_unconsumed_message_age_seconds"] {
+        assert!(!metrics.contains(&format!("{series}{{topic=\"t\",partition=\"1\"}}")), "{metrics}");
+    }
+}
+
+#[tokio::test]
+async fn ka_54_a_description_shows_the_positions_of_a_group() {
+    let bed = start().await;
+    bed.client().await.commit(commit("g", &[("t", 1, 3)])).await;
+
+    let reports = bed.session.describe("t", None, Some("kafka:g")).await.unwrap().partitions;
+    let unknown = bed.session.describe("t", None, Some("kafka:other")).await;
+
+    assert_eq!(reports[0].unread, None);
+    assert_eq!((reports[1].unacked().get(), reports[1].lag()), (3, 2));
+    assert!(matches!(unknown, Err(BrokerError::NoGroup { .. })), "{unknown:?}");
 }
 
 #[tokio::test]

@@ -12,8 +12,8 @@ use std::{
 };
 
 use narad_broker::{
-    Broker, BrokerError, ChildOf, GroupStart, NewRecord, NewTopic, Offset, Outcome, Record, RecordBatch,
-    Sequence, Session, TableChange, Topic, Transaction, security::Caller,
+    Broker, BrokerError, ChildOf, GroupStart, NewRecord, NewTopic, Offset, Outcome, PartitionRun, Record,
+    RecordBatch, Sequence, Session, TableChange, Topic, Transaction, security::Caller,
 };
 use narad_core::{
     disk::Disk,
@@ -364,6 +364,7 @@ impl History {
         self.check_are_committed(run.records.iter().map(value), "a read");
         self.check_are_committed(drain(&session, "along").await.unwrap_or_default(), "a group");
         self.check_are_committed(run_of(&session, "child", true).await.records.iter().map(value), "a child");
+        self.check_count(&run).await;
         let found: BTreeMap<_, _> = run.records.iter().map(|record| (value(record), record.offset)).collect();
         assert_eq!(found.len(), run.records.len(), "a record is stored twice");
         for (offset, record) in self.told.range(run.oldest..run.next.max(run.oldest)) {
@@ -377,6 +378,18 @@ impl History {
             self.told.range(run.oldest..).find(|(_, record)| is_undecided(record)).map(|(offset, _)| *offset);
         assert!(undecided.is_none_or(|offset| run.stable <= offset), "a reader has passed {undecided:?}");
         run.records
+    }
+
+    /// A count between two reads that agree is the number of their records.
+    async fn check_count(&self, before: &PartitionRun) {
+        let session = self.session();
+        let count = session.describe("t", None, None).await.unwrap().partitions[0].messages.unwrap();
+        let after = run_of(&session, "t", false).await;
+        if (before.oldest, before.stable, before.records.len())
+            == (after.oldest, after.stable, after.records.len())
+        {
+            assert_eq!((count.messages, count.is_exact), (after.records.len() as u64, true), "the count");
+        }
     }
 
     async fn finish(mut self) {

@@ -2,6 +2,7 @@
 
 mod backups;
 mod codecs;
+mod counts;
 mod histories;
 mod readers;
 mod recovery;
