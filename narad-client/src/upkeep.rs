@@ -112,7 +112,8 @@ impl Client {
         })
     }
 
-    /// Deletes all messages of a topic, and returns their number.
+    /// Deletes all messages of a topic, and returns their number. That can be an upper bound, if the topic has
+    /// transactions or is compacted.
     ///
     /// # Errors
     /// `NotFound` if there is no such topic. A purge in doubt is not repeated, because that would delete newer messages.
