@@ -18,6 +18,7 @@ use narad_server::broker::{
     PartitionReport, Readiness, Session, Settle, Topic, default_plugins, settings::BrokerSettings,
 };
 use serde_json::Value;
+use tokio::time::Instant;
 
 /// Longer than anything takes unless it is stuck.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
@@ -175,7 +176,16 @@ impl Simulated {
 
     /// Leases what a group can get now. The empty name is the default group.
     pub(crate) async fn take(&self, topic: &str, group: &str) -> Vec<Delivery> {
-        self.take_within(topic, group, Duration::ZERO).await
+        let first = Instant::now();
+        loop {
+            let begun = Instant::now();
+            let deliveries = self.take_within(topic, group, Duration::ZERO).await;
+            // A consume without a wait gives up after a second if its partition is still opening, as under load.
+            if !deliveries.is_empty() || begun.elapsed() < SECOND {
+                return deliveries;
+            }
+            assert!(first.elapsed() < PATIENCE, "the partitions of {topic} do not open");
+        }
     }
 
     pub(crate) async fn take_within(&self, topic: &str, group: &str, wait: Duration) -> Vec<Delivery> {
