@@ -147,15 +147,12 @@ impl Topics {
 
     async fn cases(&self, with_groups: bool) -> Vec<Case> {
         let mut cases = HashMap::new();
-        let mut has_transactions = self.shards.is_node();
         for shard in self.shards.here() {
-            let Some(all) = shard.open_transactions_soon().await else { continue };
-            has_transactions = true;
-            for open in all {
+            for open in shard.open_transactions_soon().await {
                 case_of(&mut cases, &open.transaction).open.push(open);
             }
         }
-        if with_groups && has_transactions {
+        if with_groups {
             for tables in used_tables_here(&self.shards).await {
                 let pending = timeout(TIMEOUT, tables.pending_before(i64::MAX)).await;
                 for (group, transaction) in pending.into_iter().flatten().flatten() {

@@ -110,7 +110,7 @@ impl Call for ListOpen {
     type Answer = Vec<OpenTransaction>;
 
     async fn run(self, at: &At) -> Result<Self::Answer, BrokerError> {
-        Ok(at.shard().open_transactions_soon().await.unwrap_or_default())
+        Ok(at.shard().open_transactions_soon().await)
     }
 }
 

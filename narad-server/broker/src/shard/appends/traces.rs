@@ -59,12 +59,12 @@ impl Traces {
 }
 
 impl Shard {
-    /// Returns the open transactions of the partitions that answer soon. `None` if no topic can have any.
-    pub(crate) async fn open_transactions_soon(&self) -> Option<Vec<OpenTransaction>> {
+    /// Returns the open transactions of the partitions that answer soon.
+    pub(crate) async fn open_transactions_soon(&self) -> Vec<OpenTransaction> {
         let mut topics = self.catalog.entries();
         topics.retain(|hosted| hosted.may_have_transactions());
         if topics.is_empty() {
-            return None;
+            return Vec::new();
         }
         let list = move || {
             let mut all = Vec::new();
@@ -78,7 +78,7 @@ impl Shard {
             }
             all
         };
-        blocking(list).await.ok()
+        blocking(list).await.unwrap_or_default()
     }
 
     /// Returns what a topic's partitions in this shard know of `producers`. Opens their logs.

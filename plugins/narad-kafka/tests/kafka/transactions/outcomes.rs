@@ -214,12 +214,12 @@ async fn tx_09_without_the_tables_a_marker_in_another_partition_gives_the_outcom
         let (bed, copy, _) = with_a_copy(Version::Two, &[write(0, "a"), write(1, "b")], &[end]).await;
 
         let bed = restart_with(bed, |disk| {
-            copy.put_back(disk);
+            copy.put_back_unnoticed(disk);
             damage_tables(disk);
         })
         .await;
 
-        assert_eq!(until_stable_after_loss(&bed).await, expected);
+        assert_eq!(until_stable(&bed, 0).await, expected);
     }
 }
 
@@ -268,7 +268,7 @@ async fn tx_27_an_unknown_outcome_waits_for_an_operator() {
         let (bed, copy, _) = with_a_copy(Version::Two, &[write(0, "a")], &later).await;
         let bed = restart_with(bed, |disk| {
             copy.put_back(disk);
-            damage_tables(disk);
+            disk.remove_file(TABLES.as_ref()).unwrap();
         })
         .await;
         bed.clock.advance(HOUR);
