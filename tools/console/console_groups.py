@@ -6,6 +6,14 @@ import confluent_kafka  # type: ignore[import-not-found]
 from console_broker import ADMIN, PASSWORD, Broker
 from console_browser import HOSTILE, Browser
 
+# Flags each count in the broker's answers as an upper bound.
+AS_BOUNDS = """window.exactFetch = fetch
+    const flag = (_, value) => (value?.constructor === Object ? { ...value, lag_exact: false, messages_exact: false, exact: false } : value)
+    window.fetch = async (...request) => {
+        const answer = await exactFetch(...request)
+        return new Response(JSON.stringify(JSON.parse(await answer.text(), flag)), answer)
+    }"""
+
 
 def seek_and_purge(page: Browser, broker: Broker) -> None:
     broker.request("POST", "/v1/topics", {"name": "events", "partitions": 1, "visibility_timeout_ms": 600000})
@@ -52,6 +60,28 @@ def seek_and_purge(page: Browser, broker: Broker) -> None:
     page.button("Purge")
     page.sees("Deleted 20 messages.")
     assert broker.lag("events") == 0
+
+
+def upper_bounds(page: Browser, broker: Broker) -> None:
+    """Each number that the broker flags as an upper bound is marked. Real ones need far more messages, so the step sets the flags."""
+    broker.topic("vast", [{"payload": number} for number in range(7)])
+    broker.request("PUT", "/v1/topics/vast/groups/mail", {"start": "earliest"})
+    page.go("topics/vast", "vast")
+    page.script(AS_BOUNDS)
+
+    page.shows(lambda: page.row("Partition 0")[:2] == ["at most 7"] * 2 and page.texts("figure strong")[2] == "≤ 7", "the numbers are not marked")
+    assert page.row("mail")[0] == page.row("default group")[0] == "at most 7"
+    page.picture("upper-bounds")
+    page.labelled("Move the group mail")
+    page.choose("Move to", "the end")
+    page.button("Count the messages")
+    page.sees("It skips at most 7 messages and gets 0 messages again.")
+    page.go("topics/vast/settings", "vast")
+    page.button("Purge the messages…")
+    page.sees("This deletes at most 7 messages")
+    page.go("", "Topics")
+    page.until(lambda: page.texts("tr:has(a[href$='/vast']) span")[2] == "≤ 7", "the list does not mark the lag")
+    page.script("window.fetch = exactFetch")
 
 
 def group_changes(page: Browser, broker: Broker) -> None:

@@ -15,7 +15,13 @@ import time
 from console_broker import Broker
 from console_browser import Browser
 from console_forms import dialogs, double_click
-from console_groups import group_changes, kafka_group, long_names, seek_and_purge
+from console_groups import (
+    group_changes,
+    kafka_group,
+    long_names,
+    seek_and_purge,
+    upper_bounds,
+)
 from console_letters import banner, dead_letters, failed_redrive
 from console_load import many_topics, unwatched
 from console_messages import acks, keys, messages, payloads
@@ -37,7 +43,7 @@ STEPS = [
     # These need the topics of the first.
     *[topics, messages, one_topic, health],
     *[payloads, keys, acks, dead_letters, banner, failed_redrive, schema, compacted, key_hash, deleted_elsewhere],
-    *[seek_and_purge, group_changes, kafka_group, transaction, delay, long_names],
+    *[seek_and_purge, upper_bounds, group_changes, kafka_group, transaction, delay, long_names],
     *[double_click, dialogs, users, changed_elsewhere, few_grants, keyboard, tls, many_topics],
     # This needs `topics` too, and leaves another user signed in.
     token,
