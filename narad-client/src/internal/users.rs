@@ -46,7 +46,8 @@ impl Client {
     /// Frees a transactional id of Kafka from its user.
     pub async fn release_transactional_id(&self, id: &str) -> Result<()> {
         let body = json!({ "transactional_id": id });
-        self.send(self.request(Method::POST, &["transactions", "release"])?.json(&body)).await.map(drop)
+        let request = self.request(Method::POST, &["transactions", "release"])?.json(&body);
+        self.send(request.expecting(Success::NO_CONTENT)).await.map(drop)
     }
 
     /// Replaces all grants of a user.
