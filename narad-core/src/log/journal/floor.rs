@@ -11,15 +11,12 @@ use crate::{
     log::{Inner, Log},
 };
 
-impl Log {
-    /// Flushes the tail, and voids the journal's copy of all flushed records. The log keeps them, but they are lost with
-    /// its files. Call it after a purge that only those files remember. Blocks.
-    #[doc(hidden)]
-    pub fn void_journaled(&self) {
-        // The journal tries a failed flush again, and the tail still needs its entries.
-        _ = self.flush();
-        self.0.note_removal(self.0.stored_end());
-    }
+/// Flushes the tail, and voids the journal's copy of all flushed records. The log keeps them, but they are lost with
+/// its files. Call it after a purge that only those files remember. Blocks.
+pub fn void_journaled(log: &Log) {
+    // The journal tries a failed flush again, and the tail still needs its entries.
+    _ = log.flush();
+    log.0.note_removal(log.0.stored_end());
 }
 
 impl Inner {

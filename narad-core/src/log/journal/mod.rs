@@ -49,6 +49,7 @@ mod tail;
 pub(crate) use self::stamp::JournalId;
 pub use self::{
     entry::{JournalEntry, journal_entries},
+    floor::void_journaled,
     handle::{Journal, JournalOptions},
     offline::JournalTails,
 };

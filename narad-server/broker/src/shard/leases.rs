@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
-use narad_core::{format::Offset, identity::PartitionId};
+use narad_core::{format::Offset, identity::PartitionId, internal::void_journaled};
 use narad_queue::{
     is_empty, is_settled,
     leases::{
@@ -158,7 +158,7 @@ impl Shard {
         // Only the partition's files know what is settled. After their loss, the journal would deliver it again.
         let spec = hosted.spec()?;
         let logs: Vec<_> = hosted.partitions_here().filter_map(|one| self.store.opened(spec, one)).collect();
-        let void = blocking(move || logs.iter().for_each(|log| log.void_journaled()));
+        let void = blocking(move || logs.iter().for_each(void_journaled));
         // The purge is done, even if the bucket hangs.
         _ = within(self.patience(), void).await;
         Ok(())
