@@ -5,8 +5,8 @@
 //! 3. Readers and groups get each accepted record, and groups keep their offsets. Otherwise they get an error, or
 //!    readiness names the place. A group or a child may get a record twice.
 //! 4. A transaction has one outcome in all its partitions and in its group. It ends, or readiness names the place.
-//! 5. No reader gets a deleted record. A compacted one may return only where readiness has named a loss, and the record
-//!    that replaced it is lost. No file has a record of the encrypted topic in clear.
+//! 5. No reader gets a deleted record. What an erase has removed may return only if its tombstone is lost, and readiness
+//!    names that. No file has a record of the encrypted topic in clear.
 //! 6. After an accepted loss, each partition takes messages, and the rules above hold.
 //!    The next start serves what this one has served.
 
@@ -235,9 +235,8 @@ impl<'a> Trial<'a> {
             }
             for old in deleted.values().filter(|old| found.contains(*old)) {
                 self.listen().await;
-                // The value of a tombstone is empty.
-                let newer = if old.starts_with('a') { "a=2" } else { "" };
-                let may_return = place == COMPACTED && self.is_named(place) && !found.contains(newer);
+                // Only the tombstone knows the erased key. Its value is empty.
+                let may_return = place == COMPACTED && self.is_named(place) && !found.contains("");
                 assert!(may_return, "{place:?} shows the deleted {old:?}; {:?}", self.degraded);
             }
         }
