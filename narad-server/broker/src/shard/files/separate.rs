@@ -16,7 +16,7 @@ use narad_core::{
     disk::{Disk, FileKind, OsDisk},
     format::Offset,
     identity::{Incarnation, PartitionId},
-    internal::{DiskExt, if_there, mark_directory, mark_origin},
+    internal::{DiskExt, Reached, if_there, mark_directory, mark_origin},
     plugin::Registry,
     runtime::{Runtime, RuntimeOptions},
     store::{Store, TopicSpec},
@@ -211,6 +211,8 @@ async fn write_metadata(files: &ShardFiles, topic: Topic) -> Result<(), BrokerEr
                     if_there(files.disk.remove_file(&ingress.join(&log.name).join("committed-boot")))?;
                 }
             }
+            // The marks are those of the former metadata.
+            if_there(files.disk.remove_file(&files.root.join(Reached::FILE)))?;
             files.remove_all(&files.root.join("meta"))?;
             files.disk.create_dir_all_durable(&files.root.join("meta"))
         })
