@@ -108,17 +108,17 @@ async fn verify_reports_the_messages_of_a_segment_that_was_cut_after_a_kill() {
 async fn dump_and_verify_know_where_a_partition_begins() {
     let data = tempfile::tempdir().unwrap();
     let (broker, partition) = with_a_tail(data.path()).await;
-    let trim = ["topic", "trim", "orders", "--partition", "0", "--before", "2"];
+    let trim = ["topic", "trim", "orders", "--partition", "0", "--before", "1"];
     let trimmed =
         test_support::clean_env::narad().args(trim).args(["--server", &broker.url()]).output().unwrap();
     assert!(trimmed.status.success(), "{trimmed:?}");
     assert!(broker.terminate().await.success());
 
     fs::remove_file(partition.join("start")).unwrap();
-    assert_eq!(objects(&narad(&["log", "dump"], &partition))[0]["offset"], 2);
+    assert_eq!(objects(&narad(&["log", "dump"], &partition))[0]["offset"], 1);
 
     fs::remove_file(partition.join("00000000000000000000.log")).unwrap();
     let verified = narad(&["--json", "log", "verify"], &partition);
     assert_eq!(verified.status.code(), Some(1), "{verified:?}");
-    assert_eq!(objects(&verified)[0]["missing"], 3);
+    assert_eq!(objects(&verified)[0]["missing"], 4);
 }
