@@ -339,10 +339,6 @@ impl Tables {
         if let Ok(mut writer) = timeout(CLOSING, self.writer.lock()).await {
             writer.file = None;
         }
-        // The operator was told, and the next start takes the file as it is.
-        if self.flaw.get().is_some() {
-            self.reached.note_tables(0);
-        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
