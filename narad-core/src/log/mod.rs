@@ -104,6 +104,7 @@ pub(crate) mod internal {
         parts::Commit,
         peek::{PartitionStats, peek, peek_segments, rewritten_segments},
         reached::{MarkOf, Reached},
+        records::reuses_offsets,
         results::Appended,
         retain::Swept,
         screen::{MARKER_HEADER, is_marker},

@@ -82,6 +82,11 @@ impl Log {
     }
 }
 
+/// Returns true if new records get the offsets of those that the log [has lost](super::LogStats::lost_at_open).
+pub fn reuses_offsets(log: &Log) -> bool {
+    log.0.lost_at_open > 0
+}
+
 impl Inner {
     /// Returns the offset at which the log ended too early when it was opened, if a reader that begins at `from` misses
     /// records because of that. New records get the same offsets, so a reader that begins among those misses none.

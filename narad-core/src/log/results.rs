@@ -68,6 +68,6 @@ pub struct LogStats {
     /// The failure that poisoned the log, if it is poisoned.
     pub poisoned: Option<Error>,
     /// How many committed records were missing at the log's end when it was opened. New records get their offsets.
-    /// Each open reports them again, until a commit or a close. After a crash, a broker skips those offsets instead.
+    /// Each open reports them again, until a commit or a close. A broker with marks skips those offsets instead.
     pub lost_at_open: u64,
 }

@@ -5,7 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use narad_core::{Error, format::Offset, identity::PartitionId, log::Log, store::TopicSpec};
+use narad_core::{
+    Error, format::Offset, identity::PartitionId, internal::reuses_offsets, log::Log, store::TopicSpec,
+};
 use narad_meta::{TableChange, Topic, TopicChange};
 use tokio::time::timeout;
 
@@ -97,8 +99,8 @@ impl Catalog {
                         children = links_of(&self.meta, &entry.topic).await.map_err(unavailable)?
                     }
                     Reader::OffsetGroups => {
-                        let has_lost = log.stats().lost_at_open > 0;
-                        self.cut_offset_groups(&entry, partition, end, has_lost)
+                        // A log that has skipped its lost offsets needs no coordinator to take a marker.
+                        self.cut_offset_groups(&entry, partition, end, reuses_offsets(log))
                             .await
                             .map_err(unavailable)?;
                     }
