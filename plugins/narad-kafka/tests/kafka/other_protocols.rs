@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
-use narad_broker::{Consume, DeliverTime, Delivery, Message, PartitionId, Redrive, Settle};
+use narad_broker::{Action, Consume, DeliverTime, Delivery, Message, PartitionId, Redrive, Settle};
 use serde_json::json;
 
 use crate::{
@@ -142,7 +142,8 @@ async fn ka_11_retention_keeps_what_has_waited_behind_a_delayed_message_for_an_h
         let receipt = lease(&bed, "t").await.receipt;
         bed.session.consumer("t").unwrap().settle(receipt, Settle::Ack).await.unwrap();
     }
-    assert_eq!(bed.client().await.commit(commit("g", &[("t", 0, 1)])).await, [None]);
+    let mut client = bed.user("ann", &[(Action::Consume, "*")]).await;
+    assert_eq!(client.commit(commit("g", &[("t", 0, 1)])).await, [None]);
 
     until(async || {
         bed.clock.advance(MINUTE);
