@@ -1,16 +1,20 @@
 //! Notes which key each number stands for in a topic, and refuses another key under that number.
 //!
-//! The file has one line for each key: its number, a colon, and its fingerprint in hexadecimal digits. Frames hold the
-//! same two values in clear. So a topic without the file is judged by its frames and its encrypted files.
+//! The file has one line for each key: its number, a colon, and its fingerprint in hexadecimal digits. A line with
+//! a checksum follows, except in files of releases up to 0.5.0. Frames hold the same two values in clear. So a topic
+//! without an intact file is judged by its frames and its encrypted files.
 
 use std::collections::BTreeSet;
 
 use narad_core::plugin::{PluginDir, PluginError, StoredFrames};
+use sha2::{Digest, Sha256};
 
 use crate::{error::AeadError, key::KeyRing, layout::take_apart};
 
 /// The name has no full stop, so no file of a nested codec can have it.
 const FILE: &str = "fingerprints";
+/// What the line with the checksum begins with.
+const SUM: &str = "sum ";
 
 /// Pairs of a key's number and its fingerprint. A number has several if frames were written with a wrong key before
 /// there was a check. Each of these keys is accepted, so that all frames stay readable.
@@ -18,21 +22,26 @@ const FILE: &str = "fingerprints";
 struct Fingerprints(BTreeSet<(u32, u32)>);
 
 impl Fingerprints {
-    /// Skips lines that are damaged.
+    /// Skips lines that are damaged, and all lines if the checksum is wrong. A wrong digit would refuse the right key.
     fn parse(bytes: &[u8]) -> Self {
         let pair = |line: &str| {
             let (id, fingerprint) = line.split_once(':').filter(|(_, digits)| digits.len() == 8)?;
             Some((id.parse().ok()?, u32::from_str_radix(fingerprint, 16).ok()?))
         };
-        Self(String::from_utf8_lossy(bytes).lines().filter_map(pair).collect())
+        let text = String::from_utf8_lossy(bytes);
+        let found = Self(text.lines().filter_map(pair).collect());
+        if text.contains(SUM) && text != found.text() { Self::default() } else { found }
     }
 
     fn text(&self) -> String {
-        self.0
+        let lines =
+            Vec::from_iter(self.0.iter().map(|(id, fingerprint)| format!("{id}:{fingerprint:08x}\n")));
+        let lines = lines.concat();
+        let sum = Sha256::digest(lines.as_bytes())
             .iter()
-            .map(|(id, fingerprint)| format!("{id}:{fingerprint:08x}\n"))
-            .collect::<Vec<_>>()
-            .concat()
+            .take(4)
+            .fold(0, |sum: u32, byte| (sum << 8) | u32::from(*byte));
+        format!("{lines}{SUM}{sum:08x}\n")
     }
 
     /// Adds the key of an encrypted frame or file.
@@ -76,9 +85,15 @@ pub(crate) fn check(
         Some(Ok(file)) => (file, dir),
         Some(Err(_)) | None => (None, None),
     };
-    let mut known = Fingerprints::parse(&file.unwrap_or_default());
+    let file = file.unwrap_or_default();
+    let mut known = Fingerprints::parse(&file);
     known.check(keys)?;
     if known.knows(keys.active()) {
+        let text = known.text();
+        if let Some(dir) = dir.filter(|_| file != text.as_bytes()) {
+            // It lacks its checksum. After a failure, the next check tries again.
+            _ = dir.write(FILE, text.as_bytes());
+        }
         return Ok(());
     }
     let visited = frames.visit(&mut |_, stored| known.note(stored));

@@ -199,3 +199,26 @@ fn no_key_is_noted_while_a_file_cannot_be_read() {
 
     rig.build(&[ONE], orders()).0.check_keys(&NoFrames).unwrap();
 }
+
+#[test]
+fn no_flipped_bit_in_the_fingerprints_refuses_the_right_key_or_admits_a_wrong_one() {
+    const FILE: &str = "/plugins/aead/fingerprints";
+    let rig = Rig::taught();
+    let check = |key: &str| rig.build(&[key], orders()).0.check_keys(&NoFrames);
+    check(ONE).unwrap();
+    let whole = rig.disk.contents(FILE).unwrap();
+    // Earlier releases wrote no checksum.
+    rig.disk.alter(FILE, |bytes| bytes.truncate("1:01234567\n".len()));
+    check(ONE).unwrap();
+    assert_eq!(rig.disk.contents(FILE).unwrap(), whole);
+
+    for bit in 0..whole.len() * 8 {
+        for (key, is_right) in [(TWO.replacen("2:", "1:", 1), false), (ONE.to_owned(), true)] {
+            let mut flipped = whole.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            rig.disk.plant(FILE, flipped);
+
+            assert_eq!(check(&key).is_ok(), is_right, "bit {bit}");
+        }
+    }
+}
