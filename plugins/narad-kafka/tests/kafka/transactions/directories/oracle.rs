@@ -349,6 +349,8 @@ impl<'a> Trial<'a> {
     }
 
     async fn accept_loss(&mut self) {
+        // Damage in a sealed segment is named only once a reader has met it.
+        self.listen().await;
         for name in BTreeSet::from(PLACES.map(|(topic, _)| topic)) {
             if let Ok(topic) = self.bed.session.topic(name).await {
                 self.bed.session.accept_loss(&topic).await.expect("the loss cannot be accepted");
