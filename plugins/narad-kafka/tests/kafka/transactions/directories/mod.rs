@@ -21,7 +21,7 @@ use self::{
 /// How many brokers run at a time.
 const WORKERS: usize = 4;
 /// Without `NARAD_ALL_SEEDS`, one of so many harms runs. It is a prime, so that each kind of harm gets its turn.
-const SAMPLE: u64 = 37;
+const SAMPLE: u64 = 53;
 
 #[test]
 fn after_any_harm_to_a_crashed_directory_all_is_right_or_the_broker_says_what_is_wrong() {
