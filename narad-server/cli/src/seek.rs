@@ -68,13 +68,7 @@ pub(super) async fn run(command: SeekCommand, client: &Client, out: &mut Output)
 async fn purge(topic: &str, dry_run: bool, client: &Client, out: &mut Output) -> Result<(), CliError> {
     let purged = client.purge(topic, dry_run).await?;
     if dry_run {
-        let partitions = client.topic(topic, None).await?.partition_stats;
-        for stats in partitions.iter().filter(|stats| stats.rest.contains_key("open_transaction")) {
-            out.remark(format_args!(
-                "partition {} has an open transaction, whose records would be deleted too",
-                stats.index
-            ));
-        }
+        warn_of_transactions(topic, client, out).await?;
     }
     let mut object =
         json!({ "topic": topic, "dry_run": dry_run, "deleted_messages": purged.deleted_messages });
@@ -84,6 +78,19 @@ async fn purge(topic: &str, dry_run: bool, client: &Client, out: &mut Output) ->
     let verb = if dry_run { "would delete" } else { "deleted" };
     let deleted = counted(purged.deleted_messages, "message");
     Ok(out.result(&object, format_args!("{verb} {}{deleted} of {topic}", at_most(purged.exact)))?)
+}
+
+/// Names the partitions in which a purge would delete messages that its count leaves out.
+async fn warn_of_transactions(topic: &str, client: &Client, out: &mut Output) -> Result<(), CliError> {
+    for stats in client.topic(topic, None).await?.partition_stats {
+        if stats.rest.contains_key("open_transaction") {
+            out.remark(format_args!(
+                "partition {}: a transaction is open; a purge deletes its messages too, even if it commits later",
+                stats.index
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn seek(args: SeekArgs, client: &Client, out: &mut Output) -> Result<(), CliError> {

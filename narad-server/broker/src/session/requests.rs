@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Session, users::forbid_if};
 use crate::{
-    BrokerError, MessageCount,
+    BrokerError,
     cluster::{LocalPartition, PartitionMove},
     link::wire,
     node,
@@ -23,7 +23,7 @@ use crate::{
             {self},
         },
     },
-    shard::Seek,
+    shard::{MessageCount, Seek},
     topics::{NewTopic, TopicEdit},
     users::NewPassword,
 };
