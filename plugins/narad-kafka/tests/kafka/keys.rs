@@ -318,7 +318,7 @@ async fn copies_follow_the_hash_of_their_child() {
 #[tokio::test]
 async fn a_compacted_topic_with_an_unknown_hash_cannot_become_a_child() {
     let bed = Bed::start().await;
-    bed.create_topic("parent", 3).await;
+    create_compacted(&bed, "parent").await;
     create(&bed, "compacted").await;
     produce(&mut bed.client().await, CHOSEN).await;
     let parent = bed.session.topic("parent").await.unwrap();
