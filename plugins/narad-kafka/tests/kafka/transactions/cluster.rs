@@ -99,6 +99,10 @@ async fn tx_41_a_transaction_spans_nodes_and_the_next_coordinator_finishes_it() 
         }
     }
     run(&mut producer, &nodes, &everywhere("decided", 2)).await;
+    // One node lists the open transactions of all three.
+    let listed =
+        async || Vec::from_iter(session.open_transactions().await.iter().map(|open| open.partition.0));
+    until(async || listed().await == [0, 1, 2]).await;
     // The markers for `c` cannot arrive, and `b` dies with them.
     nodes.remove(2).kill();
     let mut committing = Client::connect(nodes[1].kafka.addr).await;
