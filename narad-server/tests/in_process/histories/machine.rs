@@ -323,8 +323,13 @@ impl Machine {
     }
 
     /// Truncates the newest segment of a partition within its last frame, if it has one. The broker is stopped.
+    /// Also empties the marks of its shard, so that the log gives the lost offsets again.
     pub(crate) fn lose_last_frame(&self, topic: &Topic, partition: u32) {
         let dir = partition_dir(topic, partition);
+        let marks = dir.ancestors().nth(3).unwrap().join("reached");
+        if self.disk.contents(&marks).is_some() {
+            self.disk.alter(&marks, Vec::clear);
+        }
         let is_segment =
             |path: &PathBuf| path.parent() == Some(&dir) && path.extension().is_some_and(|end| end == "log");
         let newest = self.disk.paths().into_iter().rfind(is_segment).unwrap();
