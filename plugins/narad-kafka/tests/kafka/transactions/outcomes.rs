@@ -122,10 +122,8 @@ async fn until_stable(bed: &Bed, partition: i32) -> Vec<String> {
 
 /// Like [`until_stable`] for partition 0, if that is an older copy. Only a coordinator knows that it lacks just a marker.
 async fn until_stable_after_loss(bed: &Bed) -> Vec<String> {
-    let client = &mut bed.client().await;
-    soon(bed, async || client.is_stable(0).await).await;
     bed.session.accept_loss(&bed.session.topic("t").await.unwrap()).await.unwrap();
-    client.committed_values(0).await
+    until_stable(bed, 0).await
 }
 
 async fn decide(bed: &Bed, outcome: Outcome) -> Result<Vec<String>, BrokerError> {
@@ -268,7 +266,7 @@ async fn tx_27_an_unknown_outcome_waits_for_an_operator() {
         let (bed, copy, _) = with_a_copy(Version::Two, &[write(0, "a")], &later).await;
         let bed = restart_with(bed, |disk| {
             copy.put_back(disk);
-            disk.remove_file(TABLES.as_ref()).unwrap();
+            damage_tables(disk);
         })
         .await;
         bed.clock.advance(HOUR);
