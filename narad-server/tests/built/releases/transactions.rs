@@ -177,6 +177,10 @@ impl Ledger {
         }
         for (topic, payloads) in &payloads {
             served.assert_delivers(&format!("{topic}/consume?"), payloads, false).await;
+            let described = served.get(&format!("/v1/topics/{topic}")).await;
+            let partitions = described["partition_stats"].as_array().unwrap();
+            let count: u64 = partitions.iter().map(|stats| stats["messages"].as_u64().unwrap()).sum();
+            assert_eq!(count, payloads.len() as u64, "the count of {topic}");
         }
     }
 }
