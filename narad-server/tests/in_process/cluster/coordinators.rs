@@ -305,6 +305,8 @@ fn cl_32_a_torn_last_change_is_left_out_and_is_no_damage() {
         let (disk, before_last) = after_three_changes().await;
 
         disk.alter(FILE, |bytes| bytes.truncate(before_last + 40));
+        // A crash tears only a commit that has no mark yet.
+        disk.alter("/data/reached", Vec::clear);
 
         let (broker, session) = single(&disk).await;
         assert_eq!(value(&session, "g", "n").await.unwrap(), "1");
