@@ -29,9 +29,11 @@ pub(crate) fn transactions_of<'a>(
     Box::pin(async move {
         let id = Id::anywhere(context, id);
         let user = id.as_ref().ok().map(|id| (context.session.identity(), id.name.clone()));
-        let last = context.connection.allowed_id.lock().clone();
-        let allowed =
-            last.and_then(|(identity, name, sender)| (Some((identity, name)) == user).then_some(sender));
+        let allowed = user.as_ref().and_then(|(caller, wanted)| {
+            let last = context.connection.allowed_id.lock();
+            let (identity, name, sender) = last.as_ref()?;
+            (identity == caller && name == wanted).then_some(*sender)
+        });
         let mut search = Search { context, id, allowed, sender: None, wanted: Participants::default() };
         let mut known = Vec::new();
         for topic in &request.topic_data {
