@@ -56,7 +56,7 @@ export async function purge(name) {
   const text = [
     `This deletes ${number}, and those that arrive until then. No group and no child topic gets them any more.`,
     open.length > 0 && ` A transaction is open in ${open.length === 1 ? "partition" : "the partitions"} ${open.join(", ")}. ` +
-      "Its messages and those behind them are not counted. They are deleted too, even if it commits later.",
+      "Its messages are not counted. They are deleted too, even if it commits later.",
   ]
   return () => confirm(`Purge ${name}?`, text, "Purge", async () => {
     notify(`Deleted ${await deleted({})}.`)
