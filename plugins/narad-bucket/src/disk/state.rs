@@ -32,10 +32,12 @@ use super::{
 use crate::{Options, Position, SharedLog, heartbeat::Heartbeat};
 
 /// Files that stay on this machine. `admin-password` holds a plaintext password, which readers of the bucket must not
-/// see. Each directory below `shards` has a prefix of its own.
-const LOCAL_ONLY: [&str; 9] = [
+/// see. Each directory below `shards` has a prefix of its own. A broker with a bucket never updates `reached`, so after a
+/// download its old marks would report the deletes of retention as damage.
+const LOCAL_ONLY: [&str; 10] = [
     "LOCK",
     "admin-password",
+    "reached",
     "journal-local",
     "journal-local.marks",
     "ingress-local",

@@ -187,6 +187,24 @@ async fn a_first_copy_that_was_interrupted_is_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_marks_of_an_existing_directory_are_not_copied() {
+    let bucket = SimBucket::new(7, Faults::default());
+    let dir = tempfile::tempdir().unwrap();
+    let other_dir = tempfile::tempdir().unwrap();
+    for name in ["reached", "data"] {
+        std::fs::write(dir.path().join(name), "content").unwrap();
+    }
+
+    open(&bucket, dir.path()).await.unwrap().close().await.unwrap();
+
+    let other = open(&bucket, other_dir.path()).await.unwrap();
+    let entries = other.list(other_dir.path()).unwrap();
+    assert!(entries.iter().any(|entry| entry.name == "data"));
+    assert!(entries.iter().all(|entry| entry.name != "reached"));
+    other.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_password_of_the_first_user_stays_on_its_machine() {
     let bucket = SimBucket::new(7, Faults::default());
     let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
