@@ -13,6 +13,8 @@ use crate::sync::{Condvar, Mutex, MutexGuard, thread};
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The running jobs count as hung if others wait for this long, and none of these begins.
 const STALL: Duration = Duration::from_millis(500);
+/// The pool has at most so many threads beyond its size. A disk that is only slow would otherwise get ever more.
+const MOST_HUNG: usize = 512;
 
 /// The pool. Threads start when there is work. The last one stays, in case no other can be started.
 #[derive(Debug)]
@@ -127,6 +129,9 @@ impl Shared {
     }
 
     fn start_worker(self: &Arc<Self>, state: &mut State) {
+        if state.started.saturating_sub(self.threads) >= MOST_HUNG {
+            return;
+        }
         let shared = Arc::clone(self);
         let name = format!("{}-{}", self.name, state.started);
         if thread::Builder::new().name(name).spawn(move || shared.work()).is_ok() {
@@ -271,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn any_number_of_groups_whose_scans_hang_stop_no_other() {
+    fn many_groups_whose_scans_hang_stop_no_other() {
         let pool = Pool::new("test", 4, || ());
         let scan = |name: &str| Label { scan: Some(Scan::Open), ..group(name) };
         let (release, gate) = mpsc::channel::<()>();
@@ -289,6 +294,17 @@ mod tests {
             finished.recv_timeout(Duration::from_secs(60)).unwrap();
         }
         drop(release);
+    }
+
+    #[test]
+    fn the_workers_that_replace_hung_ones_are_bounded() {
+        let pool = Pool::new("test", 4, || ());
+        let mut state = pool.shared.state.lock();
+        state.started = MOST_HUNG + 2;
+
+        (0..5).for_each(|_| pool.shared.start_worker(&mut state));
+
+        assert_eq!(state.started, MOST_HUNG + 4);
     }
 
     #[test]
