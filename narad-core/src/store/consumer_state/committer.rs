@@ -150,7 +150,7 @@ impl Committer {
     }
 
     /// Gives the files what only the journal has. A failure does not prevent a start.
-    pub(in crate::store) fn replay(&self, store: &Inner, is_deleted: &dyn Fn(Incarnation) -> bool) {
+    pub(in crate::store) fn replay(&self, store: &Arc<Inner>, is_deleted: &dyn Fn(Incarnation) -> bool) {
         let mut journaled = self.journaled.lock();
         if let Err(error) = journaled.replay(store, is_deleted) {
             journaled.is_unapplied = true;

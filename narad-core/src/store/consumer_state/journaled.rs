@@ -4,11 +4,20 @@
 //! of the store gives it to the files, where the higher sequence wins. Without it, messages only come again: a move
 //! backwards syncs the files.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{self, RecvTimeoutError},
+    },
+    time::Duration,
+};
 
 use super::{TICK, TopicPositions, TrackedPosition, ahead::AheadFile, details_files::DetailsFiles};
 use crate::{
     Error, Result,
+    disk::with_reserve,
     format::Batch,
     identity::{Incarnation, LogIdentity, PartitionId},
     log::{Log, LogOptions},
@@ -16,7 +25,6 @@ use crate::{
     store::{
         Inner, files,
         incarnation::{self, Owner},
-        side_by_side::{MOST_SYNCING, side_by_side},
     },
 };
 
@@ -25,6 +33,8 @@ const NAME: &str = "consumer positions";
 const VERSION: u8 = 1;
 /// The log is trimmed after so many records.
 const TRIM_EVERY: u64 = 32;
+/// A replay stops waiting once no partition has taken its entry for this long.
+const STALL: Duration = Duration::from_secs(10);
 
 pub(super) type Listed = (Arc<TopicPositions>, Arc<TrackedPosition>);
 
@@ -64,7 +74,11 @@ impl Journaled {
     }
 
     /// Gives the last record to the files, except those of deleted incarnations. Nothing else may use them yet.
-    pub(super) fn replay(&mut self, store: &Inner, is_deleted: &dyn Fn(Incarnation) -> bool) -> Result<()> {
+    pub(super) fn replay(
+        &mut self,
+        store: &Arc<Inner>,
+        is_deleted: &dyn Fn(Incarnation) -> bool,
+    ) -> Result<()> {
         let Some(journal) = store.journals.first() else { return Ok(()) };
         let has_dir = files::kind(&**store.runtime.disk(), &store.layout.positions())?.is_some();
         if !has_dir && !journal.has_entries(&LogIdentity::named(NAME)) {
@@ -82,13 +96,7 @@ impl Journaled {
         let mut entries: Vec<_> = std::iter::from_fn(|| Entry::take(&mut rest)).collect();
         let has_entries = !entries.is_empty();
         entries.retain(|entry| !is_deleted(entry.id));
-        side_by_side(&**store.runtime.clock(), &entries, 1..=MOST_SYNCING, |entry| {
-            if let Err(error) = entry.apply(store) {
-                store.count_error("consumer_state");
-                tracing::warn!(topic = entry.topic, partition = %entry.partition, %error,
-                    "could not restore the newest acks; their messages come again");
-            }
-        });
+        apply_all(store, &entries);
         self.is_unapplied = has_entries;
         self.write(store, &[])
     }
@@ -155,6 +163,45 @@ impl Journaled {
     }
 }
 
+/// Gives each entry to its files, on the workers. Stops waiting for directories that hang, so that they stop no other topic.
+fn apply_all(store: &Arc<Inner>, entries: &[Entry<'_>]) {
+    let is_over = Arc::new(AtomicBool::new(false));
+    let (done, progress) = mpsc::channel();
+    for entry in entries {
+        let mut bytes = Vec::new();
+        entry.put(&mut bytes);
+        let own = Arc::clone(store);
+        let is_over = Arc::clone(&is_over);
+        let done = done.clone();
+        store.runtime.spawn(&Arc::<str>::from(entry.topic), move || {
+            if let Some(entry) = Entry::take(&mut bytes.as_slice())
+                && let Err(error) = with_reserve(|| entry.apply(&own, &is_over))
+            {
+                own.count_error("consumer_state");
+                tracing::warn!(topic = entry.topic, partition = %entry.partition, %error,
+                    "could not restore the newest acks; their messages come again");
+            }
+            // The caller may drop the store, and expect its directory to be free.
+            drop(own);
+            _ = done.send(());
+        });
+    }
+    drop(done);
+    let mut progress_at = store.now();
+    while store.now().saturating_sub(progress_at) < STALL {
+        match progress.recv_timeout(TICK) {
+            Ok(()) => progress_at = store.now(),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+    is_over.store(true, Ordering::SeqCst);
+    store.count_error("consumer_state");
+    tracing::warn!(
+        "the directories of some partitions hang; their newest acks may be lost, and those messages come again"
+    );
+}
+
 /// The unsynced records of one partition, as its files have them. Either can be empty.
 struct Entry<'a> {
     topic: &'a str,
@@ -188,8 +235,14 @@ impl<'a> Entry<'a> {
         Some(Self { topic: std::str::from_utf8(topic).ok()?, id, partition, ahead, details })
     }
 
-    /// Creates nothing for a topic or a partition that is gone.
-    fn apply(&self, store: &Inner) -> Result<()> {
+    /// Creates nothing for a topic or a partition that is gone. Does nothing once the replay `is_over`, because the files
+    /// may be in use. If it ends later, their users wait for the guard.
+    fn apply(&self, store: &Inner, is_over: &AtomicBool) -> Result<()> {
+        let state = store.topics.get_or_create(self.topic)?;
+        let _guarded = state.directory.lock_partition(self.partition);
+        if is_over.load(Ordering::SeqCst) {
+            return Ok(());
+        }
         let (disk, topic) = (&**store.runtime.disk(), store.layout.topic(self.topic)?);
         let paths = topic.partition(self.partition);
         if incarnation::owner(disk, &topic)? != Owner::Of(self.id)

@@ -1,14 +1,20 @@
 //! Consumer positions in the journal.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
 
 use narad_core::{
     identity::{Incarnation, PartitionId},
     internal::{
         ConsumerDetails, ConsumerPosition,
-        testkit::{CallKind, Failure, Fault},
+        testkit::{CallKind, Failure, Fault, Gate},
     },
     log::JournalOptions,
+    runtime::{Runtime, RuntimeOptions},
     store::{Store, StoreOptions, TopicSpec},
     testkit::{Survival, Verbatim},
 };
@@ -130,6 +136,31 @@ fn jn_45_acks_outlive_a_power_cut_at_each_step_of_a_start() {
             break;
         }
     }
+}
+
+#[test]
+fn jn_45_a_partition_that_hangs_lets_the_store_open_and_gets_its_acks_later() {
+    let first = Rig::new(1);
+    let _store = used(&first);
+    let mut rig = first.after(Survival::Nothing);
+    let mut options = RuntimeOptions::default();
+    options.disk = Arc::new(rig.disk.process());
+    options.clock = Arc::new(rig.clock.clone());
+    rig.runtime = Runtime::new(options);
+    let gate = Gate::new();
+    rig.disk.inject(Fault::hold(CallKind::List, &gate).named("orders/p00000").onwards());
+    let clock = rig.clock.clone();
+    let (done, opened) = mpsc::channel();
+
+    thread::spawn(move || _ = done.send(open(&rig)));
+    gate.wait_for(1);
+    let store = (0..100).find_map(|_| {
+        clock.advance(Duration::from_secs(10));
+        opened.recv_timeout(Duration::from_millis(200)).ok()
+    });
+    gate.open();
+
+    assert_eq!(state(&store.expect("the open waits for the partition"), FIRST), (50, 50));
 }
 
 #[test]
