@@ -7,6 +7,7 @@ use narad_bucket::{
     testkit::{Faults, SimBucket},
 };
 use narad_core::{
+    disk::Disk,
     internal::testkit::seed,
     testkit::{ManualClock, SimDisk},
 };
@@ -52,6 +53,21 @@ impl Machine {
         let (disk, _) = self.narad.cut_power();
         Self::start(self.bucket, if keeps_disk { disk } else { SimDisk::new(seed()) }).await
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_with_a_bucket_removes_the_marks_that_it_does_not_keep() {
+    let marks = Path::new("/data/reached");
+    let narad = Simulated::start().await;
+    narad.create("t", json!({})).await;
+    narad.put("t", message("before")).await;
+    let (disk, _) = narad.stop().await;
+    disk.metadata(marks).unwrap();
+
+    let machine = Machine::start(SimBucket::new(seed(), Faults::default()), disk).await;
+
+    assert!(machine.narad.disk.metadata(marks).is_err());
+    assert_eq!(machine.narad.replayed("t").await, ["=before"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

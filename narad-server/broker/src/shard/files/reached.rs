@@ -50,14 +50,18 @@ struct Writer {
 }
 
 impl ReachedFile {
-    /// Reads the marks in `dir`. Blocks.
+    /// Reads the marks in `dir`. With a bucket, removes them. Blocks.
     pub(in crate::shard) fn read(runtime: &Runtime, dir: &Path) -> Result<Self, Error> {
         let disk = runtime.disk();
         let path = dir.join(Reached::FILE);
         let looked_at = runtime.clock().monotonic();
         let writer = disk.replica().is_none().then(|| Writer { looked_at, ..Writer::default() });
         let found = match writer.as_ref().map(|_| Reached::read(&**disk, dir)) {
-            None => None,
+            None => {
+                // Marks from before the bucket would take its retention for damage. The next start tries again.
+                _ = disk.remove_file(&path);
+                None
+            }
             // The open of the store names a directory that cannot be used.
             Some(Err(error)) if error.kind() == io::ErrorKind::NotADirectory => None,
             Some(found) => if_there(found).map_err(|error| Error::io("read", &path, error))?,
@@ -154,7 +158,7 @@ impl ReachedFile {
     /// Forgets the marks of partitions that are deleted, or lie in another shard.
     fn forget_others(&self, shard: &Shard) {
         // Until the start has ended, the shard does not know all its topics.
-        if shard.startup.took().is_none() {
+        if shard.startup.took().is_none() || !shard.startup.late().is_empty() {
             return;
         }
         let catalog = &shard.catalog;
