@@ -174,7 +174,9 @@ impl Passes {
             self.since = Instant::now();
         }
         let mut logs = logs_of(shard.waiting_messages());
-        logs.retain(|log| !self.orphans.contains(log));
+        // A topic that hangs would hold up the pass.
+        let late = shard.startup.late();
+        logs.retain(|log| !self.orphans.contains(log) && !late.contains(&log.name));
         let shard = &*shard;
         let outcomes = stream::iter(logs).map(|log| async move {
             let outcome = deliver(shard, &log).await;

@@ -75,6 +75,7 @@ impl Shard {
             Err(reason) => return Readiness::Starting { reason },
         };
         let mut degraded = still_failing(self, failures).await;
+        degraded.extend(still_opening(self));
         degraded.extend(still_missing(self).await);
         degraded.extend(self.journal_losses());
         degraded.extend(self.catalog.unserved().await.iter().map(ToString::to_string));
@@ -123,6 +124,24 @@ async fn still_failing(shard: &Shard, failures: Vec<OpenFailure>) -> Vec<String>
         }
     }
     still
+}
+
+/// Returns the partitions that the start has left behind, or their topic if it is not known which hangs. Does no I/O.
+fn still_opening(shard: &Shard) -> Vec<String> {
+    let mut places = Vec::new();
+    for topic in shard.startup.late() {
+        let before = places.len();
+        if let Some(entry) = shard.catalog.get(&topic)
+            && let Ok(spec) = entry.spec()
+        {
+            let closed = spec.partitions_here().filter(|&one| shard.store.log_if_open(spec, one).is_none());
+            places.extend(closed.map(|partition| format!("{topic}/{partition}")));
+        }
+        if places.len() == before {
+            places.push(topic.to_string());
+        }
+    }
+    places.iter().map(|place| format!("{place}: it has waited for the disk since the start")).collect()
 }
 
 /// Returns the partitions whose files are missing. Tries to open each of them, so that it is served once the files
