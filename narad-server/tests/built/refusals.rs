@@ -1,10 +1,19 @@
 //! The log of the built binary has each refusal of `/v1`, at a bounded rate.
 
+use std::path::Path;
+
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{clean_env, real_broker::Broker};
 
 const PASSWORD: &str = "a password that no line has";
+
+async fn start(dir: &Path) -> Broker {
+    let mut command = clean_env::narad();
+    command.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir);
+    command.env("NARAD_ADMIN_PASSWORD", PASSWORD).env("NARAD_LOG_FORMAT", "json");
+    Broker::start_with(command).await
+}
 
 async fn status(broker: &Broker, user: &str, method: Method, path: &str, body: impl ToString) -> u16 {
     let request = clean_env::client().request(method, format!("{}/v1{path}", broker.url()));
@@ -14,10 +23,7 @@ async fn status(broker: &Broker, user: &str, method: Method, path: &str, body: i
 #[tokio::test(flavor = "multi_thread")]
 async fn each_refusal_leaves_a_line_and_a_noisy_user_hides_none() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = clean_env::narad();
-    command.args(["serve", "--addr", "127.0.0.1:0", "--data-dir"]).arg(dir.path());
-    command.env("NARAD_ADMIN_PASSWORD", PASSWORD).env("NARAD_LOG_FORMAT", "json");
-    let broker = Broker::start_with(command).await;
+    let broker = start(dir.path()).await;
     let post =
         async |user: &str, path: &str, body: Value| status(&broker, user, Method::POST, path, body).await;
     for name in ["ann", "bob"] {
@@ -69,4 +75,32 @@ async fn each_refusal_leaves_a_line_and_a_noisy_user_hides_none() {
     for secret in [PASSWORD, "a-password-as-name", "a payload"] {
         assert!(!said.contains(secret), "{said}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_without_the_grant_for_the_origin_leaves_a_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = start(dir.path()).await;
+    let post = async |path: &str, body: Value| status(&broker, "admin", Method::POST, path, body).await;
+    let take = async |topic: &str| {
+        let request = clean_env::client().get(format!("{}/v1/topics/{topic}/consume?wait=10s", broker.url()));
+        let answer = request.basic_auth("admin", Some(PASSWORD)).send().await.unwrap();
+        let message: Value = serde_json::from_str(&answer.text().await.unwrap()).unwrap();
+        format!("receipt_handle={}", message["receipt_handle"].as_str().unwrap())
+    };
+    let grants = json!([{"action": "consume", "patterns": ["dead"]}]);
+    assert_eq!(post("/users", json!({"username": "ann", "password": PASSWORD, "grants": grants})).await, 201);
+    assert_eq!(post("/topics", json!({"name": "dead"})).await, 201);
+    assert_eq!(post("/topics", json!({"name": "jobs", "dead_letter": "dead"})).await, 201);
+    assert_eq!(post("/topics/jobs/produce", json!("x")).await, 202);
+    let reject = format!("/topics/jobs/ack?reject=true&{}", take("jobs").await);
+    assert_eq!(post(&reject, Value::Null).await, 204);
+
+    assert_eq!(status(&broker, "ann", Method::POST, "/topics/dead/redrive", "{}").await, 200);
+
+    let cause = "user ann has no grant to produce jobs";
+    broker.until_said(cause).await;
+    let said = broker.said();
+    let line: Value = serde_json::from_str(said.lines().find(|line| line.contains(cause)).unwrap()).unwrap();
+    assert_eq!((line["user"].as_str(), line["refusal"].as_str()), (Some("ann"), Some("grant")), "{line}");
 }

@@ -65,13 +65,14 @@ struct Running<'a> {
     from: &'a TopicEntry,
     to: Option<Arc<TopicEntry>>,
     request: &'a Redrive,
+    log_missing_grant: &'a (dyn Fn(&str) + Sync),
     moved: usize,
     /// What has placed the keys of the current batch.
     homes: Vec<Homes>,
     /// See [`Redriven::next`].
     next: Vec<Offset>,
-    /// The origins that could not be found. A second lookup would read the metastore again.
-    missing: BTreeSet<String>,
+    /// The origins that could not be found, or are forbidden. A second try would read the metastore or log again.
+    unusable: BTreeSet<String>,
     /// Why the first message that a schema or the check refused has stayed.
     refusal: Option<BrokerError>,
     /// See [`Redriven::stayed`]. The key is the destination, or empty for messages without one.
@@ -96,7 +97,8 @@ impl Running<'_> {
 
 impl Messages {
     /// Moves the requested messages that wait in the default group of the topic `from`. Each copy is committed before its
-    /// message is settled. Moves only messages that are there now.
+    /// message is settled. Moves only messages that are there now. `log_missing_grant` gets the cause once for each
+    /// origin that the caller may not produce to.
     ///
     /// # Errors
     /// `NoTopic` for either topic; the errors of a produce to the target, and `RedriveToCompacted`, if no message was
@@ -107,6 +109,7 @@ impl Messages {
         payer: &'a Payer,
         from: &'a str,
         request: &'a Redrive,
+        log_missing_grant: &'a (dyn Fn(&str) + Sync),
     ) -> BoxFuture<'a, Result<Redriven, BrokerError>> {
         Box::pin(async move {
             let entry = self.topics.get(from).await?;
@@ -137,10 +140,11 @@ impl Messages {
                 from: &entry,
                 to,
                 request,
+                log_missing_grant,
                 moved: 0,
                 homes: Vec::new(),
                 next,
-                missing: BTreeSet::new(),
+                unusable: BTreeSet::new(),
                 refusal: None,
                 stayed: BTreeMap::new(),
             };
@@ -358,13 +362,16 @@ impl Messages {
             redrive.note_stay("", "messages that are no dead letters move only to a topic that you name");
             return None;
         };
-        if redrive.missing.contains(name) {
+        if redrive.unusable.contains(name) {
             return None;
         }
         // The grant comes first, so that a caller without it learns nothing about the topic.
         let caller = redrive.caller;
         if !caller.may(Action::Produce, name) {
-            redrive.note_stay(name, caller.lacks(Action::Produce, name));
+            let cause = caller.lacks(Action::Produce, name);
+            (redrive.log_missing_grant)(&cause);
+            redrive.note_stay(name, cause);
+            redrive.unusable.insert(name.to_owned());
             return None;
         }
         let topic = match self.topics.get(name).await {
@@ -374,7 +381,7 @@ impl Messages {
                 let cause =
                     if is_gone { "the topic does not exist" } else { "the topic cannot be looked up" };
                 redrive.note_stay(name, cause);
-                redrive.missing.insert(name.to_owned());
+                redrive.unusable.insert(name.to_owned());
                 return None;
             }
         };

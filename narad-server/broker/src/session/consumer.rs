@@ -160,7 +160,8 @@ impl<'a> Consumer<'a> {
             if let Some(to) = &request.to {
                 session.check(Action::Produce, to)?;
             }
-            session.parts.messages.redrive(&session.caller, &session.payer(), &topic, &request).await
+            let log = |cause: &str| session.log_refusal("grant", cause);
+            session.parts.messages.redrive(&session.caller, &session.payer(), &topic, &request, &log).await
         };
         self.session.audited(change, redrive).await
     }
