@@ -85,7 +85,8 @@ fn cn_03_each_node_knows_the_slowest_group_of_a_topic_that_is_spread() {
             let rewind = Seek { group: Some(group), partition: Some(partition), to, is_dry_run: false };
             session.seek("t", rewind).await.unwrap();
         }
-        let slowest = async |node| cluster.session(node).activity(0).await.topics[0].lag;
+        let slowest = async |node: &str| cluster.session(node).activity(0).await.topics.first()?.lag;
+        until("each node knows the topic and its groups", async || slowest("c").await.is_some()).await;
         assert_eq!([slowest("a").await, slowest("c").await], [Some(2); 2]);
 
         commit(&coordinator, PartitionId(0), 0).await;
