@@ -94,7 +94,7 @@ async fn a_redrive_without_the_grant_for_the_origin_leaves_a_line() {
     assert_eq!(post("/topics", json!({"name": "jobs", "dead_letter": "dead"})).await, 201);
     assert_eq!(post("/topics/jobs/produce", json!("x")).await, 202);
     let reject = format!("/topics/jobs/ack?reject=true&{}", take("jobs").await);
-    assert_eq!(post(&reject, Value::Null).await, 204);
+    assert_eq!(status(&broker, "admin", Method::POST, &reject, "").await, 204);
 
     assert_eq!(status(&broker, "ann", Method::POST, "/topics/dead/redrive", "{}").await, 200);
 
