@@ -34,7 +34,7 @@ async fn each_refusal_leaves_a_line_and_a_noisy_user_hides_none() {
         );
     }
     assert_eq!(post("admin", "/topics", json!({"name": "small", "max_bytes": 1})).await, 201);
-    assert_eq!(post("admin", "/topics", json!({"name": "hidden"})).await, 201);
+    assert_eq!(post("admin", "/topics", json!({"name": "hidden", "ordered": true})).await, 201);
 
     for _ in 0..50 {
         assert_eq!(post("ann", "/topics/hidden/produce", json!("x")).await, 403);
@@ -45,6 +45,14 @@ async fn each_refusal_leaves_a_line_and_a_noisy_user_hides_none() {
     assert_eq!(post("ann", "/topics/small/produce", json!("x".repeat(1 << 20))).await, 413);
     let messages = vec![json!({"payload": 1}); 1001];
     assert_eq!(post("ann", "/topics/small/produce/batch", json!({"messages": messages})).await, 400);
+    assert_eq!(post("admin", "/topics/hidden/produce?key=a-secret-key", json!(1)).await, 202);
+    let mut refused = 0;
+    for partition in 0..3 {
+        let path = format!("/topics/hidden/produce?key=a-secret-key&partition={partition}");
+        refused += usize::from(post("admin", &path, json!(1)).await == 400);
+    }
+    assert_eq!(refused, 2);
+    assert_eq!(post("admin", "/topics/hidden/produce?deliver_after=900d", json!(1)).await, 400);
     assert_eq!(status(&broker, "ann", Method::GET, "/users", "").await, 403);
     for list in ["/topics", "/cluster/members"] {
         assert_eq!(status(&broker, "bob", Method::GET, list, "").await, 200);
@@ -62,6 +70,9 @@ async fn each_refusal_leaves_a_line_and_a_noisy_user_hides_none() {
         (Some("ann"), "topic_storage", "max_bytes is 1"),
         (Some("ann"), "size", "more than 1048576 bytes"),
         (Some("ann"), "message", "not 1001"),
+        (Some("admin"), "message", "partitioner=murmur2_random"),
+        (Some("admin"), "message", "partitioner=murmur2_random"),
+        (Some("admin"), "timestamp", "at most a year ahead"),
         (Some("ann"), "admin", "the grant admin"),
         (None, "login", "the password is wrong"),
     ];
@@ -72,7 +83,7 @@ async fn each_refusal_leaves_a_line_and_a_noisy_user_hides_none() {
         assert_eq!((line["user"].as_str(), line["refusal"].as_str()), (user, Some(refusal)), "{line}");
         assert!(line["cause"].as_str().unwrap().contains(cause) && line["address"] == "127.0.0.1", "{line}");
     }
-    for secret in [PASSWORD, "a-password-as-name", "a payload"] {
+    for secret in [PASSWORD, "a-password-as-name", "a payload", "a-secret-key"] {
         assert!(!said.contains(secret), "{said}");
     }
 }

@@ -29,11 +29,9 @@ impl BrokerError {
     pub(crate) fn limit(&self) -> Option<(&'static str, String)> {
         let limit = match self {
             Self::Message { source, .. } => return source.limit(),
-            // The reason may quote the key.
-            Self::Invalid { name: "key", .. } => {
-                return Some(("message", "its key is too long, or the topic cannot take it".to_owned()));
-            }
-            Self::Invalid { name: "headers" | "messages" | "records", .. } => "message",
+            // The log gets these reasons, so none may quote a key or a payload.
+            Self::Invalid { name: "key" | "headers" | "messages" | "records", .. } => "message",
+            Self::Invalid { name: "deliver_at", .. } => "timestamp",
             Self::Table(TableRefusal::TooLarge(_)) | Self::Invalid { name: "table", .. } => "table",
             Self::Quota(exceeded) => exceeded.reason(),
             Self::TooManyInFlight { .. } => "in_flight",

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use narad_meta::{PLACEMENT, TableChange, TableRefusal, Topic};
-use parking_lot::{Mutex, Once};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -32,7 +32,6 @@ const PAUSE: Duration = Duration::from_secs(10);
 pub(in crate::topics) struct Placing {
     turn: tokio::sync::Mutex<()>,
     failed_at: Mutex<Option<Instant>>,
-    logged: Once,
 }
 
 impl TopicEntry {
@@ -40,20 +39,6 @@ impl TopicEntry {
     #[inline]
     fn is_strict(&self) -> bool {
         self.topic.settings.ordered || self.hosted.is_compacted
-    }
-
-    /// Like [`Placement::after`]. Also logs the first refusal, because some of Kafka's clients show only its code.
-    #[inline]
-    fn placement_after<'p>(
-        &self,
-        placement: &'p Placement,
-        messages: &[impl Keyed],
-    ) -> Result<Cow<'p, Placement>, BrokerError> {
-        placement.after(&self.topic, messages).inspect_err(|refusal| {
-            self.life.placing.logged.call_once(|| {
-                tracing::warn!(topic = %self.topic.name, %refusal, "a key is refused; later ones are not logged");
-            });
-        })
     }
 }
 
@@ -76,7 +61,7 @@ impl Topics {
             return Ok(Homes::new(placement, None));
         }
         let is_settled = match placement {
-            Some(placement) => matches!(entry.placement_after(placement, messages)?, Cow::Borrowed(_)),
+            Some(placement) => matches!(placement.after(&entry.topic, messages)?, Cow::Borrowed(_)),
             None => false,
         };
         // In this order, a purge sees the write, or the write sees the mark of the purge.
@@ -155,7 +140,7 @@ impl Topics {
         loop {
             let entry = self.same(topic).await?;
             let before = self.placement_of(&entry).await?;
-            let next = entry.placement_after(&before, keys);
+            let next = before.after(&entry.topic, keys);
             // What a sample has shown is stored after a refusal too, or each retry would read it again.
             let new = next.as_deref().unwrap_or(&before);
             if entry.hosted.placement.as_ref() == Some(new) {
