@@ -1,6 +1,6 @@
 //! One request, from its checks to its commit. Whatever is rare here waits in a box, so that the usual future is small.
 
-use std::{pin::pin, sync::Arc, time::Instant};
+use std::{pin::pin, sync::Arc};
 
 use narad_core::{
     Error,
@@ -184,7 +184,7 @@ impl<'a> Write<'a> {
             let commit = self.commit_to(&logs, notes.as_ref());
             let span = commit_span(hosted, staged);
             let outcome = match lone.take() {
-                Some(lender) => Box::pin(commit_lone(lender, commit).instrument(span.clone())).await,
+                Some(lender) => Box::pin(commit_lone(shard, lender, commit).instrument(span.clone())).await,
                 None if encrypts_much || shard.has_bucket() => {
                     Box::pin(self.commit_slowly(commit, encrypts_much).instrument(span.clone())).await?
                 }
@@ -274,8 +274,9 @@ impl<'a> Write<'a> {
 }
 
 /// Runs the commit of the only write, if possible in this thread.
-async fn commit_lone(lender: &Arc<ThreadLender>, commit: Commit) -> Result<Stored, Error> {
-    let began = Instant::now();
+async fn commit_lone(shard: &Shard, lender: &Arc<ThreadLender>, commit: Commit) -> Result<Stored, Error> {
+    let clock = shard.runtime.clock();
+    let began = clock.monotonic();
     let outcome = match lender.lend() {
         Some(loan) => {
             let scope = Scope::current();
@@ -284,7 +285,7 @@ async fn commit_lone(lender: &Arc<ThreadLender>, commit: Commit) -> Result<Store
         }
         None => commit.start().await,
     };
-    lender.note_lone_commit(began.elapsed());
+    lender.note_lone_commit(clock.monotonic().saturating_sub(began));
     outcome
 }
 
