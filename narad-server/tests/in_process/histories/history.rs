@@ -10,6 +10,7 @@ use narad_server::broker::{Message, Offset, PartitionId, PartitionReport, ReadRu
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
 use crate::histories::{
+    lost_end::Marks,
     machine::{Machine, Shape},
     model::{AUDIT, DEAD, DEFAULT, Model, Name, ORDERS, REDRIVEN, is_redriven},
     nodes::NODES,
@@ -134,7 +135,7 @@ impl History {
             93..95 => self.back_up().await,
             95..97 => self.restore().await,
             97..98 => self.lose_partition().await,
-            98..99 => self.lose_end_of_log().await,
+            98..99 => self.lose_end_of_log(Marks::by_parity(self.sent.len())).await,
             _ => self.delete_and_create().await,
         }
         self.age_batch(choice >= 95);

@@ -323,18 +323,21 @@ impl Machine {
     }
 
     /// Truncates the newest segment of a partition within its last frame, if it has one. The broker is stopped.
-    /// Also empties the marks of its shard, so that the log gives the lost offsets again.
     pub(crate) fn lose_last_frame(&self, topic: &Topic, partition: u32) {
         let dir = partition_dir(topic, partition);
-        let marks = dir.ancestors().nth(3).unwrap().join("reached");
-        if self.disk.contents(&marks).is_some() {
-            self.disk.alter(&marks, Vec::clear);
-        }
         let is_segment =
             |path: &PathBuf| path.parent() == Some(&dir) && path.extension().is_some_and(|end| end == "log");
         let newest = self.disk.paths().into_iter().rfind(is_segment).unwrap();
         self.disk
             .alter(newest, |bytes| bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0)));
+    }
+
+    /// Empties the file `reached` of the shard that has a partition. The broker is stopped.
+    pub(crate) fn lose_marks(&self, topic: &Topic, partition: u32) {
+        let marks = partition_dir(topic, partition).ancestors().nth(3).unwrap().join("reached");
+        if self.disk.contents(&marks).is_some() {
+            self.disk.alter(&marks, Vec::clear);
+        }
     }
 
     /// Runs `work` while the disk fails to open the positions of default groups.

@@ -2,10 +2,10 @@
 //! three shards, and on three nodes.
 //!
 //! A history mixes what clients do (`clients.rs`, `records.rs`, `late_readers.rs`, `dead_letters.rs`) with what operators do
-//! (`operators.rs`, `seeks.rs`, `recoveries.rs`), at times beside a partition that stays broken (`broken.rs`). After each step,
-//! `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`, `retention.rs`).
-//! `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks that retention
-//! deletes what it must.
+//! (`operators.rs`, `seeks.rs`, `recoveries.rs`, `lost_end.rs`), at times beside a partition that stays broken (`broken.rs`).
+//! After each step, `history.rs` reads the topics and compares them with a model of the documented rules (`model.rs`,
+//! `retention.rs`). `figures.rs` and `counts.rs` do the same with what the broker reports. At the end, `space.rs` checks
+//! that retention deletes what it must.
 //! `compacted.rs` has histories of compacted topics, with a model of their own. `protocols/` has those in which SQS and
 //! Kafka write and read too.
 //! Only `machine.rs` and `nodes.rs` know how a broker is started; all else goes through `Session` or a socket.
@@ -21,6 +21,7 @@ mod dead_letters;
 mod figures;
 mod history;
 mod late_readers;
+mod lost_end;
 mod machine;
 mod model;
 mod nodes;

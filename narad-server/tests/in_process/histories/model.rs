@@ -66,6 +66,8 @@ pub(crate) struct Topic {
     pub(crate) has_saved_leases: bool,
     /// True if a log was cut short. The start after a crash may find that again.
     pub(crate) has_lost_an_end: bool,
+    /// How many offsets have lost their messages to damage. Retention cannot tell them from others.
+    pub(crate) damaged_offsets: u64,
     pub(crate) has_schema: bool,
     pub(crate) has_quota: bool,
     pub(crate) is_encrypted: bool,
@@ -445,7 +447,7 @@ impl Topic {
 
     /// Returns how many messages a group can have lost to retention.
     pub(crate) fn lost(&self, name: &str) -> RangeInclusive<u64> {
-        let (group, mut least, mut most) = (&self.groups[name], 0, 0);
+        let (group, mut least, mut most) = (&self.groups[name], 0, self.damaged_offsets);
         for (place, stored) in self.records.iter().filter(|(_, stored)| stored.is_deleted) {
             let claim = group.claims.get(place);
             least += u64::from(claim.is_some_and(|claim| !claim.is_settled) && !group.has_restarted);

@@ -10,6 +10,7 @@ use crate::histories::{
     broken::BROKEN,
     clients::LONGEST_PAUSE,
     history::{History, Patience},
+    lost_end::Marks,
     machine::Shape,
     model::{AUDIT, DEAD, Id, LEASE_MS, Name, ORDERS, Place},
     retention::Retention,
@@ -224,29 +225,34 @@ impl History {
         self.resend().await;
     }
 
-    /// Loses the last commit of a partition. New messages get its offsets, and must reach every group and the child.
-    pub(crate) async fn lose_end_of_log(&mut self) {
+    /// Loses the last commit of a partition. New messages must reach every group and the child.
+    pub(crate) async fn lose_end_of_log(&mut self, marks: Marks) {
         let Some(partition) = self.partition_to_damage() else { return self.produce().await };
-        self.restart_without_last_frame(partition).await;
+        self.restart_without_last_frame(partition, marks).await;
         self.check_figures().await;
         self.resend().await;
         self.produce().await;
     }
 
-    pub(crate) async fn restart_without_last_frame(&mut self, partition: u32) {
+    pub(crate) async fn restart_without_last_frame(&mut self, partition: u32, marks: Marks) {
         let topic = self.machine.session().topic(ORDERS).await.unwrap();
         self.stop().await;
-        self.machine.lose_last_frame(&topic, partition);
-        self.machine.start().await;
-        let partitions = self.machine.session().describe(ORDERS, None, None).await.unwrap().partitions;
-        let end = partitions[partition as usize].end().get();
-        self.note(format!("truncate orders/{partition}, which ends at {end} then"));
-        self.forget_from(partition, end);
+        let damaged = self.machine.start_without_last_frame(&topic, partition, marks).await;
+        let end = damaged.end;
+        self.note(format!("truncate orders/{partition}, which ends with {damaged:?} then; marks: {marks:?}"));
+        let had = self.model.topics[ORDERS].end(partition);
+        assert!(marks == Marks::Lost || end >= had, "the offsets from {end} to {had} are given again");
+        self.forget_from(partition, damaged.start);
         let groups = self.model.topic(ORDERS).groups.values_mut();
         for start in groups.filter_map(|group| group.starts.get_mut(partition as usize)) {
             *start = end.min(*start);
         }
         self.model.topic(ORDERS).has_lost_an_end = true;
+        if !damaged.is_empty() {
+            self.model.topic(ORDERS).damaged_offsets += end - damaged.start;
+            // The lease of a lost message goes on, and keeps its key and its place among those in flight.
+            self.pass(LONGEST_PAUSE.max(Duration::from_millis(LEASE_MS as u64))).await;
+        }
     }
 
     /// Returns the partition of the newest message, unless a bucket would bring its files back.

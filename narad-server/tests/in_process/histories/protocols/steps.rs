@@ -21,6 +21,7 @@ use super::{
 };
 use crate::histories::{
     history::{Patience, until_answered},
+    lost_end::Marks,
     machine::{Machine, Shape},
     model::{DEAD, header, is_redriven},
     operators::settings,
@@ -356,13 +357,16 @@ impl Run {
         let topic = self.machine.session().topic(TOPIC).await.unwrap();
         self.front_ends.stop().await;
         self.machine.stop().await;
-        damaged.inspect(|partition| self.machine.lose_last_frame(&topic, *partition));
-        self.start().await;
-        let Some(partition) = damaged else { return self.trace.push("restart".to_owned()) };
-        let reports = self.machine.session().describe(TOPIC, None, None).await.unwrap().partitions;
-        let end = reports[partition as usize].end().get();
-        self.trace.push(format!("restart; partition {partition} ends at {end} now"));
-        for (_, record) in stored.range((partition, end)..(partition + 1, 0)) {
+        let Some(partition) = damaged else {
+            self.trace.push("restart".to_owned());
+            return self.start().await;
+        };
+        let marks = Marks::by_parity(self.next_id);
+        let lost = self.machine.start_without_last_frame(&topic, partition, marks).await;
+        self.front_ends = FrontEnds::start(&self.machine).await;
+        self.trace.push(format!("restart; partition {partition} ends with {lost:?} now; marks: {marks:?}"));
+        for (&(_, offset), record) in stored.range((partition, lost.start)..(partition + 1, 0)) {
+            assert!(marks == Marks::Lost || offset < lost.end, "offset {offset} is given again");
             self.oracle.lose(id_of(record), is_redriven(record));
         }
     }

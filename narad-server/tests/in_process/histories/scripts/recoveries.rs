@@ -9,6 +9,7 @@ use super::setup::{ON_A_DISK, WITH_A_BUCKET};
 use crate::histories::{
     clients::GROUPS,
     history::History,
+    lost_end::Marks,
     machine::Shape,
     model::{DEFAULT, ORDERS},
     operators::settings,
@@ -175,8 +176,24 @@ fn a_message_at_a_reused_offset_is_new_for_the_group_and_the_child() {
         history.produce_with_a_key().await;
         history.consume(ORDERS, DEFAULT, 10).await;
 
-        history.lose_end_of_log().await;
+        history.lose_end_of_log(Marks::Lost).await;
 
+        history.drain(ORDERS, DEFAULT).await;
+    });
+}
+
+#[test]
+fn a_message_behind_a_lost_end_reaches_the_group_and_the_child() {
+    run(ON_A_DISK, async |history| {
+        history.make_orders_plain().await;
+        history.produce_with_a_key().await;
+        history.restart().await;
+        history.produce_with_a_key().await;
+        history.consume(ORDERS, DEFAULT, 10).await;
+
+        history.lose_end_of_log(Marks::Kept).await;
+
+        assert_eq!(history.model.topics[ORDERS].damaged_offsets, 1);
         history.drain(ORDERS, DEFAULT).await;
     });
 }
@@ -196,7 +213,7 @@ fn a_message_at_a_reused_offset_inherits_neither_deliveries_nor_an_ack() {
                 history.drain(ORDERS, DEFAULT).await;
             }
 
-            history.restart_without_last_frame(0).await;
+            history.restart_without_last_frame(0, Marks::Lost).await;
             history.produce_with_a_key().await;
             history.restart().await;
 
