@@ -31,13 +31,13 @@ static PARSER: LazyLock<CustomDurationParser<'static>> = LazyLock::new(|| {
     CustomDurationParser::builder()
         .time_units(&UNIT_NAMES.map(|(unit, names)| CustomTimeUnit::with_default(unit, names)))
         .allow_time_unit_delimiter()
-        .disable_exponent()
         .disable_infinity()
         .parse_multiple(None)
         .build()
 });
 
-/// Parses a duration: one or more numbers with units, added up. A number can have any count of decimals.
+/// Parses a duration: one or more numbers with units, added up. A number can have any count of decimals, and an
+/// exponent.
 ///
 /// # Errors
 /// A negative duration has its own error, so that a caller may treat it as zero.
@@ -179,6 +179,7 @@ mod tests {
             ("1 hour 30min", 5_400_000),
             ("1.333h", 4_798_800),
             ("0.30000000000000004s", 300),
+            ("5e-02s", 50),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -193,7 +194,9 @@ mod tests {
             ("1 30m", ParseError::NotADuration),
             ("1m-30s", ParseError::NotADuration),
             ("2+3d", ParseError::NotADuration),
-            ("1e3s", ParseError::NotADuration),
+            ("1e3", ParseError::NotADuration),
+            ("1e3 30m", ParseError::NotADuration),
+            ("1e300s", ParseError::TooLong),
             ("1.5", ParseError::NotADuration),
             ("-5", ParseError::NotADuration),
             ("s", ParseError::NotADuration),
