@@ -31,7 +31,7 @@ impl BrokerError {
             Self::Message { source, .. } => return source.limit(),
             // The log gets these reasons, so none may quote a key or a payload.
             Self::Invalid { name: "key" | "headers" | "messages" | "records", .. } => "message",
-            Self::Invalid { name: "deliver_at", .. } => "timestamp",
+            Self::Invalid { name: "deliver_at" | "deliver_after", .. } => "timestamp",
             Self::Table(TableRefusal::TooLarge(_)) | Self::Invalid { name: "table", .. } => "table",
             Self::Quota(exceeded) => exceeded.reason(),
             Self::TooManyInFlight { .. } => "in_flight",

@@ -253,19 +253,19 @@ fn check_takes_delay(entry: &TopicEntry, key: &[u8]) -> Result<(), BrokerError> 
 
 /// Returns when a message is to be delivered, in Unix milliseconds. `None` for a time that has passed.
 fn deliver_at(entry: &TopicEntry, time: DeliverTime, now_ms: i64) -> Result<Option<i64>, BrokerError> {
-    let at = match time {
-        DeliverTime::At(at) => check_time("deliver_at", at)?,
-        DeliverTime::After(pause) => now_ms.saturating_add(millis(pause)),
+    let (name, at) = match time {
+        DeliverTime::At(at) => ("deliver_at", check_time("deliver_at", at)?),
+        DeliverTime::After(pause) => ("deliver_after", now_ms.saturating_add(millis(pause))),
     };
     let Ok(ahead @ 1..) = u64::try_from(at.saturating_sub(now_ms)) else { return Ok(None) };
     if ahead > MAX_DELAY_MS {
-        return Err(BrokerError::invalid("deliver_at", "at most a year ahead"));
+        return Err(BrokerError::invalid(name, "at most a year ahead"));
     }
     let kept_ms = entry.topic.settings.retention_ms;
     if kept_ms > 0 && ahead >= kept_ms {
         let reason =
             format!("the topic keeps messages for {}, so this one would be deleted first", shown(kept_ms));
-        return Err(BrokerError::invalid("deliver_at", reason));
+        return Err(BrokerError::invalid(name, reason));
     }
     Ok(Some(at))
 }

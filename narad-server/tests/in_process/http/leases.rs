@@ -134,7 +134,7 @@ async fn ms_40_times_that_are_refused() {
         "deliver_at=1797000000",
     ] {
         let error = narad.put("t", query, "x").await.error(400);
-        assert!(error.contains("deliver_a"), "{query}: {error}");
+        assert!(error.contains(query.split_once('=').unwrap().0), "{query}: {error}");
     }
     assert!(narad.put("t", "deliver_after=1s&deliver_at=1", "x").await.error(400).contains("not together"));
     let both = json!({"messages": [{"payload": 1, "deliver_after_ms": 1, "deliver_at_ms": 1}]});
