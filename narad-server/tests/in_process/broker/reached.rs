@@ -189,6 +189,8 @@ async fn an_older_folder_after_a_clean_stop_is_named_until_it_is_repaired_or_acc
         assert!(narad.degraded().await.starts_with("t/0: damage has made offsets 1 to 1 unreadable"));
         narad.put("t", message("new")).await;
         assert_eq!(narad.end("t").await, 3);
+        let counted = narad.partitions("t").await[0].messages.unwrap();
+        assert_eq!((counted.messages, counted.is_exact), (3, false));
         let narad = if is_repaired {
             let segment = right.into_iter().find(|(path, _)| path == Path::new(SEGMENT)).unwrap().1;
             narad.restart_after(|disk| disk.plant(SEGMENT, segment)).await

@@ -11,7 +11,7 @@ use narad_core::{
     Error,
     format::Offset,
     identity::PartitionId,
-    internal::{PartitionStats, SegmentName, accepted_losses, rewritten_segments},
+    internal::{PartitionStats, SegmentName, accepted_losses, pending_damage, rewritten_segments},
     log::Log,
     store::{Store, TopicSpec},
 };
@@ -80,6 +80,8 @@ pub(in crate::shard) struct Counter<'a> {
     /// From the oldest offset to the stable one.
     readable: Range<Offset>,
     rewritten: Vec<SegmentName>,
+    /// No reader gets these now, but a repair can bring them back.
+    damaged: Vec<Range<Offset>>,
     /// True if any offset can be a marker, or be aborted.
     has_transactions: bool,
     /// True if dead letters can come back to the topic.
@@ -124,6 +126,7 @@ impl Catalog {
             spec: Arc::clone(hosted.spec().ok()?),
             partition,
             state,
+            damaged: log.as_ref().map(pending_damage).unwrap_or_default(),
             log,
             readable: stats.oldest..stable.min(end).max(stats.oldest),
             rewritten,
@@ -160,7 +163,9 @@ impl Counter<'_> {
     pub(in crate::shard) fn count(&mut self, ranges: &[Range<Offset>], reader: &Reader) -> MessageCount {
         let Some((first, last)) = ranges.first().zip(ranges.last()) else { return MessageCount::ZERO };
         // One read of all that lies between them decodes each frame once.
-        let doubtful = self.doubtful(overlap(&self.readable, first.start..last.end), reader);
+        let all = overlap(&self.readable, first.start..last.end);
+        let is_intact = self.damaged.iter().all(|damaged| overlap(damaged, all.clone()).is_empty());
+        let doubtful = self.doubtful(all, reader);
         let mut bytes = self.allowance();
         let allowed = bytes;
         let is_read = doubtful.into_iter().all(|offsets| self.read_all(offsets, &mut bytes));
@@ -169,7 +174,7 @@ impl Counter<'_> {
         let counts =
             ranges.iter().map(|offsets| tally.count(overlap(&self.readable, offsets.clone()), reader));
         let messages: u64 = counts.sum();
-        MessageCount { messages, is_exact: is_read || messages == 0 }
+        MessageCount { messages, is_exact: (is_read && is_intact) || messages == 0 }
     }
 
     /// Returns the first message from `from` on, as far as the counts so far know it.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct MessageCount {
     /// The messages, with tombstones.
     pub messages: u64,
-    /// False if `messages` is an upper bound, because a part of a partition was not read.
+    /// False if `messages` is an upper bound, because a part of a partition was not read, or is damaged.
     pub is_exact: bool,
 }
 
