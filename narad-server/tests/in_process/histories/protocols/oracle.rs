@@ -114,6 +114,11 @@ impl Oracle {
         assert_eq!(partition, home, "message {id} takes the key {key} to a second partition");
     }
 
+    /// Returns the partition of a key, if a message has had that key.
+    pub(super) fn home(&self, key: &str) -> Option<u32> {
+        self.homes.get(key).copied()
+    }
+
     /// Judges a delivery, and returns the writer of its message.
     pub(super) fn deliver(&mut self, reader: Reader, id: Id, now_ms: i64) -> Writer {
         let message = self.sent.get(&id).unwrap_or_else(|| panic!("{reader:?} gets {id}, which was refused"));

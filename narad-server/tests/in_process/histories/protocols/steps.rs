@@ -163,7 +163,10 @@ impl Run {
                 let is_fifo = writer == Writer::Sqs && self.oracle.kind == Kind::Ordered;
                 let takes_no_delay = is_fifo || self.oracle.kind == Kind::Compacted;
                 let may_stray = writer == Writer::Kafka && self.oracle.kind == Kind::Ordered;
-                let is_stray = may_stray && refusal.contains("partitioner=murmur2_random");
+                // The topic takes any hash that explains all its keys so far.
+                let home = self.oracle.home(&message.key).map_or(String::new(), |home| format!("{home},"));
+                let names_home = refusal.contains(&format!("this key belongs in partition {home}"));
+                let is_stray = may_stray && names_home && refusal.contains("partitioner=");
                 assert!(delay_s > 0 && takes_no_delay || is_stray, "{refusal}");
             }
         }
