@@ -61,8 +61,7 @@ impl Traces {
 impl Shard {
     /// Returns the open transactions of the partitions that answer soon.
     pub(crate) async fn open_transactions_soon(&self) -> Vec<OpenTransaction> {
-        let mut topics = self.catalog.entries();
-        topics.retain(|hosted| hosted.may_have_transactions());
+        let topics = self.catalog.entries_where(Hosted::may_have_transactions);
         if topics.is_empty() {
             return Vec::new();
         }

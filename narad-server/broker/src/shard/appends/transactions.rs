@@ -135,10 +135,10 @@ impl Shard {
 
     /// Returns the open transactions in all partitions of this shard.
     pub(crate) async fn open_transactions(&self) -> Result<Vec<OpenTransaction>, BrokerError> {
-        let topics = self.catalog.entries();
+        let topics = self.catalog.entries_where(Hosted::may_have_transactions);
         blocking(move || {
-            let with_transactions = topics.iter().filter(|hosted| hosted.may_have_transactions());
-            with_transactions
+            topics
+                .iter()
                 .flat_map(|hosted| hosted.partitions_here().flat_map(|one| hosted.open_transactions(one)))
                 .collect()
         })

@@ -61,7 +61,7 @@ pub(in crate::shard) fn before_deleting(catalog: &Catalog, log: &Log, end: Offse
 
 /// Sums up the open logs that have had a transaction. Damage to a marker then cannot change an outcome. Blocks.
 pub(in crate::shard) fn sum_up_transactions(catalog: &Catalog) {
-    for hosted in catalog.entries().into_iter().filter(|hosted| hosted.has_transactions()) {
+    for hosted in catalog.entries_where(Hosted::has_transactions) {
         for state in hosted.partitions_here().filter_map(|partition| hosted.partition(partition)) {
             let sequences = state.sequences.lock();
             let log = sequences.log().filter(|_| sequences.has_transactions()).cloned();

@@ -358,7 +358,13 @@ impl Catalog {
 
     /// Returns every known topic, sorted by name: those found at startup and those used since.
     pub(in crate::shard) fn entries(&self) -> Vec<Arc<Hosted>> {
-        let mut entries: Vec<_> = self.entries.iter().map(|entry| Arc::clone(&entry)).collect();
+        self.entries_where(|_| true)
+    }
+
+    /// Returns some of the [entries](Self::entries), and sorts only these. `is_wanted` must not use the catalog.
+    pub(in crate::shard) fn entries_where(&self, is_wanted: fn(&Hosted) -> bool) -> Vec<Arc<Hosted>> {
+        let wanted = self.entries.iter().filter(|entry| is_wanted(entry.value()));
+        let mut entries: Vec<_> = wanted.map(|entry| Arc::clone(&entry)).collect();
         entries.sort_by(|one, other| one.topic.name.cmp(&other.topic.name));
         entries
     }
