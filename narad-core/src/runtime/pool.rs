@@ -155,9 +155,10 @@ impl Shared {
                 state.hung += busy;
                 state.jobs.note_stall();
                 for _ in 0..state.jobs.ready().min(state.started.max(self.threads)) {
-                    match state.idle.pop() {
-                        Some(worker) => _ = worker.notify_one(),
-                        None => self.start_worker(&mut state),
+                    if let Some(worker) = state.idle.pop() {
+                        worker.notify_one();
+                    } else {
+                        self.start_worker(&mut state);
                     }
                 }
             }
