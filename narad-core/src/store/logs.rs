@@ -35,7 +35,7 @@ pub fn raise_marks(store: &Store) {
     open.for_each(|open| open.log.raise_marks());
 }
 
-/// Returns the logs with unreadable records whose loss nobody has accepted, by topic and partition. The store keeps
+/// Returns the logs with unreadable records whose loss is not accepted yet, by topic and partition. The store keeps
 /// these logs open. Reads only memory.
 pub fn damaged_logs(store: &Store) -> Vec<Log> {
     let open = store.inner.topics.all().into_iter().flat_map(|topic| topic.open_logs());

@@ -40,7 +40,7 @@ impl Tracker {
     }
 }
 
-/// Returns the offsets that reads could not return, and whose loss nobody has accepted. Only a log of a
+/// Returns the offsets that reads could not return, and whose loss is not accepted yet. Only a log of a
 /// [`Store`](crate::store::Store) has any. Damage to records that are all [hidden](Log::hide) is no loss.
 /// Touches no file.
 pub fn pending_damage(log: &Log) -> Vec<Range<Offset>> {

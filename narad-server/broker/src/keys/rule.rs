@@ -50,7 +50,7 @@ impl Placement {
                 Err(scattered(topic, excepted(&self.first, key.bytes).unwrap_or_else(home)))
             }
             _ if excepted(&self.first, key.bytes).is_some() => Ok(None),
-            // A dead letter replaces no value, and nobody could name its partition.
+            // A dead letter replaces no value, and no caller can name its partition.
             Spread::Chosen if topic.settings.ordered || (!key.is_copy && topic.is_compacted()) => {
                 Err(unknown(topic))
             }

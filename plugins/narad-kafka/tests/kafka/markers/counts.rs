@@ -42,7 +42,7 @@ fn seek(group: &str, to: SeekTo) -> Seek {
     Seek { group, partition: None, to, is_dry_run: true }
 }
 
-/// Checks each count of the topic `t`, of which nobody has read anything.
+/// Checks each count of the topic `t`, which no group has read.
 async fn assert_counts(bed: &Bed, expected: u64) {
     let session = &bed.session;
     // The first counts of a process must do their own reading.
